@@ -94,7 +94,9 @@ def test_a_block_repeats_only_so_many_payments() -> None:
 
 def test_contracts_take_turns_if_payments_are_repeated() -> None:
     region = Region(payments_per_block=4)
-    halves = [replace(BLOCKS, name=name, covers_ppm=PPM // 2) for name in ("one", "other")]
+    # Each half uses 4 MWh an hour, so the correction moves the change of price from the second to the third hour.
+    values = tuple({**dict(BLOCKS.values), "first_wh": 6 * MILLION}.items())
+    halves = [replace(BLOCKS, name=name, values=values, covers_ppm=PPM // 2) for name in ("one", "other")]
     for terms in halves:
         assert region.agree(terms, parties=("bob", "carol")) == ["", ""]
     pass_hours(region, dict.fromkeys(range(1, 6), 8 * MILLION))
@@ -107,6 +109,7 @@ def test_contracts_take_turns_if_payments_are_repeated() -> None:
     second, third = payments(2), payments(3)
     region.bill(hour(1), 0, 0, version=2)
     while payments(3) == third:
+        assert list(region.contracts.records.items(AGAIN))
         region.chain.block()
     assert all(now != before for now, before in zip(payments(2), second, strict=True))
 
