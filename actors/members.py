@@ -77,11 +77,8 @@ def admit(
     """
     new, opened = read_settings(member, Member), Home(home)
     chains = _own_chains(opened, chain)
-    if output is not None:
-        if output.exists():
-            raise ConfigurationError(f"{output}: exists already; remove it, or choose another folder")
-        write_first_files(opened, new, chains, output)
-        typer.echo(f"{output}: send this folder to {new.name}")
+    if output is not None and output.exists():
+        raise ConfigurationError(f"{output}: exists already; remove it, or choose another folder")
     if add_peer(opened, new):
         typer.echo(f"{opened.settings.name} now connects to {new.name} at {new.address}")
 
@@ -92,6 +89,10 @@ def admit(
             await _signal_seats(client, opened, name, seated if voter in seated else (*seated, voter), new)
 
     with_client(home, address, "gateway", work)
+    # The folder comes last, so that the operator can repeat a command that has failed.
+    if output is not None:
+        write_first_files(opened, new, chains, output)
+        typer.echo(f"{output}: send this folder to {new.name}")
 
 
 def dismiss(

@@ -20,6 +20,7 @@ from typing import Any
 
 import ray
 
+import benchmarks
 from actors.cluster.ray_backend import RayBackend
 from actors.results.run_ledgers import chain_files
 from actors.runner.driver import Driver, Run
@@ -37,7 +38,7 @@ CASE = Path(__file__).resolve().parent.parent / "examples" / "rts_gmlc" / "2020-
 PHASES = ("offers", "coupling", "dispatch", "readings")
 _HEARTBEAT_MS = 500
 """Time between empty blocks with three regions. More regions get longer, because they share four processes."""
-_PATIENT_S = 100_000
+_PATIENT_S = 86_400
 """So long that no region is excluded: a slow machine must not change the result."""
 
 VERIFY, INTERVALS, CONSENSUS, LEDGER, NATIVE = "verify", "intervals", "consensus", "ledger", "native"
@@ -170,6 +171,8 @@ def measured(config: Config, folder: Path) -> Row:
 
 
 def _observe(run: Run) -> Observed:
+    # Workers have only the product's packages, so the benchmark sends them the code of its functions.
+    ray.cloudpickle.register_pickle_by_value(benchmarks)
     backend = RayBackend(run.scenario.cluster, run.folder.logs)
     observer = _Observer(run)
     with Events(run.folder.events, observer.on_event) as events:

@@ -1,52 +1,61 @@
-"""Run a market for many intervals while its organizations do what they do in years: nothing may be lost or doubled.
+"""Run a market for three simulated days while its operators maintain their nodes. Nothing may be lost or doubled.
 
     python -m benchmarks.soak [--intervals 864] [--folder DIR]
 
-Four organizations clear three regions every five minutes for three simulated days. Meanwhile nodes are killed, some
-readings are late, certificates are renewed, a fifth organization joins, gets new keys, is frozen and leaves, and
-payments are submitted twice by name. At the end the run is verified from its ledgers, and the payments are counted. The
-table shows the memory of the nodes and the size of their folders early and late: both may only grow with the ledger.
+Four organizations clear three regions every five minutes. Households deliver their readings once a day, and one node
+after another is killed. Meanwhile the operators renew certificates and submit payments twice. A fifth organization
+joins, replaces its keys and leaves. Finally all nodes upgrade the protocol. With fewer intervals, the days are shorter.
 """
 
 from __future__ import annotations
 
 import json
 import math
+import os
 import shutil
 import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing, contextmanager
 from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import Annotated, Any
 
+import pyarrow.parquet as pq
 import typer
 import yaml
 
+from actors.runner.ports import free_ports
 from benchmarks.cases import Column, Criterion, JsonOption, RowFile, conclude, print_table, progress
+from benchmarks.process_clocks import Role, peak_mb, processes
 from coordinator.ledger.machine.accounts import balance
+from coordinator.ledger.machine.state import LedgerState
+from coordinator.ledger.storage.keys import load_key
+from coordinator.ledger.storage.store import Store
 
-GRID = Path(__file__).parents[1] / "examples" / "five_buses" / "grid"
+ROOT = Path(__file__).parents[1]
+GRID = ROOT / "examples" / "five_buses" / "grid"
 MEMBERS = ("alpha", "bravo", "charlie", "delta")
+CHAINS = ("hub", "R1", "R2", "R3")
 REGION = "R3"
 """The region in which alpha owns all resources, and so has an account with credit."""
 _GRIDACCORD = Path(sys.executable).with_name("gridaccord")
 _GROWTH_LIMIT = 1.5
 _WITHIN_S = 120.0
-_MINUTES = 5
-_PER_DAY = 24 * 60 // _MINUTES
-_KILLS, _SAMPLES = 24, 48
+_MINUTES, _DAYS = 5, 3
+_SAMPLES, _PAYMENTS = 12, 3
 
 
 @dataclass(frozen=True)
 class Sample:
-    """The size of the nodes after an interval."""
+    """The size of a node after an interval. The memory is the peak of the largest node."""
 
     interval: int
     memory_mb: float
-    folders_mb: float
+    folder_mb: float
     blocks: int
     kb_per_block: float
 
@@ -64,123 +73,195 @@ def gridaccord(*arguments: str | Path) -> str:
 
 
 def scenario_of(intervals: int, case: Path) -> dict[str, Any]:
-    """Return the scenario: one validator after another is killed, and a tenth of the readings is late each afternoon.
-
-    Demand has a peak at noon.
-    """
-    every = max(2, intervals // _KILLS)
-    faults: list[dict[str, Any]] = [
-        {"kind": "kill_validators", "interval": at, "validators": MEMBERS[1 + number % 3]}
-        for number, at in enumerate(range(every, intervals, every))
-    ]
-    afternoons = range(_PER_DAY // 2, intervals, _PER_DAY)
-    faults += [{"kind": "late_readings", "interval": at, "intervals": _PER_DAY // 4, "share": 0.1} for at in afternoons]
-    factors = [round(0.8 - 0.3 * math.cos(2 * math.pi * at / _PER_DAY), 3) for at in range(intervals)]
+    """Return the scenario. All nodes are killed on the first day. Then alpha keeps running, so that leaks add up."""
+    day = intervals // _DAYS
+    victims = enumerate([*MEMBERS, *MEMBERS[1:], *MEMBERS[1:]], start=1)
+    kills = [{"kind": "kill_validators", "interval": turn * day // 4, "validators": name} for turn, name in victims]
+    late = [{"kind": "late_readings", "interval": at * day, "intervals": day - 1, "share": 1} for at in range(_DAYS)]
+    factors = [round(0.8 - 0.3 * math.cos(2 * math.pi * at / day), 3) for at in range(intervals)]
+    # All nodes share one machine. Long timeouts and few empty blocks leave its time to the market.
+    pace = {"delay_ms": 500, "heartbeat_ms": 3000}
     return {
         "name": "soak",
         "case": str(case),
         "load_profile": {"start": "2024-03-01T00:00:00+01:00", "factors": factors, "minutes": _MINUTES},
         "regions": "3",
         "seed": 1,
-        "devices": {"meters": 100},
-        "faults": faults,
+        "devices": {"meters": 30},
+        "market": {"step_s": 120},
+        "pace": pace,
+        "hub_pace": pace,
+        "epoch_length": max(20, day // 3),
+        "faults": kills + late,
     }
 
 
-def deeds(run: Path) -> Iterator[tuple[str, int]]:
-    """Yield what the organizations do, one after another, each with the number of payments of 1 micro-unit."""
-    consortium = run / "consortium"
-    alpha, pay = consortium / "alpha", '{"to": "bravo", "asset": "EUR", "amount": 1}'
-    for name in MEMBERS:
-        gridaccord("renew", consortium, name)
-    yield "certificates renewed", 0
-    for number in range(3):
-        for _ in range(2):
-            gridaccord("submit", alpha, "transfer", pay, "--chain", REGION, "--key", f"invoice-{number}")
-    yield "three payments, each submitted twice", 3
-    echo = run / "echo"
-    gridaccord("keys", echo, "--address", "127.0.0.1:9")
-    for name in MEMBERS[:3]:
-        gridaccord("admit", consortium / name, echo / "member.yaml", "--chain", REGION)
-    yield "a fifth organization admitted", 0
-    renewed = run / "new" / "echo"
-    gridaccord("keys", renewed, "--address", "127.0.0.1:9")
-    for name in MEMBERS[:3]:
-        gridaccord("admit", consortium / name, renewed / "member.yaml", "--chain", REGION)
-    yield "the fifth organization gets new keys", 0
-    for name in MEMBERS[:3]:
-        gridaccord("signal", consortium / name, "frozen", '{"participant": "echo", "frozen": true}', "--chain", REGION)
-    yield "an account frozen", 0
-    for name in MEMBERS:
-        gridaccord("dismiss", consortium / name, "echo", "--chain", REGION)
-    yield "the fifth organization dismissed", 0
+@dataclass(frozen=True)
+class Soak:
+    """A running market, and the work of its operators. All nodes run the copy of the code in `release`."""
+
+    run: Path
+    release: Path
+    intervals: int
+    market: subprocess.Popen[bytes]
+
+    def home(self, name: str) -> Path:
+        return self.run / "consortium" / name
+
+    def state(self, chain: str) -> LedgerState:
+        """Return the last state of a chain on alpha's disk."""
+        with closing(Store.open(self.home("alpha") / "chains" / chain / "ledger.sqlite", read_only=True)) as store:
+            return store.state
+
+    def wait_until(self, condition: Callable[[], bool]) -> None:
+        """Wait for a condition. Raises RuntimeError if the run ends first."""
+        while not condition():
+            if self.market.poll() is not None:
+                raise RuntimeError(f"the run ended too early; see {self.run}.log")
+            time.sleep(3.0)
+
+    def wait_for_interval(self, number: int) -> None:
+        events = self.run / "events.jsonl"
+        self.wait_until(lambda: events.exists() and events.read_bytes().count(b'"interval_ended"') >= number)
+
+    def maintain(self) -> None:
+        """Do the work of the operators, step by step. Raises RuntimeError if a step fails."""
+        self.wait_for_interval(1)
+        for step in (self.install_release, self.change_members, self.renew, self.pay_twice, self.upgrade):
+            try:
+                step()
+            except RuntimeError as error:
+                progress(f"{step.__name__}: {error}")
+                raise
+            progress(f"{step.__name__}: done")
+
+    def install_release(self) -> None:
+        """Install a release that also supports protocol version 2. Each node uses it after its next restart."""
+        source = self.release / "coordinator" / "ledger" / "machine" / "state.py"
+        source.write_text(source.read_text("utf-8").replace("VERSIONS = (1,)", "VERSIONS = (1, 2)"), "utf-8")
+
+    def change_members(self) -> None:
+        """Admit a fifth organization, replace its keys and its node, and dismiss it."""
+        first, second = self.run / "first" / "echo", self.run / "second" / "echo"
+        with self._admitted(first):
+            progress("echo votes")
+        with self._admitted(second):
+            progress("echo votes with new keys")
+            for name in MEMBERS:
+                gridaccord("dismiss", self.home(name), "echo")
+            self.wait_until(lambda: not any(self._seats(second)))
+
+    def _seats(self, home: Path) -> Iterator[bool]:
+        """Yield for each chain whether the key of this node has a seat now."""
+        key = load_key(home / "keys" / "validator.key").public_key
+        return (key in self.state(chain).epoch_configs()[0].validators.public_keys for chain in reversed(CHAINS))
+
+    @contextmanager
+    def _admitted(self, home: Path) -> Iterator[None]:
+        """Admit new keys and start a node with them. Enter the block when the node votes on all chains."""
+        member, files, certificates = home / "member.yaml", home.with_name("files"), home.with_name("tls.pem")
+        gridaccord("keys", home, "--address", f"127.0.0.1:{free_ports(1)[0]}")
+        gridaccord("certify", self.run / "consortium", member, "-o", certificates)
+        gridaccord("admit", self.home("alpha"), member, "-o", files)
+        for name in MEMBERS[1:]:
+            gridaccord("admit", self.home(name), member)
+        shutil.copytree(files, home, dirs_exist_ok=True)
+        gridaccord("install", home, certificates)
+        with _started(home.with_suffix(".log"), "serve", home):
+            self.wait_until(lambda: all(self._seats(home)))
+            self.wait_until(lambda: all(chain["may_vote"] for chain in _chains(home)))
+            yield
+
+    def renew(self) -> None:
+        for name in MEMBERS:
+            gridaccord("renew", self.run / "consortium", name)
+
+    def pay_twice(self) -> None:
+        payment = json.dumps({"to": "bravo", "asset": "EUR", "amount": 1})
+        for number in 2 * [*range(_PAYMENTS)]:
+            gridaccord("submit", self.home("alpha"), "transfer", payment, "--chain", REGION, "--key", f"bill-{number}")
+
+    def upgrade(self) -> None:
+        """Signal the new version when all nodes have restarted."""
+        self.wait_for_interval(self.intervals // _DAYS + 2)
+        for chain in CHAINS:
+            for name in MEMBERS[:3]:
+                gridaccord("signal", self.home(name), "version", '{"version": 2}', "--chain", chain)
+
+    def sample(self, interval: int) -> Sample:
+        """Wait for an interval, and return the size of alpha's node."""
+        self.wait_for_interval(interval)
+        blocks = sum(chain["height"] for chain in _chains(self.home("alpha")))
+        folder_mb = sum(file.stat().st_size for file in self.home("alpha").rglob("*") if file.is_file()) / 1e6
+        nodes = [process for process, role in processes(self.market.pid).items() if role is Role.VALIDATORS]
+        return Sample(interval, max(map(peak_mb, nodes)), folder_mb, blocks, 1000 * folder_mb / blocks)
 
 
-def sample(run: Path, interval: int) -> Sample:
-    """Return the size of all nodes now."""
-    status = json.loads(gridaccord("status", run / "consortium" / "alpha", "--json"))
-    blocks = sum(chain["height"] for chain in status["chains"])
-    folders = sum(file.stat().st_size for file in (run / "consortium").rglob("*") if file.is_file()) / 2**20
-    lines = subprocess.run(["ps", "-eo", "rss,args"], capture_output=True, text=True, check=True).stdout.splitlines()
-    memory = sum(int(line.split()[0]) for line in lines if str(run) in line or "ValidatorHost" in line) / 2**10
-    return Sample(interval, memory, folders, blocks, folders * 2**10 / max(1, blocks))
+def _chains(home: Path) -> list[dict[str, Any]]:
+    return list(json.loads(gridaccord("status", home, "--json"))["chains"])
 
 
-def ended(run: Path) -> int:
-    """Return the number of intervals that have ended."""
-    events = run / "events.jsonl"
-    return events.read_text(encoding="utf-8").count('"interval_ended"') if events.exists() else 0
+@contextmanager
+def _started(log: Path, *arguments: str | Path) -> Iterator[subprocess.Popen[bytes]]:
+    with log.open("wb") as file, subprocess.Popen([_GRIDACCORD, *arguments], stdout=file, stderr=file) as process:
+        try:
+            yield process
+        finally:
+            process.terminate()
+
+
+def criteria(soak: Soak, failure: BaseException | None, samples: list[Sample]) -> list[Criterion]:
+    """Return whether nothing was lost or doubled, and whether the nodes grew only with their ledgers."""
+    code, received = soak.market.returncode, balance(soak.state(REGION).view, "bravo", "EUR")
+    versions = {soak.state(chain).header.version for chain in CHAINS}
+    bills = pq.read_table(soak.run / "tables" / "bills.parquet").sort_by("version").to_pylist()
+    latest = {(bill["interval"], bill["resource"]): bill["substituted"] for bill in bills}
+    corrected, left = len(bills) - len(latest), sum(latest.values())
+    middle, last = samples[len(samples) // 2 - 1], samples[-1]
+    growth = last.kb_per_block / middle.kb_per_block
+    memory_mb, folder_mb = last.memory_mb - middle.memory_mb, last.folder_mb - middle.folder_mb
+    return [
+        Criterion("the run is verified from its ledgers", code == 0, f"exit code {code}"),
+        Criterion("all commands of the operators succeeded", failure is None, str(failure or "")),
+        Criterion("no payment is lost or doubled", received == _PAYMENTS, f"{received} of {_PAYMENTS}"),
+        Criterion("late readings corrected all bills", corrected > 0 and not left, f"{corrected}, {left} left"),
+        Criterion("all chains use the new protocol", versions == {2}, f"versions {sorted(versions)}"),
+        Criterion("files grow only with the number of blocks", growth <= _GROWTH_LIMIT, f"x {growth:.2f}"),
+        Criterion("memory grows less than the files", memory_mb <= folder_mb, f"{memory_mb:.0f}, {folder_mb:.0f} MB"),
+    ]
 
 
 def main(
-    intervals: Annotated[int, typer.Option(min=8, max=3 * _PER_DAY)] = 3 * _PER_DAY,
+    intervals: Annotated[int, typer.Option(min=48)] = _DAYS * 24 * 60 // _MINUTES,
     folder: Annotated[Path | None, typer.Option(help="A new folder for the run. Default: a temporary one.")] = None,
     json_file: JsonOption = None,
 ) -> None:
-    """Run the market, do everything else beside it, and count."""
-    base = folder or Path(tempfile.mkdtemp(prefix="soak-"))
-    base.mkdir(parents=True, exist_ok=True)
-    scenario, run, case = base / "soak.yaml", base / "run", base / "grid"
+    """Run the market while the operators do their work, and check the result."""
+    base = (folder or Path(tempfile.mkdtemp(prefix="soak-"))).resolve()
+    scenario, run, case, release = base / "soak.yaml", base / "run", base / "grid", base / "release"
     shutil.copytree(GRID, case, ignore=shutil.ignore_patterns("series.csv"))
     scenario.write_text(yaml.safe_dump(scenario_of(intervals, case)), encoding="utf-8")
-    with (base / "run.log").open("wb") as log:
-        market = subprocess.Popen([_GRIDACCORD, "run", scenario, "-o", run], stdout=log, stderr=log)
-    rows, payments, plan, samples = RowFile(("interval",), json_file, None), 0, deeds(run), list[Sample]()
-    while market.poll() is None:
-        time.sleep(1.0)
-        done = ended(run)
-        if done < 1 + max(1, intervals // _SAMPLES) * len(samples) or done >= intervals - 1:
-            continue
-        samples.append(sample(run, ended(run)))
-        rows.add(asdict(samples[-1]))
-        deed, count = next(plan, ("", 0))
-        payments += count
-        progress(f"interval {samples[-1].interval}: {deed or 'nothing else'}")
+    for package in ("actors", "coordinator", "protos", "topology"):
+        shutil.copytree(ROOT / package, release / package)
+    os.environ["PYTHONPATH"] = str(release)
+    rows, samples = RowFile(("interval",), json_file, None), list[Sample]()
+    with ThreadPoolExecutor(1) as operators, _started(base / "run.log", "run", scenario, "-o", run) as market:
+        soak = Soak(run, release, intervals, market)
+        work = operators.submit(soak.maintain)
+        for number in range(1, _SAMPLES + 1):
+            samples.append(soak.sample(number * (intervals - 12) // _SAMPLES))
+            rows.add(asdict(samples[-1]))
+            progress(f"interval {samples[-1].interval} of {intervals}")
+        market.wait()
     columns = (
         Column("interval", "interval", ",.0f"),
         Column("memory MB", "memory_mb", ",.0f"),
-        Column("folders MB", "folders_mb", ",.1f"),
+        Column("folder MB", "folder_mb", ",.1f"),
         Column("blocks", "blocks", ",.0f"),
         Column("kB/block", "kb_per_block", ",.1f"),
     )
-    print_table("Soak: all nodes of four organizations", columns, rows.rows)
-    conclude(criteria(run, market.returncode, payments, next(plan, None) is None, samples))
-
-
-def criteria(run: Path, code: int, payments: int, is_complete: bool, samples: list[Sample]) -> list[Criterion]:
-    """Return whether nothing was lost or doubled, and whether the nodes grew only with their ledgers."""
-    from actors.results.run_ledgers import read_ledger
-
-    view = read_ledger(run / "consortium" / "alpha" / "chains" / REGION / "ledger.sqlite")
-    received = balance(view, "bravo", "EUR")
-    late = samples[len(samples) // 2 :]
-    growth = max(one.kb_per_block for one in late) / late[0].kb_per_block
-    return [
-        Criterion("the run is verified from its ledgers", code == 0, f"exit code {code}"),
-        Criterion("every deed succeeded", is_complete, f"{payments} payments"),
-        Criterion("no payment is lost or doubled", received == payments, f"{received} of {payments} micro-units"),
-        Criterion("folders grow with the ledger only", growth <= _GROWTH_LIMIT, f"x {growth:.2f}"),
-    ]
+    print_table("Soak: the size of a node", columns, rows.rows)
+    conclude(criteria(soak, work.exception(), samples))
 
 
 if __name__ == "__main__":

@@ -35,7 +35,6 @@ HOUSEHOLD = "household"
 CREDIT = 10**15
 """Credit limit of the owners of resources, in micro-units. They start without money, but their loads must pay bills."""
 _LIMIT = 10**15
-_EPOCH_LENGTH = 1_000
 _ANY_TIME_S = 10**11
 """Readings may be 3,000 years late or early, because the intervals of a case may be years away from today."""
 
@@ -139,7 +138,7 @@ def write_consortium(
     hub = ConsortiumChain(
         name=HUB,
         role=ChainRole.HUB,
-        epoch_length=_EPOCH_LENGTH,
+        epoch_length=scenario.epoch_length,
         pace=scenario.hub_pace,
         assets=assets,
         parameters=any_time,
@@ -148,7 +147,7 @@ def write_consortium(
         ConsortiumChain(
             name=region,
             role=ChainRole.REGION,
-            epoch_length=_EPOCH_LENGTH,
+            epoch_length=scenario.epoch_length,
             pace=scenario.pace,
             assets=assets,
             accounts=tuple(

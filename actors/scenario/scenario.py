@@ -31,8 +31,8 @@ from actors.scenario.stores import Battery, Electrolyser, HeatPump, Store, Vehic
 from coordinator.node.setup.contract_file import ContractTerms
 from coordinator.node.setup.errors import ConfigurationError
 from coordinator.node.setup.home import File, Name, Pace, Strict, read_settings
-from coordinator.node.setup.interval_genesis import SuspectSettings
-from coordinator.node.setup.roles import Micro
+from coordinator.node.setup.interval_genesis import Seconds, SuspectSettings
+from coordinator.node.setup.roles import Blocks, Micro
 from coordinator.node.setup.setting_errors import CLASS_FORM
 from topology.case_files import case_files, regions_file
 
@@ -185,11 +185,11 @@ class Market(Strict):
     """Money that is set aside for each region before it is coupled, in micro-units."""
     imbalance_spread_per_mwh: Annotated[float, Field(ge=0)] = 0.0
     """Penalty for each MWh that deviates from the schedule."""
-    step_s: Annotated[int, Field(ge=1)] = 15
+    step_s: Seconds = 15
     """Seconds that the other regions wait for a silent region before they continue without it."""
-    absent_s: Annotated[int, Field(ge=1)] = 5
+    absent_s: Seconds = 5
     """Like `step_s`, but for a region that was already excluded from the previous interval."""
-    round_limit: Annotated[int, Field(ge=1)] = 20
+    round_limit: Blocks = 20
     fallback: Literal["zero_exchange", "held"] = "zero_exchange"
     """Exchange of an excluded region. `zero_exchange`: none. `held`: the exchange to which the region last agreed."""
     suspects: SuspectSettings | None = SuspectSettings(losses_per_mille=0)
@@ -267,6 +267,8 @@ class Scenario(Strict):
     """Timing of the regions' chains."""
     hub_pace: Pace = Pace(delay_ms=200, heartbeat_ms=1000)
     """Timing of the hub's chain."""
+    epoch_length: Annotated[int, Field(ge=10, le=1_000_000)] = 1_000
+    """Number of blocks in an epoch. Validators and protocol versions change only between epochs."""
     cluster: Cluster = Cluster()
     faults: tuple[Fault, ...] = ()
     households: tuple[HouseholdGroup, ...] = ()
