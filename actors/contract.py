@@ -106,7 +106,7 @@ def try_(
 
 
 def _tried(one: ContractTerms, views: list[View]) -> tuple[Terms, list[tuple[Interval, int]]]:
-    """Return the terms for the period of the past intervals, and what they would have paid in each."""
+    """Apply a contract to a past run. Return its terms, and the payment that it would have made in each interval."""
     books = next((found for found in map(RegionIntervals.of, views) if found.resource(one.resources[0])), None)
     intervals = [] if books is None else books.scheduled()
     if books is None or not intervals:
@@ -304,7 +304,7 @@ def _submit(path: Path, address: str, chain: str, kind: str, content: bytes) -> 
 
 
 def printable(text: str) -> str:
-    """Return the text of another participant without characters that could hide a part of it on a terminal."""
+    """Make another participant's text safe to print. Control characters could hide a part of it on a terminal."""
     return "".join(character if character.isprintable() else "?" for character in text)
 
 

@@ -63,7 +63,7 @@ def origin(
 
 
 def _rows(view: View, region: str, owner: str, last: int) -> Iterator[Row]:
-    """Yield an owner's intervals in a region that it has certificates or withdrawals in."""
+    """Yield a row for each interval in which the owner has certificates or withdrawals in this region."""
     books, certificates = RegionIntervals.of(view), Certificates.of(view)
     if not any(certificates.records.items()):
         return

@@ -89,7 +89,7 @@ def _drive(prepared: Run, backend: Backend, progress: _Progress) -> None:
         asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, task.cancel)
         await task
 
-    # Ray reports killed processes on standard output. That is only for the result, so use standard error.
+    # Ray reports killed processes on standard output, which is reserved for the result. Redirect Ray's messages.
     with Events(prepared.folder.events, progress.event) as events, redirect_stdout(sys.stderr):
         events.add("run_started", scenario=prepared.scenario.name, config_hash=prepared.scenario.config_hash)
         asyncio.run(go())

@@ -28,7 +28,7 @@ _Series = Mapping[tuple[str, str], list[float]]
 
 
 def write_pypsa(case: Case, path: Path) -> tuple[str, ...]:
-    """Write `case` to a netCDF file if the path ends in .nc, otherwise to a folder. Return warnings about losses.
+    """Write `case` to a netCDF file if the path ends in .nc, otherwise to a folder. Return warnings about lost data.
 
     Each of the case's series must have a value at every time.
     """
@@ -119,7 +119,7 @@ def _limit_w(model: DcNetwork, branch: int) -> int:
 
 
 def _units(case: Case) -> tuple[dict[str, _Row], dict[str, _Row]]:
-    """Return the generators, and the links with the converters. A unit with a piecewise cost has one for each piece."""
+    """Return the rows of generators and of links. Converters become links. Each piece of a unit's cost gets a row."""
     grid, series = case.grid, _series(case)
     cost_of = {cost.resource: cost for cost in case.costs}
     converter_of = {converter.id: converter for converter in grid.converters}

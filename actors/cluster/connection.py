@@ -85,7 +85,7 @@ def connected(address: str | None) -> Iterator[None]:
     connect(address)
     take_back_signals()
     try:
-        # Ray reports killed processes on standard output. That is only for the result, so use standard error.
+        # Ray reports killed processes on standard output, which is reserved for the result. Redirect Ray's messages.
         with redirect_stdout(sys.stderr):
             yield
     finally:

@@ -40,7 +40,7 @@ _NEVER_S = -1
 
 
 class Fleet:
-    """The devices of a plan. They verify all instructions from the genesis of their region's chain."""
+    """The devices of a plan. They verify all instructions, and trust only the genesis of their region's chain."""
 
     def __init__(self, plan: FleetPlan, genesis: Genesis) -> None:
         self._plan = plan

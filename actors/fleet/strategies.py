@@ -22,7 +22,7 @@ The scenario names the class, the units, and the arguments of `__init__`:
         class: bidding:MarkUp
         parameters: {step: 2}
 
-Each unit has an object of its own, which can keep anything in its attributes. For choices by chance use `unit.random`:
+Each unit has an object of its own, which can keep anything in its attributes. For random choices, use `unit.random`:
 then a run has the same offers in one process and on Ray. A run that continues after an interruption repeats all earlier
 calls with the same results, which brings every object back to its state.
 """
@@ -102,8 +102,8 @@ class Strategy(Protocol):
 class UserStrategy:
     """An object of a user's class. An error in its code becomes a FleetError that names file, line, unit and interval.
 
-    A module beside the scenario runs anew for each object. Units therefore share no variables, in one process as on
-    Ray.
+    A module beside the scenario runs anew for each object. Units therefore share no variables, even if they run in the
+    same process.
     """
 
     def __init__(self, given: PlannedStrategy) -> None:

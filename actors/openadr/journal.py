@@ -47,8 +47,8 @@ class Journal:
         return [one for own in self._objects.values() for one in own.values()]
 
     def write(self, change: Json) -> None:
-        """Store a new or changed object, or the note that it is deleted. Raises Problem or OSError if it is full."""
-        # The node stops when the disk is full, so clients cannot use the last part of it.
+        """Store a new or changed object, or record its deletion. Raises Problem or OSError if the disk is full."""
+        # A full disk would stop the node, so clients must leave some space free.
         if shutil.disk_usage(self._file.fileno()).free < FREE_BYTES:
             raise Problem(507, "the server's disk is almost full; try again later")
         line = json.dumps(change, separators=(",", ":")).encode() + b"\n"

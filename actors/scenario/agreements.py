@@ -1,6 +1,7 @@
 """The contracts of a scenario: those in its file, and those that follow from its communities and events.
 
-If a contract names a group of households as a side and as the resource, each household of the group has one.
+A contract can name a group of households as its payer or payee, and as its resource. Each household of the group then
+gets its own copy of the contract.
 """
 
 from __future__ import annotations

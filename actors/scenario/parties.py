@@ -64,7 +64,7 @@ class Community(Strict):
 
 
 class Event(Strict):
-    """A call to use less energy. Each household of a group gets a premium for what it uses less than usual."""
+    """A call to use less energy. Each household of a group gets a premium for using less than usual."""
 
     caller: Name
     """The organization that pays the premium."""

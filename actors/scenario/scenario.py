@@ -96,7 +96,7 @@ class FaultKind(StrEnum):
     BYZANTINE = "byzantine"
     """An organization's validators sign contradicting votes from this interval on."""
     FALSE_BILLS = "false_bills"
-    """All validators of a region state only a part of the withdrawn energy in bills, from this interval on."""
+    """All validators of a region bill only a part of the withdrawn energy, from this interval on."""
     LYING_METERS = "lying_meters"
     """Some meters send old or impossible values, count backwards, or sign with a wrong key."""
     SLOW_METERS = "slow_meters"

@@ -39,8 +39,8 @@ def scheduled_lmp(
 ) -> PricedDemand:
     """Return the price of electricity in an area, and the demand for it, from the schedules of its resources.
 
-    `electric_shares` has the share of each resource (see `coordinator.market.sites.electric_shares`). Resources without
-    a share have electricity.
+    `electric_shares` has the share of each resource (see `coordinator.market.sites.electric_shares`). A resource that
+    is not listed counts as fully electric.
     """
     electric = [
         row for row in rows if electric_shares.get(row.resource, 1.0) and not row.resource.startswith(CONVERTER)

@@ -25,7 +25,7 @@ from coordinator.ledger.formats.codec import INT64_MAX, INT64_MIN
 LENGTH_MAX = 1_000
 _DEPTH_MAX = 32
 _OPERATIONS_MAX = 100
-"""The most operations that can contain each other, as in `1 + 2 + 3`. Python itself reads at most 200 parentheses."""
+"""Maximum number of levels of operations; `1 + 2 + 3` has two. Python itself reads at most 200 parentheses."""
 _TOKEN = re.compile(r"\s*(?:(\d+)|([A-Za-z_]\w*)|(\|\||&&|[<>=!]=|[-+*/%<>!?:()]))", re.ASCII)
 _NAME = re.compile(r"[a-z][a-z0-9_]{0,31}", re.ASCII)
 _COMPARED = ("<", "<=", ">", ">=", "==", "!=")

@@ -13,7 +13,7 @@ lot/<interval><resource>                  Lot: the certificates of a unit for an
 held/<interval><owner> 0x00 <resource>    what an owner holds of a lot, in 8 bytes
 used/<interval><resource>                 the withdrawal of a meter that is covered by claims, in 8 bytes
 
-Meters can correct themselves later. Therefore a part of each lot stays in reserve until readings are too late to count.
+Late readings can correct a bill. A part of each lot therefore stays in reserve until the deadline for late readings.
 A correction takes missing energy from there first, and then from the unit's owner. Certificates that nobody has claimed
 by then expire.
 """
@@ -60,7 +60,7 @@ class Totals(Record):
 
 @dataclass(frozen=True, slots=True)
 class Lot(Record):
-    """The certificates of a unit for an interval. `short_wh` was sold or claimed, but a correction shows it missing."""
+    """The certificates of a unit for an interval. `short_wh` was sold or claimed, but proved not to be produced."""
 
     owner: str
     kind: str

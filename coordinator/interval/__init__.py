@@ -34,7 +34,7 @@ Steps
     region, hub    TIES      meter readings at the region's ends of tie-lines
     region, hub    ACCEPT    the region's consent to its part of the settlement of metered exchange
     region, hub    REPAY     the region's consent to settle the balance of its collateral account at the hub
-    region         SUSPECTS  meters that show too little, once a day
+    region         SUSPECTS  once a day: meters that show too little
     At any time:
     region to hub  OUTAGE    an end of a tie-line is open, or closed again, from an interval on
 

@@ -44,7 +44,7 @@ class ComponentBalance:
     ) -> ComponentBalance:
         """Create the rows from the component of each step, and from the components at the two ends of each link.
 
-        The component of a step at a converter is `components`. `converted` has its entries.
+        `step[i] == components` marks a step at a converter. The entries of such steps come from `converted`.
         """
         steps, joining = len(step), np.flatnonzero(link_from != link_to)
         at_bus = np.flatnonzero(step < components)

@@ -5,8 +5,9 @@ each of the first views, the five processes are divided into two groups. For DIV
 first message of a view, messages of this view do not cross between the groups. This time is longer than the timeouts of
 the view.
 
-Leaders take turns, as in the product. The scenarios do not vary the leaders, but the validator that runs twice. It does
-not matter which of its two processes is which. If two scenarios differ only in this, only one of them is run.
+Leaders take turns, as in the product. The order of the leaders is fixed, and each scenario chooses which validator runs
+twice. It does not matter which of its two processes is which. If two scenarios differ only in this, only one of them is
+run.
 
     python -m coordinator.simulation.twins [--views 4] [--sample N] [--seed S] [--start I] [--stop J]
 """

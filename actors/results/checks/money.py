@@ -1,7 +1,7 @@
 """Checks of the money: is everything paid for, and do payments sum to zero?
 
-The amounts are computed again from the schedules, readings and agreements on the chains. The rules are those of
-`bill_rules` and `transfer_rules`, never the functions that made the run.
+The amounts are computed again from the schedules, readings and agreements on the chains. The checks use `bill_rules`
+and `transfer_rules`, never the functions that computed the amounts during the run.
 """
 
 from __future__ import annotations
@@ -70,7 +70,7 @@ class MoneyChecks:
             self._certificates(region, history)
 
     def _contracts(self, region: RegionHistory, history: Mapping[Interval, Settled]) -> None:
-        """Check what each contract has paid, or has not, against its terms, the bills and the schedules."""
+        """Check that each contract has paid the amount that follows from its terms, the bills and the schedules."""
         contracts, books = RegionContracts.of(region.view), RegionIntervals.of(region.view)
         known = contracts.all()
         for interval in history:
@@ -88,7 +88,7 @@ class MoneyChecks:
     def _certificates(self, region: RegionHistory, history: Mapping[Interval, Settled]) -> None:
         """Check that renewable units have certificates for their metered injection, and that no others exist.
 
-        The chain forgets certificates once their meters can no longer correct themselves.
+        The chain forgets certificates once late readings can no longer correct them.
         """
         certificates, books = Certificates.of(region.view), RegionIntervals.of(region.view)
         issued_wh = {place: lot.issued_wh for place, lot in certificates.lots().items()}

@@ -59,7 +59,7 @@ class Check:
 
 @dataclass(frozen=True, slots=True)
 class ChainProof:
-    """The audit of a chain, and the organizations with the same block at the height that all of them have."""
+    """The audit of a chain, and the organizations whose ledgers agree at the greatest common height."""
 
     chain: str
     role: str

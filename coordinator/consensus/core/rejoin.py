@@ -35,8 +35,8 @@ def begin(state: State, nonce: int) -> None:
 def resume(state: State) -> None:
     """Ask the peers for their views.
 
-    After a further restart, the nonce stays the same. A late reply to it was also sent after the loss, so it still
-    counts.
+    After a further restart, the nonce stays the same. A reply from before that restart still counts, because the peer
+    sent it after the records were lost.
     """
     assert state.rejoin_nonce is not None, "only a node that lost records asks"
     state.rejoin = Rejoin(state.rejoin_nonce, {}, state.now_ns)
@@ -53,7 +53,7 @@ def begin_next_epoch(state: State, must_ask: bool) -> None:
 
     Before the loss, this node may have been the first to know that the old epoch was over, and may have voted in view 1
     of the next one. It cannot have voted in a later view or epoch, because these begin only after a quorum has voted in
-    view 1. Too few validators would then have been left in the old epoch to answer this node. If a quorum has answered,
+    view 1. If that had happened, no quorum could have answered this node from the old epoch. If a quorum has answered,
     the floor in the next epoch is therefore 1, and later epochs need none.
 
     This argument needs the same validators in both epochs. If they differ, or if a quorum has not answered yet, this

@@ -54,7 +54,7 @@ class Request:
 
 @dataclass(slots=True)
 class Rejoin:
-    """The questions of a validator that may have lost records of its votes: it asks all peers for their views.
+    """A request for the views of all peers. A validator sends it if it may have lost records of its votes.
 
     Requests and replies contain `nonce`, so that old replies do not count. `views` has the replies by peer.
     """
@@ -96,7 +96,7 @@ class State:
         self.stored_payloads: dict[bytes, None] = {}
         self.rejoin: Rejoin | None = None
         self.rejoin_nonce: int | None = None
-        """The nonce of `rejoin`. It stays, because the next epoch may need it again. None if no vote can be missing."""
+        """The nonce of `rejoin`, kept because the next epoch may need it again. None if no vote can be missing."""
         self.rejoin_next_epoch_too = False
         self.later_votes: list[VoteRecord] = []
         """Votes from the journal for later epochs, which this node had entered before a crash and will enter again."""
@@ -181,7 +181,7 @@ class State:
 
         Two views do not count, because two are open at any time even in a healthy network. Only a new finalization
         resets the delay. Source: rule 6 of TON (T0 * alpha^(views since last finality)). TON 4.2 calls it a bug to
-        reset the delay for anything less.
+        reset the delay without a finalization.
         """
         deltas = self.config.deltas_ns
         since = views_without_finality(self)

@@ -1,4 +1,4 @@
-"""Looks for meters that show too little once a day, and estimates their energy in bills.
+"""Searches once a day for meters that show too little, and estimates their energy in bills.
 
 Validators compute the finding with floats, so a quorum must sign it (`conduct/suspects.py`). Everything that follows is
 computed in integers. Anyone with the readings can repeat it:
@@ -154,8 +154,8 @@ class SuspectSearch:
     def due(self, view: View, time_ms: int) -> tuple[Interval, Suspects] | None:
         """Return the next statement about suspects, and the last interval that it uses, or None.
 
-        It is due once the readings of a period must have arrived, if it changes the list of suspects. While others do
-        not sign it, it is computed again for each gate, because late readings may change it.
+        A statement is due after the deadline for a period's readings, but only if the list of suspects has changed.
+        While others do not sign it, it is computed again for each gate, because late readings may change it.
         """
         books = RegionIntervals.of(view)
         rules, gate = books.suspects.rules, books.gate

@@ -1,7 +1,7 @@
-"""Agreements: what several participants do together. It is done as soon as all of them have accepted the same text.
+"""Agreements between several participants. An agreement takes effect once all of them have accepted the same text.
 
-One party proposes the agreement, and the others accept it by its id. A module of the chain then carries it out. Until
-then it is stored, but not for longer than its parties have said.
+One party proposes the agreement, and the others accept it by its id. A module of the chain then carries it out. The
+chain stores the proposal until all parties have accepted it or it expires.
 
 Key                    entry
 agreement/<id>         Proposal
@@ -123,7 +123,7 @@ def drop_impossible(view: View, signer: str, wanted: bytes) -> None:
 
 
 def drop_expired(view: View, time_ms: int, most: int = 1000) -> None:
-    """Forget proposals that can no longer be accepted, but only so many that they do not delay the block."""
+    """Delete expired proposals. `most` limits their number, so that this work does not delay the block."""
     for key, _ in islice(view.items(_EXPIRY), most):
         expiry, wanted = key[len(_EXPIRY) :][:8], key[len(_EXPIRY) + 8 :]
         if int.from_bytes(expiry, "big") >= time_ms:

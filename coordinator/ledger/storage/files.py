@@ -41,7 +41,7 @@ def create_private(path: Path, data: bytes) -> None:
 
 
 def write_replacement(path: Path, data: bytes) -> int:
-    """Write a file's new content to a second file, and return that file open.
+    """Write a file's new content to a second file, and return its open file descriptor.
 
     `install_replacement` then puts it in place of the first one.
     """

@@ -10,8 +10,8 @@ each final block, and the guard forgets the votes up to it.
 
 Each vote is written to the guard and to the journal before it is sent. At that moment only the journal is forced to the
 disk (fsync). The guard follows with the next final block (`sync`). When a node starts, it copies votes from the journal
-that the guard lacks. A killed process therefore loses no vote, and a power failure loses one only together with the
-journal.
+that the guard lacks. A killed process therefore loses no vote. A power failure loses a vote only if the journal is lost
+too.
 
 The file begins with the chain's id, the public key and the floor. A record with a checksum follows for each vote.
 Incomplete records at the end are dropped. Any other damage, or a missing file, raises GuardCorrupt, and the node does
@@ -224,7 +224,7 @@ def _check(vote: Vote, known: Sequence[Vote], floor: Round) -> None:
 def _is_torn(record: bytes, place: int) -> bool:
     """Return whether a record is incomplete: it is cut short, or its end was never written and contains only zeros.
 
-    The end is the checksum, or only its second part if the checksum lies in two sectors of the disk.
+    The end of a record is its checksum. If the checksum spans two disk sectors, only the part in the second one counts.
     """
     sector = SECTOR_SIZE - place % SECTOR_SIZE
     end = record[max(_RECORD.size, sector) :] or record[_RECORD.size :]

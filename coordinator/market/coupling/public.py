@@ -35,8 +35,8 @@ from topology.regions import Interconnection
 
 WATCH_MARGIN = 0.1
 """After an agreement, lines within this share of their limit become active flowgates for the next interval. Measured on
-days of five PGLib cases: the share of intervals with one round rises from 87.5-93.8 % to 92.7-99.0 %, traffic by up to
-a third."""
+days of five PGLib cases: the share of intervals with one round rises from 87.5-93.8 % to 92.7-99.0 %. Traffic grows by
+up to a third."""
 
 LAPLACIAN_LIMIT_FINE = 1 << 56
 TIE = -1
@@ -234,7 +234,7 @@ class PublicNetwork:
 
 
 def objection_margin(round_number: int) -> float:
-    """Return the margin below its limit within which a line is reported although it is not overloaded.
+    """Return the margin for objections: a line is reported once its flow comes this close to its limit.
 
     The margin is a share of the limit. It grows with the rounds, because later rounds are closer to the outcome: a line
     near its limit is then more likely to reach it. On congested grids without flowgates from earlier intervals, this

@@ -48,7 +48,7 @@ _AHEAD_BLOCKS = 16
 _RUN_BLOCKS, _RUN_BYTES = 4096, 16 * PAYLOAD_MAX
 """Limits on the blocks that one source may send before it sends a certificate for them: their number and size."""
 _IN_VAIN = 10
-"""After this multiple of `Pace.stalled_after_s` without a block, the node reads from any peer, validator or not.
+"""If no block arrives for `_IN_VAIN * Pace.stalled_after_s` seconds, the node reads from any peer, validator or not.
 
 The chain may have new validators that this node does not know yet. Any source is safe, because the node verifies every
 block."""

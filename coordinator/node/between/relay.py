@@ -142,7 +142,7 @@ _KINDS = {
 
 
 def _patience_s(host: FinalChain) -> float:
-    """Return the shortest time that a node waits for the node whose turn is before its own."""
+    """Return the minimum time that a node waits for the previous node to take its turn."""
     pace = host.pace
     each_ms = max(pace.heartbeat_ms, pace.minimum_interval_ms)
     return (_PATIENCE_DELAYS * pace.delay_ms + _PATIENCE_HEARTBEATS * each_ms) / 1000

@@ -1,4 +1,4 @@
-"""Tracks one chain's batches of meter readings: those that this node has, that blocks need, and that it must fetch.
+"""Tracks one chain's batches of meter readings, and fetches a batch if a block needs it and this node lacks it.
 
 A transaction commits to each batch by the Merkle root of its readings. A validator that receives the transaction
 fetches the batch from the node that signed the transaction. It proposes the transaction only once it has the batch. It

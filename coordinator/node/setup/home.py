@@ -56,8 +56,8 @@ class Pace(Strict):
     delay_ms: Annotated[int, Field(ge=1, le=60_000)] = 250
     """The network delay from which timeouts are derived."""
     heartbeat_ms: Annotated[int, Field(ge=0, le=3_600_000)] = 1_000
-    """How long a leader without transactions waits before it makes an empty block. Chains with a market need at most
-    1000, because their time limits count at most one second for each block."""
+    """How long a leader without transactions waits before it makes an empty block. Use at most 1000 on a chain with a
+    market: each block advances the market's timers by at most one second."""
     minimum_interval_ms: Annotated[int, Field(ge=0, le=60_000)] = 0
     block_transactions: Annotated[int, Field(ge=1, le=10_000)] = 500
 
@@ -190,7 +190,7 @@ _Loader.add_implicit_resolver("tag:yaml.org,2002:bool", re.compile(r"([Tt]rue|[F
 def _values(node: yaml.Node, known: dict[int, int]) -> int:
     """Return the number of values under a YAML node if aliases are written out. A few lines can describe billions."""
     if id(node) not in known:
-        known[id(node)] = _VALUES_MAX + 1  # This counts if the node contains itself.
+        known[id(node)] = _VALUES_MAX + 1  # A node that contains itself gets this count, and so exceeds the limit.
         parts = node.value if isinstance(node, yaml.CollectionNode) else ()
         children = (child for part in parts for child in (part if isinstance(part, tuple) else (part,)))
         known[id(node)] = 1 + sum(_values(child, known) for child in children)

@@ -1,4 +1,4 @@
-"""The modules that a node has for the state machines of its chains. The genesis document of a chain selects some.
+"""The state machine modules that a node can run. The genesis document of each chain selects some of them.
 
 Installed packages can add modules by entry points of the group `gridaccord.modules`, each of which names a `Module`.
 All validators of a chain need the same packages.

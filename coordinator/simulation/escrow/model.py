@@ -125,7 +125,7 @@ class Explorer:
             yield world, flying & ~mask
 
     def _shared(self, chain: Chain) -> Chain:
-        """Return the object that all chains equal to this one share."""
+        """Return the shared copy of a chain, so that equal chains are the same object."""
         if id(chain) in self._known:
             return chain
         shared = self._chains.setdefault(chain.snapshot(), chain)
