@@ -81,6 +81,7 @@ COMMANDS = {
     "serve": (OPERATE, "actors.serve"),
     "status": (OPERATE, "actors.serve"),
     "submit": (OPERATE, "actors.serve"),
+    "outcome": (OPERATE, "actors.serve"),
     "keys": (OPERATE, "actors.members"),
     "admit": (OPERATE, "actors.members"),
     "dismiss": (OPERATE, "actors.members"),

@@ -1,4 +1,4 @@
-"""`gridaccord init`, `serve`, `status` and `submit`: the commands for consortiums and nodes.
+"""`gridaccord init`, `serve`, `status`, `submit` and `outcome`: the commands for consortiums and nodes.
 
 gRPC is imported only where a command needs it, so that other commands start fast.
 """
@@ -9,6 +9,7 @@ import asyncio
 import datetime
 import hashlib
 import json
+import re
 from collections.abc import Awaitable, Callable, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
@@ -175,14 +176,39 @@ def submit(
     async def send(client: Client, opened: Home) -> None:
         genesis = opened.genesis(chain_of(opened, chain))
         whole = _sealed(kind, encoded, opened, genesis) if kind in SEALED_KINDS else encoded
-        reply = await submit_once(client, opened, genesis, kind, whole, key)
-        outcome = {"digest": reply.digest.hex(), "height": reply.height, "code": reply.code, "detail": reply.detail}
-        typer.echo(json.dumps(outcome) if as_json else f"{reply.digest.hex()}  final at height {reply.height}")
-        if reply.code:
-            typer.echo(f"error: not carried out: {reply.code}: {reply.detail}", err=True)
-            raise typer.Exit(1)
+        _show_outcome(await submit_once(client, opened, genesis, kind, whole, key), as_json)
 
     with_client(home, address, "gateway", send)
+
+
+def outcome(
+    home: HomePath,
+    digest: Annotated[str, typer.Argument(metavar="DIGEST", help="The digest that `submit` or `pay` printed first.")],
+    address: Address = "",
+    as_json: AsJson = False,
+) -> None:
+    """Show whether a transaction is final. The exit code is 0 only if the chain has carried it out."""
+    from coordinator.node.setup.errors import CallFailed
+
+    if not re.fullmatch("[0-9a-fA-F]{64}", digest):
+        raise ConfigurationError(f"{digest[:70]} is not a digest; give all 64 digits that `submit` or `pay` printed")
+
+    async def ask(client: Client, opened: Home) -> None:
+        for chain in (*opened.settings.chains, *opened.settings.follows):
+            reply = await client.outcome(opened.genesis(chain.name).chain_id, bytes.fromhex(digest))
+            if reply is not None:
+                return _show_outcome(reply, as_json)
+        raise CallFailed(f"transaction {digest} is not final on this node; it can become final until it expires")
+
+    with_client(home, address, "gateway", ask)
+
+
+def _show_outcome(reply: pb.SubmitReply, as_json: bool) -> None:
+    shown = {"digest": reply.digest.hex(), "height": reply.height, "code": reply.code, "detail": reply.detail}
+    typer.echo(json.dumps(shown) if as_json else f"{reply.digest.hex()}  final at height {reply.height}")
+    if reply.code:
+        typer.echo(f"error: not carried out: {reply.code}: {reply.detail}".removesuffix(": "), err=True)
+        raise typer.Exit(1)
 
 
 async def submit_once(
@@ -233,7 +259,7 @@ async def submit_once(
         again = f"repeat the command with --key {key}" if key else f"repeat the command only after height {until}"
         raise CallFailed(
             f"{error}; the transaction may still become final until height {until}: check this with"
-            f" `gridaccord prove {home.path} transaction {digest.hex()}`. If it is not final, {again}"
+            f" `gridaccord outcome {home.path} {digest.hex()}`. If it is not final, {again}"
         ) from None
 
 

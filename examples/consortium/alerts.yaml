@@ -13,7 +13,7 @@ groups:
       - alert: GridAccordAlert
         expr: gridaccord_alerts > 0
         for: 5m
-        annotations: {summary: "{{ $labels.instance }} will stop unless you act: `gridaccord status` names the remedy"}
+        annotations: {summary: "{{ $labels.instance }} needs attention: `gridaccord status` names the remedy"}
       - alert: GridAccordPeerMissing
         expr: gridaccord_peer_connected == 0
         for: 10m

@@ -1,12 +1,15 @@
-"""Conditions that an operator must act on before they stop the node. `status`, the log and the metrics show them."""
+"""Conditions that an operator must act on. `status`, the log and the metrics show them."""
 
 from __future__ import annotations
 
 import datetime
 import shutil
-from collections.abc import Collection
+from collections.abc import Collection, Iterator
 from pathlib import Path
 
+from coordinator.interval.chain.region import NAME as INTERVALS
+from coordinator.interval.chain.region import RegionIntervals
+from coordinator.interval.statements.topics import ALONE
 from coordinator.ledger.machine.registry import protocol
 from coordinator.node.chain.host import ChainHost
 from coordinator.node.setup.identity import Identity
@@ -14,6 +17,10 @@ from coordinator.node.setup.identity import Identity
 _CERTIFICATE_DAYS = 60
 _CLOCK_S = 5.0
 """Half of the difference at which validators no longer vote for each other's blocks."""
+BLOCKED_BLOCKS = 100
+"""A transaction that waits for more blocks counts as blocked."""
+_CLEARING_S = 60
+"""A gate can close at the start of its interval, so the schedule may be this late."""
 FREE_BYTES = 2 * 2**30
 """With less free space, the node warns that the disk is almost full."""
 
@@ -41,8 +48,29 @@ def alerts(
         found.append(f"the clock is {abs(ahead_s):,.0f} s {place} those of the other validators: synchronise it by NTP")
     if market_fault:
         found.append(f"the node signs no statements about market intervals: {market_fault}")
-    for host in hosts:
-        coming = protocol(host.durable_state.view).pending_version
-        if coming not in host.machine.versions:
-            found.append(f"chain {host.genesis.name} will soon use version {coming}: install the release that has it")
-    return found
+    return found + [f"chain {host.genesis.name} {alert}" for host in hosts for alert in _of_chain(host, now)]
+
+
+def _of_chain(host: ChainHost, now: datetime.datetime) -> Iterator[str]:
+    state = host.durable_state
+    coming = protocol(state.view).pending_version
+    if coming not in host.machine.versions:
+        yield f"will soon use version {coming}: install the release that has it"
+    signer, since = host.mempool.oldest or ("", state.header.height)
+    if state.header.height - since > BLOCKED_BLOCKS:
+        remedy = f"ask {signer} to check its sequence numbers, its readings and its allowance of bytes"
+        yield f"has not included a transaction that arrived at height {since:,}: {remedy}"
+    modules = host.genesis.content["modules"]
+    if isinstance(modules, dict) and INTERVALS in modules:
+        yield from _of_market(RegionIntervals.of(state.view), now)
+
+
+def _of_market(region: RegionIntervals, now: datetime.datetime) -> Iterator[str]:
+    """Yield an alert if a region has no schedule or is not coupled. With a stepper, the clock does not count."""
+    last, parameters = region.scheduled_topic, region.parameters
+    until_s = parameters.opens_s if last is None else last.interval.end_s
+    if not parameters.stepper and now.timestamp() > until_s + _CLEARING_S:
+        since = datetime.datetime.fromtimestamp(until_s, datetime.UTC).isoformat()
+        yield f"has had no schedule since {since}: check that owners make offers, and that the hub has new blocks"
+    elif last is not None and last.attempt == ALONE:
+        yield "cleared its last interval without the other regions: check its collateral and its connection to the hub"

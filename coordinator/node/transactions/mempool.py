@@ -49,6 +49,7 @@ class Mempool:
         self._on_release = on_release
         self._by_signer: dict[str, dict[int, tuple[bytes, SignedTransaction]]] = {}
         self._digests: dict[bytes, tuple[str, int]] = {}
+        """The signer of each transaction and the height at which it arrived, the oldest first."""
         self._in_blocks: dict[bytes, int] = {}
         self._held: set[bytes] = set()
         self._used_by: Counter[str] = Counter()
@@ -61,6 +62,11 @@ class Mempool:
 
     def __contains__(self, digest: bytes) -> bool:
         return digest in self._digests
+
+    @property
+    def oldest(self) -> tuple[str, int] | None:
+        """The signer of the oldest transaction and the height at which it arrived, or None if the queue is empty."""
+        return next(iter(self._digests.values()), None)
 
     def is_waiting(self, state: LedgerState) -> bool:
         """Return whether the next block could include a transaction that is in no block yet.
@@ -102,7 +108,7 @@ class Mempool:
             raise InvalidTransaction(f"the signature does not match the key of {transaction.signer} on this chain")
         self._make_room(transaction.signer, _room(signed))
         self._by_signer.setdefault(transaction.signer, {})[transaction.sequence] = (digest, signed)
-        self._digests[digest] = (transaction.signer, transaction.sequence)
+        self._digests[digest] = (transaction.signer, state.header.height)
         self._used_by[transaction.signer] += _room(signed)
         return True
 

@@ -213,6 +213,9 @@ def test_a_repeated_payment_with_the_same_key_is_made_once(running: Cluster) -> 
     assert json.loads(first.stdout) == json.loads(again.stdout)
     assert first.stderr.startswith(f"transaction {json.loads(first.stdout)['digest']}")
     assert balance() == before + 7
+    assert gridaccord("outcome", home, json.loads(first.stdout)["digest"], "--json").stdout == first.stdout
+    assert "is not final" in gridaccord("outcome", home, "0" * 64, check=False).stderr
+    assert "is not a digest" in gridaccord("outcome", home, "invoice-12", check=False).stderr
     other = gridaccord("submit", home, "transfer", content.replace("7", "8"), "--key", "invoice-12", check=False)
     assert "--key has the name of another transaction" in other.stderr
     assert (

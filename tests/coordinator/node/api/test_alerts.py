@@ -9,22 +9,35 @@ from typing import Any
 
 import pytest
 
-from coordinator.ledger.machine.genesis import start
+from coordinator.interval.chain.region import OFFERS
+from coordinator.interval.statements.schedules import Curve, Offers, Schedule, Scheduled
+from coordinator.interval.statements.topics import ALONE, Step, Topic
 from coordinator.node.api import alerts as module
 from coordinator.node.setup.identity import Identity
+from coordinator.node.transactions.mempool import Mempool
+from tests.coordinator.economy.economy_support import Region
+from tests.coordinator.interval.test_interval_region import FIRST, region, scheduled_region
 from tests.coordinator.ledger.support import Chain
+from tests.coordinator.node.transactions.test_mempool import queue_of
 
 NOW = datetime.datetime(2030, 1, 1, tzinfo=datetime.UTC)
 
 
-def alerts(folder: Path, *, days: int = 300, clock_ahead_s: float = 0.0, market_fault: str = "") -> list[str]:
-    chain = Chain()
-    state = start(chain.genesis, chain.machine)
-    host: Any = SimpleNamespace(
-        genesis=chain.genesis, machine=chain.machine, durable_state=state, clock_ahead_s=clock_ahead_s
-    )
+def alerts(
+    folder: Path,
+    chain: Chain | None = None,
+    queue: Mempool | None = None,
+    *,
+    days: int = 300,
+    clock_ahead_s: float = 0.0,
+    market_fault: str = "",
+    now_s: float = NOW.timestamp(),
+) -> list[str]:
+    chain = chain or Chain()
+    host: Any = SimpleNamespace(genesis=chain.genesis, machine=chain.machine, durable_state=chain.state)
+    host.clock_ahead_s, host.mempool = clock_ahead_s, queue or queue_of(chain)
     identity = Identity("alpha", "alpha", bytes(32), (), 1, NOW, NOW + datetime.timedelta(days=days))
-    return module.alerts(identity, [host], NOW, folder, market_fault)
+    return module.alerts(identity, [host], datetime.datetime.fromtimestamp(now_s, datetime.UTC), folder, market_fault)
 
 
 def test_a_healthy_node_has_no_alerts(tmp_path: Path) -> None:
@@ -40,3 +53,34 @@ def test_each_condition_has_a_sentence_with_the_remedy(tmp_path: Path, monkeypat
     monkeypatch.setattr(module, "FREE_BYTES", 2**80)
     (disk,) = alerts(tmp_path)
     assert "make room" in disk
+
+
+def test_a_blocked_transaction_names_its_signer(tmp_path: Path) -> None:
+    chain = Chain()
+    queue = queue_of(chain)
+    queue.add(chain.state, chain.pay("alice", "bob", 1, ahead=1))
+    for _ in range(module.BLOCKED_BLOCKS):
+        chain.make()
+    assert alerts(tmp_path, chain, queue) == []
+    chain.make()
+    (alert,) = alerts(tmp_path, chain, queue)
+    assert "arrived at height 0: ask alice" in alert
+
+
+def test_a_region_without_a_schedule(tmp_path: Path) -> None:
+    chain = scheduled_region(stepper="")
+    assert alerts(tmp_path, chain, now_s=FIRST.end_s + 5) == []
+    (alert,) = alerts(tmp_path, chain, now_s=FIRST.end_s + 300)
+    assert "has had no schedule since 1970-01-01T02:00:00+00:00" in alert
+    assert alerts(tmp_path, region(stepper=""), now_s=FIRST.start_s) == []
+    assert alerts(tmp_path, region(stepper=""), now_s=FIRST.end_s), "the market has never cleared"
+    assert alerts(tmp_path, scheduled_region()) == [], "a stepper closes gates whatever the time is"
+
+
+def test_a_region_that_clears_alone(tmp_path: Path) -> None:
+    alone = Region()
+    alone.chain.block((OFFERS, Offers(FIRST, (("load", Curve(0, ())),)).encode()), signer="bob")
+    alone.state(Topic(FIRST, Step.GATE), b"")
+    assert alone.state(Topic(FIRST, Step.SCHEDULE, ALONE), Schedule(0, (Scheduled("load", 0, 0),)).encode()) == ""
+    (alert,) = alerts(tmp_path, alone.chain)
+    assert "without the other regions" in alert

@@ -8,6 +8,8 @@ from pathlib import Path
 
 import pytest
 
+from actors.members import admit
+from coordinator.ledger.errors import StoreError
 from coordinator.ledger.storage.keys import load_key
 from coordinator.node.setup.certificates import authority_in
 from coordinator.node.setup.consortium import AssetSettings, Consortium, ConsortiumChain, create_consortium
@@ -54,6 +56,15 @@ def test_a_request_is_only_for_the_member_that_made_it(tmp_path: Path) -> None:
     for changes in ({"requests": other.requests}, {"name": "beta"}, {"validator_key": other.validator_key}):
         with pytest.raises(PeerRefused, match="asks for another name, role or key"):
             certify_member(authority, epsilon.model_copy(update=changes), NOW, 10)
+
+
+def test_admit_leaves_no_folder_if_it_fails_so_that_it_can_be_repeated(tmp_path: Path) -> None:
+    stopped = (Organization(name="alpha", address="127.0.0.1:1"),)
+    create_consortium(Consortium(name="one", organizations=stopped, chains=(CHAIN,)), tmp_path / "one", NOW)
+    create_member(tmp_path / "epsilon", Organization(name="epsilon", address="127.0.0.1:2"))
+    with pytest.raises(StoreError):
+        admit(tmp_path / "one" / "alpha", tmp_path / "epsilon" / MEMBER, output=tmp_path / "files")
+    assert not (tmp_path / "files").exists()
 
 
 def test_a_damaged_member_file_is_refused_by_name(tmp_path: Path) -> None:
