@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import time
+from contextlib import suppress
 from functools import cache
 from pathlib import Path
+from threading import Lock
 from typing import Annotated, Any
 
 from pydantic import Field
@@ -69,14 +71,20 @@ class BrokerConnection:
 
     def __init__(self, broker: Broker, folder: Path) -> None:
         self._mqtt = imported("paho.mqtt.client")
-        self._client = self._mqtt.Client(self._mqtt.CallbackAPIVersion.VERSION2)
+        self._broker, self._password = broker, _password(broker, folder) if broker.user else None
+        self._replacing = Lock()
         self._latest: dict[str, tuple[float, bytes]] = {}
         self._refusal = ""
         """The reason why the broker refused the last attempt to connect."""
+        self._connect()
+
+    def _connect(self) -> None:
+        broker = self._broker
+        self._client = self._mqtt.Client(self._mqtt.CallbackAPIVersion.VERSION2)
         if broker.tls:
             self._client.tls_set()
         if broker.user:
-            self._client.username_pw_set(broker.user, _password(broker, folder))
+            self._client.username_pw_set(broker.user, self._password)
         self._client.on_connect = self._on_connect
         self._client.on_message = self._on_message
         self._client.connect_async(*host_and_port(broker.address), keepalive=_KEEP_ALIVE_S)
@@ -93,13 +101,21 @@ class BrokerConnection:
 
     def publish(self, topic: str, payload: str) -> None:
         """Publish a message, and wait until the broker has it. Raises DeviceError."""
-        if not self._client.is_connected():
+        client = self._client
+        if not client.is_connected():
             # The library would keep the message and publish it later, when the instruction may have expired.
             raise DeviceError(f"{topic}: the broker is not connected{self._refusal}")
-        sent = self._client.publish(topic, payload, qos=1)
-        sent.wait_for_publish(_PUBLISHED_WITHIN_S)
-        if not sent.is_published():
-            raise DeviceError(f"{topic}: the broker did not confirm the message")
+        sent = client.publish(topic, payload, qos=1)
+        with suppress(RuntimeError):  # The library raises it if the connection has just broken.
+            sent.wait_for_publish(_PUBLISHED_WITHIN_S)
+            if sent.is_published():
+                return
+        # This client would repeat the message whenever the broker is back. Only a new one forgets it.
+        with self._replacing:
+            if client is self._client:
+                client.disconnect()
+                self._connect()
+        raise DeviceError(f"{topic}: the broker did not confirm the message")
 
     def _on_connect(self, client: Any, data: object, flags: object, reason: Any, properties: object) -> None:
         self._refusal = f": {reason}" if reason.is_failure else ""

@@ -9,8 +9,8 @@ devices:
       injected: {sunspec: {address: "127.0.0.1:7502"}}
     control: {sunspec: {address: "127.0.0.1:7502"}, lowest_w: 0, highest_w: 30000000, safe_w: 0}
     offer: {steps: [{power_w: 30000000, price_per_mwh: 1.50}]}
-  # A town: another program adds its meter readings to a file.
+  # A town: its meter publishes the register over MQTT.
   load-town:
     meters:
-      withdrawn: {csv: {file: ../../town.csv}}
+      withdrawn: {mqtt: {broker: {address: "127.0.0.1:7883"}, topic: town/register}}
     offer: {fixed_w: -20000000}

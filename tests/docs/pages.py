@@ -25,6 +25,7 @@ from pathlib import Path
 
 from actors.runner.ports import free_ports
 from benchmarks.processes import environment
+from tests.actors.gateway.mqtt_broker import mosquitto
 
 ROOT = Path(__file__).resolve().parents[2]
 DOCS = ROOT / "docs"
@@ -115,6 +116,8 @@ def walk(pages: Sequence[str], folder: Path, *, rewrite: bool = False) -> None:
     With `rewrite`, replace each line that differs by the most similar line of the real output.
     """
     steps = [block for page in pages for block in blocks(DOCS / f"{page}.md") if block.runs or block.file]
+    if any("mosquitto" in step.text for step in steps):
+        mosquitto()
     shutil.copytree(ROOT / "examples", folder / "examples", ignore=shutil.ignore_patterns("notebooks"))
     examples = {path: path.read_text(encoding="utf-8") for path in (folder / "examples").rglob("*.yaml")}
     texts = [*(step.text for step in steps), *examples.values()]

@@ -1,96 +1,42 @@
-"""A minimal MQTT 3.1.1 broker for tests. It forwards each message to all subscribers of its topic."""
+"""Runs the MQTT broker Mosquitto for tests."""
 
 from __future__ import annotations
 
-import socket
-import socketserver
-import threading
-from contextlib import suppress
+import os
+import shutil
+import subprocess
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
 
-_CONNECT, _PUBLISH, _SUBSCRIBE, _PING, _DISCONNECT = 1, 3, 8, 12, 14
+import pytest
 
-
-class Broker(socketserver.ThreadingTCPServer):
-    """Runs in a thread as long as the context is open. `retained` are sent to new subscribers with the retain flag."""
-
-    allow_reuse_address = daemon_threads = True
-
-    def __init__(self, port: int = 0) -> None:
-        super().__init__(("127.0.0.1", port), _Session)
-        self.address = f"127.0.0.1:{self.server_address[1]}"
-        self.retained: dict[str, bytes] = {}
-        self.received: list[tuple[str, bytes]] = []
-        self.sessions: list[_Session] = []
-        self.connect_code = 0
-        """The reply to a new client. 5 means that it is not authorized."""
-
-    def __enter__(self) -> Broker:
-        threading.Thread(target=self.serve_forever, args=(0.05,), daemon=True).start()
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        self.shutdown()
-        for session in self.sessions:
-            with suppress(OSError):
-                session.connection.shutdown(socket.SHUT_RDWR)
-        self.server_close()
-
-    def publish(self, topic: str, payload: bytes) -> None:
-        """Send a message to the topic's subscribers."""
-        for session in self.sessions:
-            if topic in session.topics:
-                session.send(_PUBLISH << 4, _text(topic) + payload)
+SEARCH_PATH = f"{os.environ['PATH']}:/usr/sbin"
+"""Debian installs the broker in a folder that only root has in its path."""
 
 
-class _Session(socketserver.StreamRequestHandler):
-    server: Broker
-
-    def setup(self) -> None:
-        super().setup()
-        self.topics: set[str] = set()
-        self.server.sessions.append(self)
-
-    def handle(self) -> None:
-        while header := self.rfile.read(1):
-            size = shift = 0
-            while True:
-                (byte,) = self.rfile.read(1)
-                size, shift = size | (byte & 127) << shift, shift + 7
-                if byte < 128:
-                    break
-            if header[0] >> 4 == _DISCONNECT:
-                return
-            self._answer(header[0], self.rfile.read(size))
-
-    def _answer(self, header: int, body: bytes) -> None:
-        kind = header >> 4
-        if kind == _CONNECT:
-            self.send(0x20, bytes([0, self.server.connect_code]))
-        elif kind == _PING:
-            self.send(0xD0, b"")
-        elif kind == _SUBSCRIBE:
-            topic, _ = _take(body[2:])
-            self.topics.add(topic)
-            self.send(0x90, body[:2] + b"\1")
-            if topic in self.server.retained:
-                self.send(_PUBLISH << 4 | 1, _text(topic) + self.server.retained[topic])
-        elif kind == _PUBLISH:
-            topic, payload = _take(body)
-            if header & 6:
-                self.send(0x40, payload[:2])
-                payload = payload[2:]
-            self.server.received.append((topic, payload))
-            self.server.publish(topic, payload)
-
-    def send(self, header: int, body: bytes) -> None:
-        assert len(body) < 128
-        self.wfile.write(bytes([header, len(body)]) + body)
+def mosquitto() -> str:
+    """Return the path of the broker. Skip the test if it is not installed; `.ci/run` insists on it."""
+    found = shutil.which("mosquitto", path=SEARCH_PATH)
+    if found is None or shutil.which("mosquitto_pub") is None:
+        pytest.skip("there is no MQTT broker; install the packages mosquitto and mosquitto-clients")
+    return found
 
 
-def _text(text: str) -> bytes:
-    return len(text).to_bytes(2, "big") + text.encode()
+@contextmanager
+def broker(folder: Path, port: int, *, is_open: bool = True) -> Iterator[subprocess.Popen[str]]:
+    """Run a broker, and kill it at the end. It accepts clients without a password if it `is_open`."""
+    settings = folder / "mosquitto.conf"
+    settings.write_text(f"listener {port} 127.0.0.1\nallow_anonymous {str(is_open).lower()}\n", encoding="utf-8")
+    with subprocess.Popen([mosquitto(), "-c", settings], stderr=subprocess.PIPE, text=True) as process:
+        try:
+            assert any("running" in line for line in process.stderr or ()), "the broker did not start"
+            yield process
+        finally:
+            process.kill()
 
 
-def _take(body: bytes) -> tuple[str, bytes]:
-    size = int.from_bytes(body[:2], "big")
-    return body[2 : 2 + size].decode(), body[2 + size :]
+def publish(port: int, topic: str, message: str, *options: str) -> None:
+    """Publish a message as a meter would."""
+    address = f"mqtt://127.0.0.1:{port}/{topic}"
+    subprocess.run(["mosquitto_pub", "-L", address, "-q", "1", "-m", message, *options], check=True)

@@ -1,8 +1,9 @@
-"""Adapters read meters and set devices: CSV files, a real MQTT client, and a simulated inverter over Modbus TCP."""
+"""Adapters read meters and set devices: CSV files, a real MQTT broker, and a simulated inverter over Modbus TCP."""
 
 from __future__ import annotations
 
 import os
+import signal
 import subprocess
 import sys
 import time
@@ -13,10 +14,10 @@ import pytest
 
 from actors.gateway.adapter import DeviceError
 from actors.gateway.csv_file import CsvSettings
-from actors.gateway.mqtt import MqttSettings
+from actors.gateway.mqtt import MqttSettings, MqttTopic
 from actors.gateway.sunspec import SunSpecSettings
 from actors.runner.ports import free_ports
-from tests.actors.gateway.mqtt_broker import Broker
+from tests.actors.gateway.mqtt_broker import broker, publish
 
 ROOT = Path(__file__).resolve().parents[3]
 
@@ -64,34 +65,40 @@ def test_set_points_are_added_to_a_csv_file(tmp_path: Path) -> None:
     assert [line.split(",")[1] for line in lines] == ["5", "-7"]
 
 
-def test_mqtt_reads_fresh_messages_only_and_survives_a_lost_broker(tmp_path: Path) -> None:
-    with Broker() as broker:
-        broker.retained["meter"] = b"1"
-        meter = MqttSettings.model_validate({"broker": {"address": broker.address}, "topic": "meter", "unit": "kWh"})
-        reader, writer = meter.connect(tmp_path), meter.model_copy(update={"topic": "power"}).connect(tmp_path)
-        soon(lambda: writer.write(-5_000))
-        assert ("power", b"-5000") in broker.received
+def topic(folder: Path, port: int, name: str) -> MqttTopic:
+    return MqttSettings.model_validate({"broker": {"address": f"127.0.0.1:{port}"}, "topic": name}).connect(folder)
+
+
+def test_mqtt_reads_fresh_messages_only_and_survives_a_lost_broker(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (port,) = free_ports(1)
+    with broker(tmp_path, port) as process:
+        publish(port, "meter", "1", "--retain")
+        meter, other, power, expired = (topic(tmp_path, port, name) for name in ("meter", "other", "power", "expired"))
+        soon(lambda: power.write(5_000))
+        assert soon(power.read) == 5_000
         with pytest.raises(DeviceError, match="no message within 60 s"):
-            reader.read()
-        broker.publish("meter", b"12.5")
-        assert soon(reader.read) == 12_500
-        port = broker.server_address[1]
-    with pytest.raises(DeviceError):
-        writer.write(1)
-    with Broker(port) as broker:
-        soon(lambda: writer.write(7))
-        assert soon(reader.read) == 12_500
-        while not any("meter" in session.topics for session in broker.sessions):
-            time.sleep(0.05)
-        broker.publish("meter", b"13")
-        while reader.read() != 13_000:
-            time.sleep(0.05)
+            meter.read()
+        publish(port, "meter", "12500")
+        assert soon(meter.read) == 12_500
+        process.send_signal(signal.SIGSTOP)
+        with monkeypatch.context() as patch, pytest.raises(DeviceError, match="did not confirm"):
+            patch.setattr("actors.gateway.mqtt._PUBLISHED_WITHIN_S", 0.2)
+            expired.write(1)
+    with broker(tmp_path, port):
+        soon(lambda: power.write(7))
+        publish(port, "other", "13")
+        assert soon(other.read) == 13
+        time.sleep(0.5)
+        with pytest.raises(DeviceError, match="no message"):
+            expired.read()  # A set point must not arrive after its time.
 
 
 def test_mqtt_says_why_the_broker_refuses_a_connection(tmp_path: Path) -> None:
-    with Broker() as broker:
-        broker.connect_code = 5
-        adapter = MqttSettings.model_validate({"broker": {"address": broker.address}, "topic": "x"}).connect(tmp_path)
+    (port,) = free_ports(1)
+    with broker(tmp_path, port, is_open=False):
+        adapter = topic(tmp_path, port, "x")
         problem = ""
         while "Not authorized" not in problem:
             with pytest.raises(DeviceError, match="the broker is not connected") as refused:

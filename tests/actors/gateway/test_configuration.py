@@ -53,10 +53,14 @@ def test_the_example_fits_its_chain(consortium: Path) -> None:
         ("chain: valley", "chain: hub", "the chain hub is no region"),
         ("chain: valley", "chain: hill", "does not validate the chain hill, so it has no readings; choose one of hub"),
         ("injected:", "produced:", "produced is no register; use injected, withdrawn, or withdrawn.POINT"),
-        ("{csv: {file: ../../town.csv}}", "{}", "meters.withdrawn: give exactly one of csv, mqtt, sunspec"),
         (
-            "file: ../../town.csv}",
-            f"file: x}}, public_key: {'a' * 64}",
+            '{mqtt: {broker: {address: "127.0.0.1:7883"}, topic: town/register}}',
+            "{}",
+            "meters.withdrawn: give exactly one of csv, mqtt, sunspec",
+        ),
+        (
+            "topic: town/register}",
+            f"topic: x}}, public_key: {'a' * 64}",
             "the chain does not have this key; register it",
         ),
         ('"127.0.0.1:7502"', "here", "'here' is no address; give HOST:PORT"),
