@@ -68,8 +68,10 @@ def billed_wh(street: Street, rules: SuspectRules) -> dict[str, int | None]:
     return {meter: shown + shares.get(meter, 0) for meter, shown in known.items()}
 
 
-def energy_wh(points_wh: Sequence[int | None], scheduled_w: int, duration_s: int) -> int:
+def energy_wh(points_wh: Sequence[int | None], scheduled_w: int, duration_s: int, distrust_per_mille: int = 0) -> int:
     """Return the energy of a resource from that of its metering points. None means that a point lacks a reading."""
+    if points_wh:
+        scheduled_w -= floor(abs(scheduled_w) * Fraction(distrust_per_mille, 1000))
     most_wh, scheduled_wh = (Fraction(power_w * duration_s, 3600) for power_w in (_MOST_W, scheduled_w))
     known_wh = [point_wh for point_wh in points_wh if point_wh is not None and abs(point_wh) <= most_wh]
     if known_wh:

@@ -31,7 +31,8 @@ def check_energy(check: Check, chain: ChainFile, region: RegionHistory, from_s: 
             own = points.get(name, ())
             points_wh = [_point_wh(point, billed) for point in own]
             row, bill = latest[interval, name]
-            miss = abs(row.energy_wh - energy_wh(points_wh, position.power_w, interval.duration_s))
+            expected_wh = energy_wh(points_wh, position.power_w, interval.duration_s, position.distrust_per_mille)
+            miss = abs(row.energy_wh - expected_wh)
             used = [device for point in own for meter in point for device in sources.get(meter, (meter,))]
             if not miss or meters.registers.last_height(used, interval) <= bill.readings_height:
                 check.add_deviation(miss, interval, region.name, name)

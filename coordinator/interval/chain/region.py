@@ -436,11 +436,12 @@ def _set_schedule(books: RegionIntervals, topic: Topic, message: bytes) -> None:
         curve = offers[row.resource]
         if not curve.lowest_w <= row.power_w <= curve.highest_w:
             raise Rejected("beyond_offer", f"{row.resource}: {row.power_w} W is outside its offer")
-    prefix = interval.encode()
+    prefix, scores = interval.encode(), books.scores
     for row in schedule.rows:
         offer = books.records.find(_OFFER + prefix + row.resource.encode(), OwnOffer)
         assert offer is not None, "the schedule has the resources with offers"
-        position = Position(row.power_w, row.price, offer.owner, offer.curve.highest_w)
+        distrust = scores.distrust_per_mille(offer.owner, row.resource)
+        position = Position(row.power_w, row.price, offer.owner, offer.curve.highest_w, distrust_per_mille=distrust)
         books.records.put(_SCHEDULE + prefix + row.resource.encode(), position.encode())
         books.records.delete(_OFFER + prefix + row.resource.encode())
     if schedule.transfer:

@@ -116,6 +116,7 @@ class Position(Record):
 
     Bills are for the `owner` at the time of the schedule. `available_w` is the highest injection that was offered.
     `version` is 0 if there is no bill. `credited` is the total that all versions have paid, in micro-units.
+    `distrust_per_mille` follows from the scores at the time of the schedule.
     """
 
     power_w: Int64
@@ -127,6 +128,12 @@ class Position(Record):
     substituted: bool = False
     credited: Int64 = 0
     estimated_wh: Int64 = 0
+    distrust_per_mille: Uint32 = 0
+
+    @property
+    def substitute_w(self) -> int:
+        """The power that replaces missing readings. With a low score, it injects less or withdraws more."""
+        return self.power_w - abs(self.power_w) * self.distrust_per_mille // 1000
 
     def energy_wh(self, duration_s: int) -> tuple[int, int]:
         """Return the larger one of scheduled and metered energy, and the part that was not delivered as agreed.

@@ -14,7 +14,8 @@ New hashes of an owner replace its earlier ones. The region makes no schedule wh
 that does not open its offers in time pays a penalty, and the interval goes on without these offers. Without the
 penalty, an owner could read the offers of others and then decide whether its own ones count. For the same
 reason it can open only one offer for each resource, and owes a penalty that its account does not cover. An agent can
-make offers for the owner. Offers for any other resource do not count.
+make offers for the owner. Offers for any other resource do not count, nor do offers to sell for an owner whose score is
+too low.
 """
 
 from __future__ import annotations
@@ -90,6 +91,11 @@ def _on_open(context: Context, content: bytes) -> None:
         if context.records.get(key) is not None:
             raise Rejected("opened", f"{name[:60]}: another offer is open already, and only the first one counts")
         context.records.put(key, b"\x01")
+    # The signer's score was checked with the seal, but only now it is known for whom the signer sells.
+    scores = RegionIntervals(context).scores
+    customers = {name: one.owner for name, one in resources.items() if one is not None and one.owner != owner}
+    excluded = {name for name, customer in customers.items() if scores.score(customer) < scores.least}
+    curves = tuple((name, curve) for name, curve in curves if name not in excluded or curve.highest_w <= 0)
     put_offers(RegionIntervals(context), owner, replace(opened.offers, curves=curves))
     _put_hashes(context, interval, owner, tuple(one for one in hashes if one != opened.hash))
 

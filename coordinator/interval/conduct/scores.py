@@ -1,7 +1,7 @@
 """The score of each owner: the share of its energy that is delivered, measured and paid as agreed, in thousandths.
 
 Each resource has a score of its own too, which shows the owner which resources lower the owner's score. It does not
-depend on payment, and has no consequences.
+depend on payment. The lower one of both scores sets the substitute for missing readings.
 
 The score is a mean over days. Each day counts a tenth less than the one after it, so an owner regains a good score with
 time. Bills are deleted after a while, so the chain keeps what each owner has lost.
@@ -25,6 +25,8 @@ BEST = 1000
 PPM = 10**6
 CONVICTED_PPM = PPM // 2
 """A convicted validator has lost at least this share."""
+_TRUSTED = 900
+"""From this score on, the whole schedule replaces missing readings."""
 _DAY_S, _DAYS = 86_400, 10
 _LEAST, _LOST = b"least_score", b"lost/"
 
@@ -81,6 +83,10 @@ class RegionScores:
     def score(self, owner: str) -> int:
         """Return the score of an owner, from 0 to 1000."""
         return BEST - min(self._lost_ppm(owner) * BEST // PPM, BEST)
+
+    def distrust_per_mille(self, owner: str, resource: str) -> int:
+        """Return the share of the schedule by which the substitute for missing readings is worse for the owner."""
+        return max(0, _TRUSTED - min(self.score(owner), self.score(resource_entry(resource))))
 
     def lose(self, owner: str, share_ppm: int, interval: Interval) -> None:
         """Count a share of an owner's energy in an interval as lost. A negative share corrects an earlier one."""

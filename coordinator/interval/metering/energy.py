@@ -15,7 +15,8 @@ points.
 
 A point is not usable if it lacks a reading or its energy is implausible. If one of n points is not usable, one n-th of
 the resource's scheduled energy replaces the energy of this point. If no point is usable, the scheduled energy replaces
-the energy of the resource. In both cases the result is marked as substituted.
+the energy of the resource. In both cases the result is marked as substituted. If the resource has meters and a low
+score, `Position.substitute_w` takes the place of the schedule.
 
 The operator of the grid can measure what several meters show together, with a feeder meter `<name>.feeder`.
 
@@ -138,11 +139,12 @@ def metered(
         points = meters.get(name, ())
         energies = point_energies_wh(increase_wh, points, interval)
         missing = len(points) - len(energies)
-        estimated = scheduled_wh(position.power_w, interval.duration_s, missing, len(points)) if missing else 0
-        total = sum(energies) + estimated
+        share = (interval.duration_s, missing, len(points))
+        total = sum(energies) + (scheduled_wh(position.substitute_w, *share) if missing else 0)
         if not energies or not is_plausible(total, interval.duration_s):
-            missing, total = 1, scheduled_wh(position.power_w, interval.duration_s)
-            estimated = total if points else 0
+            missing, share = 1, (interval.duration_s, 1, 1)
+            total = scheduled_wh(position.substitute_w if points else position.power_w, *share)
+        estimated = scheduled_wh(position.power_w, *share) if missing and points else 0
         rows.append(Metered(name, total, missing > 0, abs(estimated)))
     return rows
 

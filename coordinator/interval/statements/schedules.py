@@ -117,7 +117,7 @@ class Metered(Record):
     """The metered energy of a resource or a tie-line, injection positive.
 
     `substituted` is true if readings are missing or suspected, and an estimate replaces them. `estimated_wh` is the
-    energy that this adds, as a positive number.
+    scheduled energy without readings, plus the energy that is added for suspects, as a positive number.
     """
 
     resource: str

@@ -84,8 +84,10 @@ def test_the_energy_of_a_resource_equals_that_of_the_validators(
 ) -> None:
     meters = {"load": [(Register(f"m{number}", 1),) for number in range(len(points))]}
     grown_wh = {f"m{number}": shown for number, shown in enumerate(points) if shown is not None}
-    (row,) = metered(grown_wh, meters, Interval(0, duration_s), {"load": Position(power_w, 0, "alice")})
-    assert energy_wh(points, power_w, duration_s) == row.energy_wh
+    for distrust in (0, 333):
+        positions = {"load": Position(power_w, 0, "alice", distrust_per_mille=distrust)}
+        (row,) = metered(grown_wh, meters, Interval(0, duration_s), positions)
+        assert energy_wh(points, power_w, duration_s, distrust) == row.energy_wh
 
 
 @given(

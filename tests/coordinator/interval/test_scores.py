@@ -6,9 +6,11 @@ from dataclasses import replace
 
 import pytest
 
-from coordinator.interval.chain.region import INTERVAL_REGION
+from coordinator.interval.chain.region import INTERVAL_REGION, MANDATE
+from coordinator.interval.chain.region_records import Mandate
 from coordinator.interval.conduct.scores import BEST, Lost, RegionScores, resource_entry
-from coordinator.interval.statements.schedules import Metered
+from coordinator.interval.metering.energy import Register, metered
+from coordinator.interval.statements.schedules import Metered, Schedule, Scheduled
 from coordinator.interval.statements.topics import Interval, Step, Topic
 from coordinator.ledger.formats.state_tree import StateTree
 from coordinator.ledger.machine.accounts import set_credit_limit
@@ -27,7 +29,7 @@ from tests.coordinator.interval.test_interval_region import (
     scheduled_region,
     state,
 )
-from tests.coordinator.interval.test_sealing import opened, seal, sealing_region
+from tests.coordinator.interval.test_sealing import opened, seal, sealing_region, submit
 from tests.coordinator.ledger.support import MILLION
 
 DAY = 86_400
@@ -114,3 +116,32 @@ def test_an_owner_with_half_the_score_needs_twice_the_cover_for_sealed_offers() 
     assert seal(chain, "alice", offers) == ""
     convict(chain, "alice")
     assert seal(chain, "alice", offers) == "no_cover"
+
+
+@pytest.mark.parametrize(("least_score", "counted"), [(500, {"load", "unit"}), (501, {"load"})])
+def test_an_agent_can_buy_but_not_sell_for_an_excluded_owner(least_score: int, counted: set[str]) -> None:
+    chain = sealing_region(penalty=0, least_score=least_score)
+    for owner, resource in (("alice", "unit"), ("bob", "load")):
+        convict(chain, owner)
+        assert chain.block((MANDATE, Mandate(resource, "carol").encode()), signer=owner) == [""]
+    offers = opened(chain, "carol", load=LOAD, unit=UNIT)
+    assert seal(chain, "carol", offers) == state(chain, Topic(FIRST, Step.GATE), b"") == ""
+    assert submit(chain, "carol", offers) == ""
+    assert set(books(chain).offers(FIRST)) == counted
+
+
+def test_a_low_score_makes_the_substitute_for_missing_readings_worse() -> None:
+    chain = region()
+    convict(chain, "alice")
+    convict(chain, "bob")
+    assert offer(chain, "alice", FIRST, unit=UNIT) == offer(chain, "bob", FIRST, load=LOAD) == ""
+    assert state(chain, Topic(FIRST, Step.GATE), b"") == ""
+    schedule = Schedule(0, (Scheduled("load", -5 * MW, 0), Scheduled("unit", 5 * MW, 0)))
+    assert state(chain, Topic(FIRST, Step.SCHEDULE, 0, 1), schedule.encode()) == ""
+    meters, positions = (
+        {"load": [(Register("in", -1),)], "unit": [(Register("out", 1),)]},
+        books(chain).positions(FIRST),
+    )
+    silent = metered({}, meters, FIRST, positions)
+    assert silent == [Metered("load", -7 * MW, True, 5 * MW), Metered("unit", 3 * MW, True, 5 * MW)]
+    assert metered({"in": MW, "out": MW}, meters, FIRST, positions) == [Metered("load", -MW), Metered("unit", MW)]

@@ -21,9 +21,9 @@ from tests.coordinator.ledger.support import MILLION
 PENALTY, OPENING_S = 7 * MILLION, 5
 
 
-def sealing_region(penalty: int = PENALTY) -> IntervalChain:
+def sealing_region(penalty: int = PENALTY, least_score: int = 0) -> IntervalChain:
     """Return a region's chain with sealed offers, on which Alice owns a unit and Bob a load."""
-    plain = region()
+    plain = region(least_score=least_score)
     sections = {**plain.sections, "sealing": {"opening_s": OPENING_S, "penalty": penalty}}
     return IntervalChain(modules=(*plain.modules, SEALING), name="A", sections=sections)
 
