@@ -1,41 +1,31 @@
 """How many slow meters does the comparison with feeder meters find, and how many honest ones does it accuse?
 
 Each bus has 60 households with demands of their own. Their meters have the errors of class 1, the feeder meter those of
-class 0.5, and the lines lose up to 4 % of the energy. A second table is about the exact meters of the devices that
-`gridaccord run` simulates. `docs/explanation/metering.md` has the results.
+class 0.5. The cables lose 0.5 to 4 % of the energy, by an AC power flow. `docs/explanation/metering.md` has the
+results.
 """
 
 from __future__ import annotations
 
 import time
-from collections.abc import Iterator
 from dataclasses import dataclass
 from itertools import product
-from pathlib import Path
 from typing import Annotated
 
 import numpy as np
 import typer
 from scipy.stats import beta
 
-from actors.fleet.devices import Devices, devices_of
-from actors.fleet.plan import PER_MILLE, FleetPlan
-from actors.fleet.readings import MeterFaults
-from actors.fleet.resources import Resources
-from actors.scenario.market import market_of
-from actors.scenario.scenario import Fault, FaultKind, Scenario
-from coordinator.interval.metering.energy import FEEDER
+from benchmarks.ac_flows import feeder_wh
 from coordinator.interval.metering.slow_meters import BusReadings, Tolerances, find_slow_meters
-from topology.arrays import BoolArray, FloatArray, IntArray
-from topology.case_files import read_case
+from topology.arrays import BoolArray, FloatArray
 
 HOUSEHOLDS = 60
-EXAMPLE = Path(__file__).parents[1] / "examples" / "rts_gmlc" / "2020-01-27"
 TOLERANCES = Tolerances(losses=0.025)
 _DAY_H, _SPREAD = 24, 0.6
 _MEAN_WH = 500.0
-_CONFIDENCE, _RUNS = 0.95, 8
-_HOUSEHOLD_CLASS, _FEEDER_CLASS, _CHANCE, _LOSSES = 0.01, 0.005, 0.002, 0.04
+_CONFIDENCE = 0.95
+HOUSEHOLD_CLASS, FEEDER_CLASS, _CHANCE, LOSSES = 0.01, 0.005, 0.002, (0.005, 0.04)
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,12 +75,11 @@ def demand_wh(chance: np.random.Generator, days: int) -> FloatArray:
 def measured(chance: np.random.Generator, slow: BoolArray, variant: Variant) -> BusReadings:
     """Return the readings at a bus with these slow meters."""
     true_wh = demand_wh(chance, variant.days)
-    total_wh = true_wh.sum(axis=1)
-    lost_wh = chance.uniform(0, _LOSSES) * total_wh**2 / total_wh.mean()
-    gain = 1 + chance.uniform(-_FEEDER_CLASS, _FEEDER_CLASS) + chance.normal(0, _CHANCE, len(total_wh))
-    shown = np.where(slow, variant.factor, 1) * (1 + chance.uniform(-_HOUSEHOLD_CLASS, _HOUSEHOLD_CLASS, HOUSEHOLDS))
+    total_wh = feeder_wh(true_wh, chance.uniform(*LOSSES))
+    gain = 1 + chance.uniform(-FEEDER_CLASS, FEEDER_CLASS) + chance.normal(0, _CHANCE, len(total_wh))
+    shown = np.where(slow, variant.factor, 1) * (1 + chance.uniform(-HOUSEHOLD_CLASS, HOUSEHOLD_CLASS, HOUSEHOLDS))
     registers_wh = np.floor(np.cumsum(true_wh * shown, axis=0))
-    return BusReadings((total_wh + lost_wh) * gain, np.diff(registers_wh, axis=0, prepend=0))
+    return BusReadings(total_wh * gain, np.diff(registers_wh, axis=0, prepend=0))
 
 
 def judged(readings: BusReadings, slow: BoolArray, tolerances: Tolerances) -> Score:
@@ -107,32 +96,6 @@ def score(variant: Variant, buses: int, seed: int) -> Score:
         slow = chance.random(HOUSEHOLDS) < variant.share
         total += judged(measured(chance, slow, variant), slow, TOLERANCES)
     return total
-
-
-def score_of_devices(factor: float, seed: int) -> Score:
-    """Return the result for the devices of the example grid, if 1 % of 3,000 meters are slow for two days."""
-    fault = Fault(kind=FaultKind.SLOW_METERS, interval=0, intervals=48, share=0.01, factor=factor)
-    scenario = Scenario(name="meters", case=EXAMPLE, seed=seed, faults=(fault,))
-    plans, total = market_of(scenario, read_case(EXAMPLE)).plans.values(), Score()
-    for plan in plans:
-        devices = devices_of(plan)
-        shown_per_mille = MeterFaults(plan, devices).shown_per_mille(plan.intervals[0])
-        power_w = np.array(list(_power_w(plan, devices)))
-        shown_wh = (power_w * shown_per_mille // PER_MILLE).astype(np.float64)
-        for feeder in (place for place, name in enumerate(devices.names) if name.endswith(FEEDER)):
-            households = devices.group == devices.group[feeder] - 1
-            readings = BusReadings(shown_wh[:, feeder], shown_wh[:, households])
-            total += judged(readings, shown_per_mille[households] < PER_MILLE, Tolerances())
-    return total
-
-
-def _power_w(plan: FleetPlan, devices: Devices) -> Iterator[IntArray]:
-    """Yield the power of each device in each interval, without instructions."""
-    resources = Resources(plan)
-    for interval in plan.intervals:
-        idle_w = resources.idle_w()
-        yield devices.power_w(idle_w, interval)
-        resources.operate(interval, idle_w, np.zeros_like(idle_w))
 
 
 def upper_bound(accused: int, honest: int) -> float:
@@ -156,11 +119,6 @@ def main(
         print(f"| {one.share:.1%} | {one.factor:.0%} | {one.days} | {number} | {found} | {accused} |", flush=True)
     bound = upper_bound(total.accused, total.honest)
     print(f"{total.accused} of {total.honest:,} honest meters accused: at most 1 in {1 / bound:,.0f} (95 % confidence)")
-    print("\n| They show | Seeds | Found | Honest meters accused |\n|---|---|---|---|")
-    for factor in (0.5, 0.8, 0.9):
-        result = sum((score_of_devices(factor, one) for one in range(seed, seed + _RUNS)), Score())
-        found = f"{result.found / max(1, result.slow):.1%} of {result.slow}"
-        print(f"| {factor:.0%} | {seed} to {seed + _RUNS - 1} | {found} | {result.accused} of {result.honest:,} |")
     print(f"{time.process_time() - started:.0f} s of CPU")
 
 

@@ -66,6 +66,15 @@ function showContracts() {
     grid(["owner", "kind", "MWh"], DATA.certificates.map((one) => [one.owner, kindName(one.kind), number(one.held_mwh, 3)]), "ttn"));
 }
 
+// Feeders and tie-lines at which more energy disappeared than losses and honest meters explain.
+function showMisfits() {
+  if (!DATA.misfits.length) return;
+  const rows = DATA.misfits.map((one) => [area(one.region), one.place, one.blame ?? "unclear", one.interval_min.slice(0, 16).replace("T", " "), number(one.interval_count), number(one.missing_mwh_sum, 1)]);
+  put("misfits",
+    el("h3", {}, "Readings that do not fit the grid"),
+    grid(["area", "place", "wrong meters", "since", "intervals", "missing MWh"], rows, "ttttnn"));
+}
+
 // Households' meters that show less than the feeder meter of their bus. A row without a device is about all households there.
 function showSuspects() {
   if (!DATA.suspects.length) return;
@@ -81,10 +90,10 @@ function showSuspects() {
 // Tie-lines whose meters disagree, and the region whose own meters do not add up.
 function showDisputes() {
   if (!DATA.disputes.length) return;
-  const rows = DATA.disputes.map((one) => [one.branch, area(one.suspect), one.since.slice(0, 16).replace("T", " "), number(one.mwh, 1), number(one.eur, 0)]);
+  const rows = DATA.disputes.map((one) => [one.branch, one.suspect ? area(one.suspect) : "unclear", one.since.slice(0, 16).replace("T", " "), number(one.mwh, 1), number(one.eur, 0)]);
   put("disputes",
     el("h3", {}, "Tie-lines whose meters disagree"),
-    note("The meters at both ends differ by this energy. The suspect is the area whose own meters show the larger imbalance."),
+    note("The meters at both ends differ by this energy. The suspect is the area whose end does not fit the grid."),
     grid(["tie-line", "suspect", "since", "MWh", "EUR"], rows, "tttnn"));
 }
 
@@ -192,4 +201,4 @@ function showColumns() {
   ])));
 }
 
-for (const show of [showHead, showTiles, showGrid, showPrices, showMix, showLines, showMoney, showSuspects, showDisputes, showScores, showAgreement, showFaults, showProof, showColumns]) show();
+for (const show of [showHead, showTiles, showGrid, showPrices, showMix, showLines, showMoney, showMisfits, showSuspects, showDisputes, showScores, showAgreement, showFaults, showProof, showColumns]) show();

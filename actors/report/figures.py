@@ -59,6 +59,7 @@ def figures(tables: Tables) -> Json:
         "responses": _responses(tables["responses"]),
         "certificates": _certificates(tables["certificates"]),
         "suspects": [_plain(row) for row in tables["suspects"].to_pylist()],
+        "misfits": _misfits(tables["misfits"]),
         "disputes": _disputes(tables["tie_lines"]),
         "scores": [_plain(row) for row in tables["scores"].to_pylist()],
         "blocks": _blocks(tables["blocks"]),
@@ -155,6 +156,13 @@ def _ties(table: pa.Table, place: Place) -> list[Json]:
         {name: rows[0][name] for name in names} | {name: _by_interval(rows, place, name) for name in series}
         for rows in found.values()
     ]
+
+
+def _misfits(table: pa.Table) -> list[Json]:
+    """Return the first interval, the number of intervals and the missing energy of each place."""
+    sums = [("interval", "min"), ("interval", "count"), ("missing_mwh", "sum")]
+    places = table.group_by(["region", "place", "blame"], use_threads=False).aggregate(sums)
+    return [_plain(row) for row in places.to_pylist()]
 
 
 def _disputes(table: pa.Table) -> list[Json]:

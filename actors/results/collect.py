@@ -20,7 +20,7 @@ from actors.results.region_history import Bill, RegionHistory, read_region_histo
 from actors.results.run_grid import RunLedgers, open_run
 from actors.results.run_ledgers import ChainFile
 from actors.results.settlement_rows import settlement_rows, tie_rents
-from actors.results.suspects import suspect_rows
+from actors.results.suspects import misfit_rows, read_registers, suspect_rows
 from actors.results.tables import FOLDER, PRODUCTION, TABLES, Row, write_tables
 from actors.results.whole_grid import join
 from actors.study.area_price import scheduled_lmp
@@ -28,6 +28,7 @@ from coordinator.escrow.protocol.netting import WATT_SECONDS_PER_MWH
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.conduct.scores import resource_entry
 from coordinator.interval.metering.energy import suspected_resources
+from coordinator.interval.metering.grid_check import Blame
 from coordinator.interval.statements.schedules import credit
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.formats.block import decode_payload
@@ -108,17 +109,17 @@ def table_rows(record: RunRecord) -> dict[str, list[Row]]:
         "contracts": [row for region in record.regions for row in contract_rows(region)],
         "responses": [row for region in record.regions for row in response_rows(region)],
         "certificates": [row for region in record.regions for row in certificate_rows(region)],
-        "suspects": [
-            row
-            for chain, region in zip(record.folder.regions, record.regions, strict=True)
-            for row in suspect_rows(chain, region)
-        ],
         "scores": [row for region in record.regions for row in _score_rows(region)],
         "settlements": list(settlement_rows(record.folder.public, record.hub, record.regions)),
         "faults": list(fault_rows(record.events)),
         "intervals": list(_interval_rows(record, costs or {})),
     }
-    rows |= {name: [] for name in ("areas", "prices", "dispatch", "flows", "tie_lines")}
+    rows |= {name: [] for name in ("areas", "prices", "dispatch", "flows", "tie_lines", "suspects", "misfits")}
+    for chain, region, grid in zip(record.folder.regions, record.regions, record.folder.grids, strict=True):
+        registers_wh = read_registers(chain)
+        rows["suspects"] += suspect_rows(registers_wh, region)
+        rows["misfits"] += misfit_rows(registers_wh, region, grid, record.folder.public.interconnection, record.hub)
+    cleared = {row[:3] for row in rows["misfits"] if row[-1] is Blame.OTHER_END}
     for ended in record.hub.ended:
         rows["dispatch"] += (row for region in record.regions for row in _dispatch_rows(region, ended.interval, costs))
         outcome = record.outcomes.get(ended.interval)
@@ -126,7 +127,7 @@ def table_rows(record: RunRecord) -> dict[str, list[Row]]:
             rows["areas"] += _area_rows(record, outcome)
             rows["prices"] += _price_rows(record, outcome)
             rows["flows"] += _flow_rows(record, outcome)
-            rows["tie_lines"] += _tie_rows(record, ended, outcome)
+            rows["tie_lines"] += _tie_rows(record, ended, outcome, cleared)
     return rows
 
 
@@ -245,7 +246,8 @@ def _flow_rows(record: RunRecord, outcome: IntervalOutcome) -> Iterator[Row]:
         yield (start, *_ends(record, branch), region, *_flow(record, outcome, branch))
 
 
-def _tie_rows(record: RunRecord, ended: EndedInterval, outcome: IntervalOutcome) -> Iterator[Row]:
+def _tie_rows(record: RunRecord, ended: EndedInterval, outcome: IntervalOutcome, cleared: set[Row]) -> Iterator[Row]:
+    """`cleared` has the time, the region and the tie-line wherever a region's grid confirms its own end."""
     grid, start = record.study.grid, _start_ms(outcome.interval)
     rents = tie_rents(record.folder.public, ended)
     for branch in grid.tie_branches.tolist():
@@ -253,11 +255,13 @@ def _tie_rows(record: RunRecord, ended: EndedInterval, outcome: IntervalOutcome)
         names = (record.regions[int(head)].name, record.regions[int(tail)].name)
         rent = rents.get(grid.network.branch_ids[branch])
         money = (rent, None if rent is None else rent / MICRO)
-        readings = _tie_readings(record, ended, tie_name(grid.network.branch_ids[branch]), names)
+        readings = _tie_readings(record, ended, tie_name(grid.network.branch_ids[branch]), names, cleared)
         yield (start, *_ends(record, branch), *names, *readings, *_flow(record, outcome, branch), *money)
 
 
-def _tie_readings(record: RunRecord, ended: EndedInterval, tie: str, regions: tuple[str, str]) -> Row:
+def _tie_readings(
+    record: RunRecord, ended: EndedInterval, tie: str, regions: tuple[str, str], cleared: set[Row]
+) -> Row:
     """Return the energy from the first region to the second by the meters of both, and how they disagree."""
     stated, rules = record.hub.tie_meters.get(ended.interval, {}), record.hub.tie_rules
     found = [next((row.energy_wh for row in stated.get(name, ()) if row.resource == tie), None) for name in regions]
@@ -269,15 +273,8 @@ def _tie_readings(record: RunRecord, ended: EndedInterval, tie: str, regions: tu
     assert ended.agreement is not None, "regions state readings of coupled intervals only"
     schedules = dict(zip((line.name for line in rules.lines), ended.agreement.agreed.ties, strict=True))
     money = difference_wh / _WH_PER_MWH * per_mwh(abs(schedules[tie].price))
-    return (*energy, True, money, max(regions, key=lambda name: abs(_unexplained_wh(record, ended.interval, name))))
-
-
-def _unexplained_wh(record: RunRecord, interval: Interval, name: str) -> int:
-    """Return the energy that enters a region according to its meters, but does not leave it."""
-    region = next(one for one in record.regions if one.name == name)
-    ties = record.hub.tie_meters[interval][name]
-    positions = RegionIntervals.of(region.view).positions(interval).values()
-    return sum(row.energy_wh for row in ties) + sum(position.metered_wh for position in positions)
+    suspects = [name for name in regions if (_start_ms(ended.interval), name, tie) not in cleared]
+    return (*energy, True, money, suspects[0] if len(suspects) == 1 else None)
 
 
 # Bills and intervals.

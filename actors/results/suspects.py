@@ -1,26 +1,48 @@
-"""The household meters of a run that show too little, according to the feeder meters of the grid's operator."""
+"""The meters of a run that show too little, and the places where readings do not fit the grid."""
 
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping
 
 from actors.fleet.production import per_mwh
+from actors.results.hub_history import HubHistory
 from actors.results.region_history import RegionHistory
 from actors.results.run_ledgers import ChainFile
 from actors.results.tables import Row
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.metering.energy import behind, feeders, meters
+from coordinator.interval.metering.grid_check import GridCheck
 from coordinator.interval.metering.slow_meters import Tolerances, find_slow_meters
 from coordinator.interval.metering.suspicion import bus_readings
+from topology.regions import Interconnection, RegionGrid
 
 _READINGS = "SELECT device, start_s + duration_s, register_wh FROM readings ORDER BY device, start_s, version"
 _WH_PER_MWH = 10**6
+RegistersWh = Mapping[int, Mapping[str, int]]
 
 
-def suspect_rows(chain: ChainFile, region: RegionHistory) -> Iterator[Row]:
+def misfit_rows(
+    registers_wh: RegistersWh, region: RegionHistory, grid: RegionGrid, public: Interconnection, hub: HubHistory
+) -> Iterator[Row]:
+    """Yield the rows of the table `misfits` for a region."""
+    rules = RegionIntervals.of(region.view).suspects.rules
+    if rules is None:
+        return
+    check = GridCheck(grid, public, rules)
+    check.read_meters(region.view)
+    for interval in sorted(region.schedules):
+        before, after = (registers_wh.get(at_s, {}) for at_s in (interval.start_s, interval.end_s))
+        increase_wh = {name: after[name] - before[name] for name in before.keys() & after.keys()}
+        stated = hub.tie_meters.get(interval, {})
+        far_wh = {row.resource: row.energy_wh for name in stated.keys() - {region.name} for row in stated[name]}
+        for one in check.misfits(interval, increase_wh, far_wh):
+            found = (one.missing_wh / _WH_PER_MWH, one.significance, one.blame)
+            yield (1000 * interval.start_s, region.name, one.place, one.bus, *found)
+
+
+def suspect_rows(registers_wh: RegistersWh, region: RegionHistory) -> Iterator[Row]:
     """Yield the rows of the table `suspects` for a region."""
     areas = behind(feeders(region.view), meters(region.view))
-    registers_wh = _read_registers(chain) if areas else {}
     times = [registers_wh[at_s] for at_s in sorted(registers_wh)]
     for feeder, devices in areas.items():
         series = [registers for registers in times if feeder in registers]
@@ -47,7 +69,7 @@ def _billed_from_ms(region: RegionHistory, meter: str) -> int | None:
     return next((1000 * start_s for start_s in starts if start_s <= max(region.schedules).start_s), None)
 
 
-def _read_registers(chain: ChainFile) -> Mapping[int, Mapping[str, int]]:
+def read_registers(chain: ChainFile) -> RegistersWh:
     """Return the register of each device in Wh, by the time in seconds. The last version of a reading counts."""
     found: dict[int, dict[str, int]] = {}
     with chain.reading() as connection:

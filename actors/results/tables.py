@@ -155,7 +155,7 @@ TIE_LINES = Table(
         Column("metered_to_mwh", _REAL, "MWh", "the same by the meter of to_region"),
         Column("disputed", _FLAG, "", "whether both readings differ by more than the agreed tolerance"),
         Column("disputed_eur", _REAL, "EUR", "the difference of both readings at the agreed price; null: not disputed"),
-        Column("suspect", _TEXT, "", "region whose own meters show the larger imbalance; null: not disputed"),
+        Column("suspect", _TEXT, "", "region whose end does not fit the grid; null: not disputed, or unclear"),
         *_FLOW,
         Column(
             "rent_micro",
@@ -249,6 +249,19 @@ CERTIFICATES = Table(
         Column("kind", _TEXT, "", "kind of the unit"),
         Column("owner", _TEXT, "", "participant that holds the certificates"),
         Column("held_mwh", _REAL, "MWh", "energy that it can still sell or claim"),
+    ),
+)
+MISFITS = Table(
+    "misfits",
+    "interval and place whose readings do not fit the region's grid",
+    (
+        _INTERVAL,
+        _REGION,
+        Column("place", _TEXT, "", "a feeder meter, a tie-line, or `grid` for the whole island of the bus"),
+        _BUS,
+        Column("missing_mwh", _REAL, "MWh", "energy that disappears there, besides losses; negative if it appears"),
+        Column("significance", _REAL, "", "this energy in standard deviations of the errors of honest meters"),
+        Column("blame", _TEXT, "", "feeder meter, households, own end or other end; null if the grid cannot tell"),
     ),
 )
 SUSPECTS = Table(
@@ -430,6 +443,7 @@ TABLES = (
     CONTRACTS,
     RESPONSES,
     CERTIFICATES,
+    MISFITS,
     SUSPECTS,
     SCORES,
     BLOCKS,

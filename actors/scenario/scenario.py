@@ -192,8 +192,8 @@ class Market(Strict):
     round_limit: Blocks = 20
     fallback: Literal["zero_exchange", "held"] = "zero_exchange"
     """Exchange of an excluded region. `zero_exchange`: none. `held`: the exchange to which the region last agreed."""
-    suspects: SuspectSettings | None = SuspectSettings(losses_per_mille=0)
-    """The consequences for meters that show too little. Simulated lines have no losses behind a feeder meter."""
+    suspects: SuspectSettings | None = SuspectSettings(losses_per_mille=0, resistance_per_mille=0)
+    """The consequences for meters that show too little. Simulated lines have no losses."""
 
 
 class Cluster(Strict):

@@ -53,7 +53,8 @@ class SuspectRules(Record):
 
     Validators look for slow meters every `period_s` seconds, in the readings of the last `window_s` seconds. Lines
     behind a feeder meter may lose `losses_per_mille` of its energy. Check meters of the `accredited` participants
-    replace those of suspects.
+    replace those of suspects. `tolerance_per_mille` is the accuracy class of the operator's meters, and
+    `resistance_per_mille` the usual ratio of resistance to reactance in the grid.
     """
 
     period_s: Uint32
@@ -62,6 +63,8 @@ class SuspectRules(Record):
     substitute: Substitute
     unaccounted: Bearer
     accredited: tuple[str, ...]
+    tolerance_per_mille: Uint32 = 5
+    resistance_per_mille: Uint32 = 150
 
 
 @dataclass(frozen=True, slots=True)
@@ -153,5 +156,7 @@ class RegionSuspects:
             choice_of(given, "substitute", Substitute, module),
             choice_of(given, "unaccounted", Bearer, module),
             tuple(given["accredited"]),
+            number_of(given, "tolerance_per_mille", module, most=PER_MILLE),
+            number_of(given, "resistance_per_mille", module, least=0, most=SMALL),
         )
         self.records.put(_RULES, rules.encode())

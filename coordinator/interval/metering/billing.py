@@ -163,7 +163,7 @@ class Billing:
         """Return the energy that the meters show, and the energy for the bill, which estimates that of suspects."""
         areas = behind(self._feeders, own)
         found = suspicion(view, interval, areas)
-        others = [] if found is None else [*areas, *(name + CHECK for name in found.checked)]
+        others = [*areas, *(() if found is None else (name + CHECK for name in found.checked))]
         increase_wh = self._register_increases(self._increases_wh, [*devices(own), *others], interval)
         read = metered(increase_wh, own, interval, positions)
         return read, read if found is None else estimated(increase_wh, own, interval, positions, areas, found)
@@ -201,6 +201,12 @@ class Billing:
                 rows.append(Metered(name, sum(energies)))
         is_urgent |= len(self._recent) == _RECENT and interval == self._recent[0]
         return tuple(rows) if len(rows) == len(self._ties) or (rows and is_urgent) else None
+
+    def increases_wh(self, names: Sequence[str], interval: Interval) -> Mapping[str, int]:
+        """Return the increases of at least these registers, if they have readings. Those of a due bill are reused."""
+        known = self._increases_wh.get(interval, {})
+        others = [name for name in names if name not in known]
+        return {**known, **self._register_increases({}, others, interval)} if others else known
 
     def _register_increases(
         self, cache: dict[Interval, Mapping[str, int]], names: Sequence[str], interval: Interval

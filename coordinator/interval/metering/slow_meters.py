@@ -22,6 +22,7 @@ _LEAST_INTERVALS, _LEAST_TO_NAME, _LEAST_PER_HOUSEHOLD = 4, 24, 0.75
 
 With fewer intervals, a slow meter could be mistaken for another one.
 """
+_UNEVEN_LOSSES = 0.8
 _ROUNDING_WH = 1.0
 _ITERATIONS_PER_METER = 100
 
@@ -109,9 +110,11 @@ class _Errors:
     def of(feeder_wh: FloatArray, shown_wh: FloatArray, estimated_wh: FloatArray, tolerances: Tolerances) -> _Errors:
         rounding = _ROUNDING_WH**2 * shown_wh.shape[1]
         variance = (tolerances.chance * feeder_wh) ** 2 + (estimated_wh**2).sum(axis=1) + rounding
+        # A household at the end of a cable causes more losses than others, which looks like a slow meter.
+        own = np.hypot(tolerances.household, _UNEVEN_LOSSES * tolerances.losses * feeder_wh / feeder_wh.mean())
         common_wh = np.column_stack(
             [
-                tolerances.household * shown_wh,
+                own[:, np.newaxis] * shown_wh,
                 tolerances.feeder * feeder_wh,
                 tolerances.losses * feeder_wh**2 / feeder_wh.mean(),
                 estimated_wh[:, estimated_wh.any(axis=0)],

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 
 from coordinator.interval.chain.moment import Moment
 from coordinator.interval.statements.decisions import HubMessage, decode_hub_message
-from coordinator.interval.statements.signed import statements_in
+from coordinator.interval.statements.signed import Statement, statements_in
 from coordinator.interval.statements.topics import REGION_STEPS, Topic
 from coordinator.ledger.formats.block import Block
 from coordinator.ledger.formats.receipt import Receipt
@@ -31,18 +31,21 @@ class Transcript:
     now: Moment = field(default_factory=Moment)
     """The last block."""
 
-    def add(self, blocks: Iterable[FinalBlock]) -> None:
-        """Add the next final blocks of the hub."""
+    def add(self, blocks: Iterable[FinalBlock]) -> list[Statement]:
+        """Add the next final blocks of the hub. Return their statements."""
+        found = []
         for block, receipts in blocks:
             self.now = Moment(block.header.height, block.header.time_ms)
             self.digests[block.header.height] = block.header.digest
             if len(self.digests) > _DIGESTS_KEPT:
                 del self.digests[next(iter(self.digests))]
             for statement, _ in statements_in(block, receipts):
+                found.append(statement)
                 if statement.chain_id == block.header.chain_id:
                     self._add_hub_message(statement.topic, statement.message)
                 elif statement.topic.step in REGION_STEPS:
                     self._add_region_message(statement.topic, statement.chain_id, statement.message)
+        return found
 
     def _add_hub_message(self, topic: Topic, message: bytes) -> None:
         for earlier in _earlier(self.hub_messages, topic):

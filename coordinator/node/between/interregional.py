@@ -8,6 +8,7 @@ from collections.abc import Mapping
 from coordinator.consensus.signing import Signer
 from coordinator.escrow.ledger.registration import is_hub, region_section
 from coordinator.interval.chain.hub_books import HubIntervals
+from coordinator.interval.metering.witness import Witness
 from coordinator.interval.party.hub_duty import HubDuty
 from coordinator.interval.party.region_duty import RegionDuty
 from coordinator.interval.party.transcript import Transcript
@@ -83,7 +84,8 @@ class Interregional:
             if host is not None and has_intervals(host.genesis):
                 folder = self._home.chain_folder(host.genesis.name)
                 known = region_knowledge(host.durable_state.view, public, folder)
-                seats.append(RegionSeat(self._side(region.chain_id), RegionDuty(known, transcript)))
+                witness = Witness(host.durable_state.view, known.grid, public.interconnection)
+                seats.append(RegionSeat(self._side(region.chain_id), RegionDuty(known, transcript), witness))
         is_seated = hub.host.genesis.chain_id in self._hosts
         duty = HubDuty(hub_knowledge(view, public), transcript) if is_seated else None
         return IntervalEngine(self._name, self._signer, hub, transcript, duty, seats, self._post, self._log)

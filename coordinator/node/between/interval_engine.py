@@ -13,17 +13,18 @@ import time
 from collections import deque
 from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass, field
+from dataclasses import asdict, dataclass, field
 
 from coordinator.consensus.signing import Ed25519Scheme, Signer
 from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.metering.billing import Billing
 from coordinator.interval.metering.suspicion import SuspectSearch
+from coordinator.interval.metering.witness import Witness
 from coordinator.interval.party.hub_duty import HubDuty
 from coordinator.interval.party.region_duty import Drafts, RegionDuty
 from coordinator.interval.party.transcript import FinalBlock, Transcript
-from coordinator.interval.statements.schedules import Bill
+from coordinator.interval.statements.schedules import Bill, TieMeters
 from coordinator.interval.statements.signed import STATEMENT, Statement
 from coordinator.interval.statements.topics import Step, Topic
 from coordinator.ledger.errors import InvalidTransaction, Rejected
@@ -86,6 +87,7 @@ class RegionSeat:
 
     side: Side
     duty: RegionDuty
+    witness: Witness
     blocks: deque[Finalized] = field(default_factory=deque)
     billing: Billing = field(init=False)
     search: SuspectSearch = field(init=False)
@@ -191,7 +193,8 @@ class IntervalEngine:
         is_new = bool(self._hub_blocks)
         while self._hub_blocks:
             blocks, self._hub_state = self._hub_blocks.popleft()
-            self._transcript.add(blocks)
+            for statement in self._transcript.add(blocks):
+                self._pass_ties(statement)
             if self._duty is not None:
                 self._duty.follow(self._hub_state.view)
         if is_new and self._duty is not None:
@@ -206,6 +209,12 @@ class IntervalEngine:
                 self._signers[key].receive(peer, message)
         outputs = {key: signer.work(self._now(key[0])) for key, signer in self._signers.items()}
         return self._combined(outputs)
+
+    def _pass_ties(self, statement: Statement) -> None:
+        """Give the readings of a region's tie-lines to the other regions."""
+        for seat in self.seats:
+            if statement.topic.step is Step.TIES and statement.chain_id != seat.chain_id:
+                seat.witness.on_ties(statement.topic.interval, TieMeters.decode(statement.message).rows)
 
     def _combined(self, outputs: dict[tuple[bytes, bytes], Output]) -> tuple[_Messages, list[_Submission]]:
         messages = [message for output in outputs.values() for message in output.messages]
@@ -236,6 +245,11 @@ class IntervalEngine:
         drafts = seat.duty.for_region(
             hub, region, target, billing.recent, lambda interval, urgent: billing.tie_rows(interval, is_urgent=urgent)
         )
+        if bill is not None and bill.version == 1:
+            seat.witness.on_first_bill(bill.interval)
+        for interval, misfit in seat.witness.new_misfits(region, billing.increases_wh):
+            name = seat.side.host.genesis.name
+            self._log.warning("meters do not fit", region=name, start_s=interval.start_s, **asdict(misfit))
         if bill is not None:
             drafts[Topic(bill.interval, Step.METERED, 0, bill.version)] = Bill(
                 state.header.height, tuple(bill.rows)

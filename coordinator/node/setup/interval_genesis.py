@@ -112,6 +112,10 @@ class SuspectSettings(Strict):
     """They use the readings of the last `window_s` seconds."""
     losses_per_mille: Annotated[int, Field(ge=0, le=500)] = 25
     """The part of a feeder meter's energy that the lines behind it may lose."""
+    tolerance_per_mille: Annotated[int, Field(ge=1, le=100)] = 5
+    """The accuracy class of the meters of feeders and tie-lines, for the check of each interval."""
+    resistance_per_mille: Annotated[int, Field(ge=0, le=10_000)] = 150
+    """The usual ratio of resistance to reactance of the grid's lines. This check expects the losses that follow."""
     substitute: Literal["feeder", "schedule", "reading"] = "feeder"
     """The energy for which a suspect is billed. `feeder`: its reading, and its part of the energy that no meter behind
     the feeder meter shows. `schedule`: the schedule. `reading`: its reading."""

@@ -153,6 +153,13 @@ def test_on_ray_a_region_returns_after_silence_and_after_an_outage_while_meters_
     assert printed["failures"] == []
 
 
+def logged_misfits(folder: Path) -> set[tuple[str, str, str | None]]:
+    """Return the region, place and blame of the misfits that validators have found during a run."""
+    lines = [line for log in (folder / "logs").glob("*.log") for line in log.read_text(encoding="utf-8").splitlines()]
+    found = [json.loads(line) for line in lines if "meters do not fit" in line]
+    return {(one["region"], one["place"], one["blame"]) for one in found}
+
+
 def test_a_run_names_the_bus_whose_meters_show_half_and_bills_the_missing_energy(tmp_path: Path) -> None:
     faults = [{"kind": "slow_meters", "interval": 0, "intervals": 6, "share": 1, "factor": 0.5}]
     market = {"suspects": {"period_s": 4 * 3600, "losses_per_mille": 0}}
@@ -161,6 +168,8 @@ def test_a_run_names_the_bus_whose_meters_show_half_and_bills_the_missing_energy
     assert of_kind(log, "refused_readings") == []
     assert json.loads((tmp_path / "run.out").read_text(encoding="utf-8"))["failures"] == []
     tables = read_tables(tmp_path / "run" / FOLDER)
+    assert tables["misfits"]["place"].to_pylist() == ["load-b.feeder"] * 6
+    assert ("south", "load-b.feeder", None) in logged_misfits(tmp_path / "run")
     (suspect,) = tables["suspects"].to_pylist()
     assert (suspect["region"], suspect["bus"], suspect["device"]) == ("south", "b", None)
     assert suspect["missing_share"] == pytest.approx(0.5, abs=0.01)
@@ -199,6 +208,7 @@ def test_regions_trade_over_the_other_tie_line_during_an_outage_while_its_meter_
     ties = read_tables(tmp_path / "run" / FOLDER)["tie_lines"].to_pylist()
     disputed = [row for row in ties if row["disputed"]]
     assert [(row["branch"], row["suspect"]) for row in disputed] == [("1", "south")] * 2
+    assert {("north", "tie-1", "other end"), ("south", "tie-1", "own end")} <= logged_misfits(tmp_path / "run")
     assert [row["metered_to_mwh"] / row["metered_from_mwh"] for row in disputed] == pytest.approx([0.5, 0.5])
     assert [one["number"] for one in of_kind(log, "recovered", fault="line_outage")] == [2]
     record = read_run(tmp_path / "run")

@@ -26,6 +26,8 @@ RULES: dict[str, object] = {
     "period_s": 3600,
     "window_s": 86_400,
     "losses_per_mille": 0,
+    "tolerance_per_mille": 5,
+    "resistance_per_mille": 0,
     "substitute": "feeder",
     "unaccounted": "everyone",
     "accredited": ["carol"],

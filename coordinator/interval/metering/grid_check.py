@@ -1,0 +1,247 @@
+"""Compares the readings of one interval with the region's grid, and names the places that do not fit.
+
+A feeder is measured twice, by its feeder meter and by the households. So is a tie-line, at both ends. The energy that
+enters the grid must also equal its losses. Each validator makes this check for itself, so it can use floats.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from enum import StrEnum
+from functools import cached_property
+from math import hypot, sqrt
+
+import numpy as np
+
+from coordinator.interval.chain.region import RegionIntervals
+from coordinator.interval.conduct.suspects import PER_MILLE, SuspectRules
+from coordinator.interval.metering.energy import Meters, Register, behind, feeders, meters
+from coordinator.interval.metering.state_estimate import UNKNOWN, Calibration, Difference, bad_readings
+from coordinator.interval.statements.topics import Interval
+from coordinator.ledger.machine.view import View
+from topology.arrays import FloatArray
+from topology.dc import PowerTransferFactors
+from topology.grid import ELECTRICITY
+from topology.regions import Interconnection, RegionGrid
+
+GRID = "grid"
+_HOUR_S = 3600
+_CHANCE, _CHANCE_OF_LOSSES = 0.3, 0.1
+"""The first guess of the error in one interval, as shares of the meters' tolerance and of the losses."""
+_GROUPS = 64
+"""The check learns the losses of this many households behind a feeder meter. More households form groups."""
+_MOST_LOAD = 10
+_IDLE_RAD = 0.03
+"""Reactive power causes losses in an idle tie-line too. They vary like those of a flow at this angle."""
+
+
+class Blame(StrEnum):
+    """The meters that do not fit the rest of the grid."""
+
+    FEEDER = "feeder meter"
+    HOUSEHOLDS = "households"
+    OWN_END = "own end"
+    OTHER_END = "other end"
+
+
+@dataclass(frozen=True, slots=True)
+class Misfit:
+    """A feeder meter, a tie-line or the whole `grid`, where more energy disappears than honest meters explain.
+
+    `missing_wh` is negative if energy appears. `significance` is its size in standard deviations. `blame` is None if
+    the grid cannot tell which meters are wrong.
+    """
+
+    place: str
+    bus: str
+    missing_wh: float
+    significance: float
+    blame: Blame | None
+
+
+@dataclass(frozen=True, slots=True)
+class Place:
+    """A resource, feeder or tie-line. Its `registers` show the energy that enters the grid at this bus.
+
+    A feeder has `households`, and a tie-line a susceptance. An inner feeder is behind another one.
+    """
+
+    name: str
+    bus: int
+    registers: tuple[Register, ...]
+    households: tuple[str, ...] = ()
+    susceptance_w_per_rad: int = 0
+    is_inner: bool = False
+
+    def energy_wh(self, increase_wh: Mapping[str, int]) -> int | None:
+        """Return the energy, or None if a meter or a reading is missing."""
+        try:
+            return sum(one.sign * increase_wh[one.device] for one in self.registers) if self.registers else None
+        except KeyError:
+            return None
+
+
+@dataclass
+class GridCheck:
+    """The check of one region. It learns from the intervals, so give them in the order of time."""
+
+    grid: RegionGrid
+    public: Interconnection
+    rules: SuspectRules
+    places: Sequence[Place] = ()
+    _calibrations: dict[tuple[str | int, int], Calibration] = field(default_factory=dict)
+    _usual_wh: dict[str, int] = field(default_factory=dict)
+    _groups: dict[str, dict[str, int]] = field(default_factory=dict)
+
+    def read_meters(self, view: View) -> None:
+        """Take the meters and resources from the region's chain."""
+        buses = {name: one.bus for name, one in RegionIntervals.of(view).resources().items()}
+        self.set_meters(buses, meters(view), feeders(view))
+
+    def set_meters(self, bus_of: Mapping[str, str], found: Meters, feeder_meters: Collection[str]) -> None:
+        """Use these meters from now on. `bus_of` has the bus of each resource."""
+        position = {name: bus for bus, name in enumerate(self.grid.network.bus_ids)}
+        buses = {name: position[bus] for name, bus in bus_of.items() if bus in position}
+        registers = {name: tuple(one for point in points for one in point) for name, points in found.items()}
+        bus_of_device = {one.device: bus for name, bus in buses.items() for one in registers.get(name, ())}
+        areas = behind(feeder_meters, {name: points for name, points in found.items() if name in buses})
+        places, covered = list(self._ties(registers)), set[str]()
+        for feeder in sorted(areas, key=len):
+            area, own = tuple(areas[feeder]), (Register(feeder, -1),)
+            places.append(Place(feeder, bus_of_device[area[0]], own, area, is_inner=area[0] in covered))
+            covered.update(area)
+            groups = self._groups.setdefault(feeder, {})
+            for name in area:
+                groups.setdefault(name, len(groups) % _GROUPS)
+        for name, bus in buses.items():
+            rest = tuple(one for one in registers.get(name, ()) if one.device not in covered)
+            if rest or name not in registers:
+                places.append(Place(name, bus, rest))
+        self.places = places
+
+    def _ties(self, registers: Mapping[str, tuple[Register, ...]]) -> Iterator[Place]:
+        public, own = self.public, self.public.boundary_of(self.grid.index)
+        for tie, name in enumerate(public.tie_names):
+            for end in (public.tie_from[tie], public.tie_to[tie]):
+                if own.start <= end < own.stop:
+                    bus, susceptance = self.grid.boundary[end - own.start], public.tie_susceptance_w_per_rad[tie]
+                    yield Place(name, int(bus), registers.get(name, ()), (), abs(int(susceptance)))
+
+    @property
+    def devices(self) -> list[str]:
+        """The registers that the check needs."""
+        own = [one.device for place in self.places for one in place.registers]
+        return own + [name for place in self.places for name in place.households]
+
+    def misfits(self, interval: Interval, increase_wh: Mapping[str, int], far_wh: Mapping[str, int]) -> list[Misfit]:
+        """Return the places that do not fit. `far_wh` has the energy that each tie-line delivers to the neighbour."""
+        islands: dict[int | None, list[Place]] = {}
+        for place in self.places:
+            island = None if place.is_inner else int(self.grid.network.components[place.bus])
+            islands.setdefault(island, []).append(place)
+        found: list[Misfit] = []
+        for island, places in islands.items():
+            both = ((place, self._difference(place, interval, increase_wh, far_wh)) for place in places)
+            pairs = [(place, difference) for place, difference in both if difference is not None]
+            balance = self._balance(places, interval, increase_wh) if island in self._closed_islands else None
+            found += self._judge(places, pairs, balance, interval.start_s)
+        return found
+
+    def _judge(
+        self,
+        places: Sequence[Place],
+        pairs: Sequence[tuple[Place, Difference]],
+        balance: Difference | None,
+        start_s: int,
+    ) -> Iterator[Misfit]:
+        """Yield the misfits of an island, and learn from the rest."""
+        network, first = self.grid.network, min(place.bus for place in places)
+        island = int(network.components[first])
+        residuals = [self._calibration(place.name, one).residual(one, start_s) for place, one in pairs]
+        unbalanced = UNKNOWN if balance is None else self._calibration(island, balance).residual(balance, start_s)
+        bad, rest = bad_readings(residuals, unbalanced)
+        doubtful = {place.name for place in places if place.susceptance_w_per_rad}
+        for number, ((place, difference), residual) in enumerate(zip(pairs, residuals, strict=True)):
+            self._calibration(place.name, difference).learn(difference, residual, start_s)
+            if number not in bad:
+                doubtful.discard(place.name)
+                continue
+            sides = (Blame.FEEDER, Blame.HOUSEHOLDS) if place.households else (Blame.OWN_END, Blame.OTHER_END)
+            blame = None if (side := bad[number]) is None else sides[side]
+            yield Misfit(place.name, network.bus_ids[place.bus], residual.energy_wh, residual.significance, blame)
+        if rest.is_significant:
+            yield Misfit(GRID, network.bus_ids[first], rest.energy_wh, rest.significance, None)
+        # If the balance learned from a false end of a tie-line, it would later blame the honest end.
+        if balance is not None and not doubtful and 0 not in bad.values():
+            self._calibration(island, balance).learn(balance, unbalanced, start_s)
+
+    def _calibration(self, name: str | int, found: Difference) -> Calibration:
+        key = name, len(found.lasting_wh)
+        if key not in self._calibrations:
+            self._calibrations[key] = Calibration(len(found.lasting_wh))
+        return self._calibrations[key]
+
+    def _difference(
+        self, place: Place, interval: Interval, increase_wh: Mapping[str, int], far_wh: Mapping[str, int]
+    ) -> Difference | None:
+        """Return the energy that disappears in a feeder or tie-line, or None unless it is measured twice."""
+        own_wh = place.energy_wh(increase_wh) if place.households or place.name in far_wh else None
+        if own_wh is None:
+            return None
+        if place.susceptance_w_per_rad and place.name in far_wh:
+            wh_per_rad = place.susceptance_w_per_rad * interval.duration_s / _HOUR_S
+            ratio = self.rules.resistance_per_mille / PER_MILLE
+            idle_wh = _CHANCE_OF_LOSSES * ratio * _IDLE_RAD**2 * wh_per_rad
+            return self._expected(-far_wh[place.name] - own_wh, own_wh, ratio * own_wh**2 / wh_per_rad, 2 + idle_wh)
+        shown_wh = [increase_wh[name] for name in place.households if name in increase_wh]
+        if not shown_wh or len(shown_wh) < len(place.households):
+            return None
+        usual_wh = self._usual_wh.setdefault(place.name, abs(own_wh)) if own_wh else 1
+        lost = self.rules.losses_per_mille / PER_MILLE * min(abs(own_wh) / usual_wh, _MOST_LOAD)
+        found = self._expected(-own_wh - sum(shown_wh), own_wh, lost * abs(own_wh), sqrt(1 + len(shown_wh)))
+        groups = self._groups[place.name]
+        groups_wh = np.bincount([groups[name] for name in place.households], np.array(shown_wh, float), _GROUPS)
+        uneven_wh = groups_wh * hypot(lost, self.rules.tolerance_per_mille / PER_MILLE)
+        return replace(found, lasting_wh=np.concatenate([found.lasting_wh, uneven_wh]))
+
+    def _expected(self, missing_wh: float, energy_wh: float, losses_wh: float, rounding_wh: float) -> Difference:
+        gain_wh = energy_wh * self.rules.tolerance_per_mille / PER_MILLE
+        chance_wh = hypot(_CHANCE * gain_wh, _CHANCE_OF_LOSSES * losses_wh)
+        return Difference(missing_wh - losses_wh, np.array([gain_wh, losses_wh]), chance_wh, rounding_wh)
+
+    def _balance(
+        self, places: Sequence[Place], interval: Interval, increase_wh: Mapping[str, int]
+    ) -> Difference | None:
+        """Return the energy that disappears in an island, or None if a reading is missing."""
+        entering_wh, passing_wh = np.zeros(self.grid.network.bus_count), 0.0
+        for place in places:
+            energy_wh = place.energy_wh(increase_wh)
+            if energy_wh is None:
+                return None
+            entering_wh[place.bus] += energy_wh
+            passing_wh += abs(energy_wh) / 2
+        hours = interval.duration_s / _HOUR_S
+        losses_wh = hours * self._losses_w(entering_wh / hours, places[0].bus)
+        return self._expected(float(entering_wh.sum()), passing_wh, losses_wh, sqrt(len(places)))
+
+    def _losses_w(self, injection_w: FloatArray, bus: int) -> float:
+        """Return the likely losses in the island of a bus, from its DC power flow."""
+        network = self.grid.network
+        inside = network.components == network.components[bus]
+        angles_rad = self._factors.angles_rad(injection_w - inside * injection_w[inside].mean())
+        flow_w = network.susceptance_w_per_rad * (network.incidence @ angles_rad) + network.shift_flow_w
+        reactive_w = flow_w**2 / np.abs(network.susceptance_w_per_rad)
+        return float(reactive_w[inside[network.from_bus]].sum()) * self.rules.resistance_per_mille / PER_MILLE
+
+    @cached_property
+    def _factors(self) -> PowerTransferFactors:
+        return PowerTransferFactors(self.grid.network)
+
+    @cached_property
+    def _closed_islands(self) -> set[int]:
+        """The electric islands without links and converters, whose energy has no meter at the bus."""
+        network = self.grid.network
+        others = [bus for bus, carrier in enumerate(network.carriers) if carrier != ELECTRICITY]
+        unmetered = [*others, *network.conversions.bus, *(end.bus for end in self.grid.link_ends)]
+        return set(network.components.tolist()) - {int(network.components[bus]) for bus in unmetered}

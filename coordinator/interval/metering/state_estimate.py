@@ -1,0 +1,150 @@
+"""Finds the meters that do not fit a grid: weighted least squares, and the test of the largest normalized residual.
+
+The state is the energy that enters the grid at each place. Lines inside a region have no meters, so any state with a
+balance of zero has a power flow. The estimate therefore has a closed form, which takes linear time. See Abur and Gomez
+Exposito, Power System State Estimation, chapter 5.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from math import inf, sqrt
+
+import numpy as np
+
+from topology.arrays import FloatArray
+
+_LIMIT, _LIMIT_AGAIN, _AGAIN_S = 4.5, 2.0, 86_400
+"""Limits in standard deviations. The lower one applies for a day after the higher one was exceeded."""
+_DECISIVE = 9.0
+"""One of two readings is blamed only if the sum of squared residuals is this much smaller without it."""
+_PRIOR_INTERVALS, _LEAST_SCATTER, _MEMORY = 4, 0.01, 0.99
+_MARGINAL_LOSSES = 0.05
+_REMOVED = 1e-12
+
+
+@dataclass(frozen=True, slots=True)
+class Difference:
+    """The energy that is missing between meters in an interval, and what honest meters could explain.
+
+    `missing_wh` is without the likely losses. `lasting_wh` has a standard deviation for each cause that lasts, such as
+    the error of a meter or the resistance of a cable. `chance_wh` is that of the errors in this interval alone.
+    """
+
+    missing_wh: float
+    lasting_wh: FloatArray
+    chance_wh: float
+    rounding_wh: float
+
+
+@dataclass(frozen=True, slots=True)
+class Residual:
+    """The unexplained part of a difference. It is significant from `limit` standard deviations on."""
+
+    energy_wh: float
+    variance: float
+    limit: float = _LIMIT
+
+    @property
+    def significance(self) -> float:
+        """Its size in standard deviations."""
+        return abs(self.energy_wh) / sqrt(self.variance)
+
+    @property
+    def is_significant(self) -> bool:
+        return self.significance >= self.limit
+
+
+UNKNOWN = Residual(0.0, inf)
+"""The balance of a grid in which some energy is not metered."""
+
+
+class Calibration:
+    """Learns the lasting errors, the losses and the scatter at one place, by recursive least squares.
+
+    Lasting errors of honest meters are as large as the theft of one household. Without this, they would hide it.
+    """
+
+    def __init__(self, causes: int) -> None:
+        self._mean, self._covariance = np.zeros(causes), np.eye(causes)
+        self._squares = self._intervals = float(_PRIOR_INTERVALS)
+        self._seen_s = self._watched_until_s = -1
+
+    def residual(self, found: Difference, start_s: int) -> Residual:
+        """Return the part of a difference that earlier intervals do not explain."""
+        variance = max(0.0, float(found.lasting_wh @ self._covariance @ found.lasting_wh)) + self._chance_variance(
+            found
+        )
+        limit = _LIMIT_AGAIN if start_s <= self._watched_until_s else _LIMIT
+        return Residual(found.missing_wh - float(found.lasting_wh @ self._mean), variance, limit)
+
+    def learn(self, found: Difference, residual: Residual, start_s: int) -> None:
+        """Learn from an interval once. Learn nothing for a day after a clear misfit, or a theft would become normal."""
+        if start_s <= self._seen_s:
+            return
+        self._seen_s = start_s
+        if residual.significance >= _LIMIT:
+            self._watched_until_s = start_s + _AGAIN_S
+        if start_s <= self._watched_until_s or found.chance_wh < found.rounding_wh:
+            return
+        spread = self._covariance @ found.lasting_wh
+        self._mean += spread * (residual.energy_wh / residual.variance)
+        self._covariance -= np.outer(spread, spread / residual.variance)
+        share = self._chance_variance(found) / residual.variance
+        self._squares = _MEMORY * self._squares + share * residual.significance**2 * self._scatter
+        self._intervals = _MEMORY * self._intervals + share
+
+    @property
+    def _scatter(self) -> float:
+        return max(_LEAST_SCATTER, self._squares / self._intervals)
+
+    def _chance_variance(self, found: Difference) -> float:
+        return self._scatter * found.chance_wh**2 + found.rounding_wh**2
+
+
+def bad_readings(pairs: Sequence[Residual], balance: Residual) -> tuple[dict[int, int | None], Residual]:
+    """Return the places that do not fit, each with its wrong reading, and the balance of the grid without these.
+
+    Each place has two readings of the energy that enters the grid. `pairs` has reading 1 minus reading 0, and `balance`
+    uses reading 0. The wrong reading is None if the grid cannot tell. A reading is removed only if the other one
+    contradicts it, so that many thefts together do not put the blame on an honest place.
+    """
+    waiting = np.array([one.is_significant for one in pairs], dtype=np.bool_)
+    bad: list[int] = np.flatnonzero(waiting).tolist()
+    if balance.variance == inf:
+        return dict.fromkeys(bad), balance
+    # The expected losses follow from the readings, so a wrong reading makes them wrong too.
+    doubt = sum((_MARGINAL_LOSSES * pairs[place].energy_wh) ** 2 for place in bad)
+    balance = Residual(balance.energy_wh, balance.variance + doubt)
+    shown_wh = np.array([(0.0, one.energy_wh) for one in pairs]).reshape(-1, 2)
+    weights = np.array([(2 / one.variance,) * 2 for one in pairs]).reshape(-1, 2)
+    for _ in bad:
+        normalized = _normalized_residuals(shown_wh, weights, balance)
+        place, side = divmod(int(np.where(waiting[:, np.newaxis], normalized, -1).argmax()), 2)
+        weights[place, side] *= _REMOVED
+        waiting[place] = False
+    mean_wh, _, rest = _combined(shown_wh, weights, balance)
+    found: dict[int, int | None] = {}
+    for place in bad:
+        squares = (rest.energy_wh - mean_wh[place] + shown_wh[place]) ** 2 / rest.variance
+        is_clear = abs(squares[0] - squares[1]) >= _DECISIVE and squares.min() < _LIMIT**2
+        found[place] = int(squares.argmax()) if is_clear else None
+    return found, rest
+
+
+def _combined(shown_wh: FloatArray, weights: FloatArray, balance: Residual) -> tuple[FloatArray, FloatArray, Residual]:
+    """Return the weighted mean of the readings at each place, its variance, and the balance with these means."""
+    variance = 1 / weights.sum(axis=1)
+    mean_wh = (shown_wh * weights).sum(axis=1) * variance
+    rest = Residual(balance.energy_wh + float(mean_wh.sum()), balance.variance + float(variance.sum()))
+    return mean_wh, variance, rest
+
+
+def _normalized_residuals(shown_wh: FloatArray, weights: FloatArray, balance: Residual) -> FloatArray:
+    """Return the distance of each reading from the estimate, in standard deviations of this distance."""
+    mean_wh, variance, rest = _combined(shown_wh, weights, balance)
+    estimate_wh = mean_wh - variance * rest.energy_wh / rest.variance
+    spread = variance[:, np.newaxis] * weights[:, ::-1] / weights + (variance**2 / rest.variance)[:, np.newaxis]
+    normalized: FloatArray = np.abs(shown_wh - estimate_wh[:, np.newaxis]) / np.sqrt(spread)
+    return normalized

@@ -1,0 +1,65 @@
+"""Decides when a validator compares an interval with the grid.
+
+It does so before it signs the first bill, and again when a neighbour states its ends of common tie-lines on the hub.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+
+from coordinator.interval.chain.region import RESOURCES_PREFIX, RegionIntervals
+from coordinator.interval.metering.grid_check import GridCheck, Misfit
+from coordinator.interval.statements.schedules import Metered
+from coordinator.interval.statements.topics import Interval
+from coordinator.ledger.formats.records import DEVICE
+from coordinator.ledger.formats.state_tree import StateTree
+from coordinator.ledger.machine.view import View
+from topology.regions import Interconnection, RegionGrid
+
+_INTERVALS_KEPT = 8
+IncreasesWh = Callable[[Sequence[str], Interval], Mapping[str, int]]
+
+
+class Witness:
+    """The comparisons of one region on a node. Without rules for suspects in genesis, there are none."""
+
+    def __init__(self, view: View, grid: RegionGrid, public: Interconnection) -> None:
+        books = RegionIntervals.of(view)
+        rules = books.suspects.rules
+        self._check = None if rules is None else GridCheck(grid, public, rules)
+        self._ties = frozenset(books.ties.owners())
+        self._tree: StateTree | None = None
+        self._far_wh: dict[Interval, dict[str, int]] = {}
+        self._reported: dict[Interval, set[tuple[str, str | None]]] = {}
+        self._due: set[Interval] = set()
+
+    def on_ties(self, interval: Interval, rows: Sequence[Metered]) -> None:
+        """Process the readings that another region has stated on the hub."""
+        common = {row.resource: row.energy_wh for row in rows if row.resource in self._ties}
+        if common:
+            self._far_wh.setdefault(interval, {}).update(common)
+            self._due |= {interval} & self._reported.keys()
+
+    def on_first_bill(self, interval: Interval) -> None:
+        """Note that the first bill of an interval is due."""
+        if interval not in self._reported:
+            self._reported[interval] = set()
+            self._due.add(interval)
+
+    def new_misfits(self, view: View, increases_wh: IncreasesWh) -> list[tuple[Interval, Misfit]]:
+        """Make the comparisons that are due. Return the misfits that no earlier call has returned."""
+        found = list(self._compare(self._check, view, increases_wh)) if self._check and self._due else []
+        self._due.clear()
+        for kept in (self._far_wh, self._reported):
+            for interval in list(kept)[:-_INTERVALS_KEPT]:
+                del kept[interval]
+        return found
+
+    def _compare(self, check: GridCheck, view: View, increases_wh: IncreasesWh) -> Iterator[tuple[Interval, Misfit]]:
+        before, self._tree = self._tree, view.tree
+        if before is None or not all(view.tree.shares(before, prefix) for prefix in (DEVICE, RESOURCES_PREFIX)):
+            check.read_meters(view)
+        for interval in sorted(self._due):
+            found = check.misfits(interval, increases_wh(check.devices, interval), self._far_wh.get(interval, {}))
+            yield from ((interval, one) for one in found if (one.place, one.blame) not in self._reported[interval])
+            self._reported[interval] |= {(one.place, one.blame) for one in found}
