@@ -156,7 +156,9 @@ def point_energies_wh(increase_wh: Mapping[str, int], points: Sequence[Point], i
 
 
 def _energy_wh(increase_wh: Mapping[str, int], point: Point, interval: Interval) -> int | None:
-    if any(register.device not in increase_wh for register in point):
-        return None
-    energy = sum(increase_wh[register.device] * register.sign for register in point)
+    energy = 0
+    for register in point:
+        if register.device not in increase_wh:
+            return None
+        energy += increase_wh[register.device] * register.sign
     return energy if is_plausible(energy, interval.duration_s) else None
