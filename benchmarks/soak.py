@@ -79,8 +79,8 @@ def scenario_of(intervals: int, case: Path) -> dict[str, Any]:
     kills = [{"kind": "kill_validators", "interval": turn * day // 4, "validators": name} for turn, name in victims]
     late = [{"kind": "late_readings", "interval": at * day, "intervals": day - 1, "share": 1} for at in range(_DAYS)]
     factors = [round(0.8 - 0.3 * math.cos(2 * math.pi * at / day), 3) for at in range(intervals)]
-    # All nodes share one machine. Long timeouts and few empty blocks leave its time to the market.
-    pace = {"delay_ms": 500, "heartbeat_ms": 3000}
+    # All nodes share one machine. Long timeouts keep a busy machine from excluding a region.
+    pace = {"delay_ms": 500, "heartbeat_ms": 1000}
     return {
         "name": "soak",
         "case": str(case),
@@ -91,7 +91,7 @@ def scenario_of(intervals: int, case: Path) -> dict[str, Any]:
         "market": {"step_s": 120},
         "pace": pace,
         "hub_pace": pace,
-        "epoch_length": max(20, day // 3),
+        "epoch_length": max(20, day // 4),
         "faults": kills + late,
     }
 

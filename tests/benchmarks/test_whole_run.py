@@ -14,4 +14,4 @@ def test_the_benchmark_measures_an_interval() -> None:
     row = in_process(Config(devices=300, regions=3, intervals=1))
     assert row["error"] is None
     assert (row["readings"], row["alone"]) == (300, 0)
-    assert row["cpu_consensus"] > 0
+    assert float(str(row["cpu_consensus"])) > 0

@@ -139,9 +139,9 @@ class RegionDuty:
             if alone is not None:
                 return {Topic(gate, Step.SCHEDULE, ALONE): alone}
             topic = self._awaited_topic(on_hub, here)
-            message = self._party.message(topic) if topic is not None and topic.step is Step.SCHEDULE else None
-            if topic is not None and message is not None and not is_late:
-                return {topic: message}
+            if topic is not None and (topic.interval, topic.step) == (gate, Step.SCHEDULE) and not is_late:
+                message = self._party.message(topic)
+                return {} if message is None else {topic: message}
         return {Topic(target, Step.GATE): b""} if target is not None and is_late else {}
 
     def _schedule_alone(self, here: RegionIntervals, interval: Interval, on_hub: HubIntervals) -> bytes | None:
@@ -157,7 +157,9 @@ class RegionDuty:
         running = on_hub.running
         if running is None:
             return self._attempt if self._attempt == self._attempt_of(on_hub, here) else None
-        waits = running.topic.step in REGION_STEPS and running.interval == here.gate
+        # The next gate can close before the hub has learned that the schedule is set.
+        is_current = running.interval == here.gate or running.topic == here.scheduled_topic
+        waits = running.topic.step in REGION_STEPS and is_current
         is_done = self._number in running.excluded or self._number in on_hub.received_from()
         return running.topic if waits and not is_done else None
 

@@ -94,3 +94,17 @@ def test_one_validator_restarts_while_another_one_is_down(tmp_path: Path, hours:
     net.idle_validators = {(number, "v1") for number in range(-1, len(net.regions))}
     net.run(hours[1][0])
     assert result(net, hours[1])[0][-1].objective_micro_per_h == pytest.approx(hours[1][2], rel=1e-6)
+
+
+def test_a_region_confirms_its_schedule_even_if_its_next_gate_is_closed(tmp_path: Path, hours: list[Hour]) -> None:
+    """The confirmation is late if the validator whose turn it is has stopped."""
+    net, hour = second_hour(tmp_path, hours), hours[1][0]
+    while not RegionIntervals.of(net.regions[0].state.view).positions(hour):
+        net.step()
+    net.unrelayed, net.target = {0}, Interval(hour.end_s, hour.duration_s)
+    net.step()
+    assert RegionIntervals.of(net.regions[0].state.view).gate == net.target
+    net.unrelayed = set()
+    net.step()
+    hub = HubIntervals.of(net.hub.state.view)
+    assert (hub.last, hub.absent) == (hour, ())
