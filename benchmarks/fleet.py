@@ -65,7 +65,7 @@ def plan_of(devices: int) -> FleetPlan:
         for bus, count in enumerate(households)
     )
     battery = PlannedStore("battery", (Limits(10**8, 10**8),), 4 * 10**8, 10**8)
-    return FleetPlan("1", "alpha", 1, intervals, loads, (battery,), (30 * 10**6,) * _INTERVALS)
+    return FleetPlan("1", "alpha", 1, intervals, loads, (battery,), {battery.name: (30 * 10**6,) * _INTERVALS})
 
 
 def measure(devices: int) -> FleetRow:

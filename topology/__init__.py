@@ -6,7 +6,7 @@ arrays        array types
 units         conversion from megawatts to whole watts
 errors        errors that name the place in the input and the remedy
 grid          buses, branches, controllable links and resources, in the units of the input files
-operating_points  converters with several operating points
+composites    converters with several operating points, and links with losses
 validation    checks of a grid before anything is computed from it
 plausibility  checks for values that are probably wrong, such as kW instead of MW
 csv_folder    cases as folders of CSV files

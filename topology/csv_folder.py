@@ -9,13 +9,14 @@ from __future__ import annotations
 import csv
 import math
 from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import datetime
 from functools import lru_cache
 from operator import attrgetter
 from pathlib import Path
 from typing import NamedTuple
 
+from topology.composites import Mix, lossy_link, mix
 from topology.errors import GridError
 from topology.grid import (
     ELECTRICITY,
@@ -26,12 +27,12 @@ from topology.grid import (
     ControllableLink,
     CostRow,
     Grid,
+    Measure,
     Output,
     Ratings,
     Resource,
     SeriesRow,
 )
-from topology.operating_points import Mix, mix
 from topology.validation import Element, counted, label, validate, validate_source
 
 
@@ -53,10 +54,14 @@ _BRANCHES = _layout(
 )
 _LAYOUTS: Mapping[str, _Table] = {
     "system.csv": _layout("key value", "key value"),
+    "carriers.csv": _layout("carrier unit kwh_per_unit", "carrier unit kwh_per_unit"),
     "buses.csv": _layout("id area demand_mw shunt_mw base_kv name lat lon carrier", "id"),
     "branches.csv": _BRANCHES,
     "tie_lines.csv": _BRANCHES,
-    "links.csv": _layout("id from_bus to_bus min_mw max_mw owner in_service", "id from_bus to_bus min_mw max_mw"),
+    "pipes.csv": _layout("id from_bus to_bus max_mw loss_mw_per_k inside_c outside_c", "id from_bus to_bus"),
+    "links.csv": _layout(
+        "id from_bus to_bus min_mw max_mw owner in_service efficiency", "id from_bus to_bus min_mw max_mw"
+    ),
     "units.csv": _layout("id bus carrier kind min_mw max_mw ramp_mw_per_h in_service", "id bus min_mw max_mw"),
     "converters.csv": _layout(
         "id kind from_bus max_mw to_bus efficiency to_bus_2 efficiency_2 to_bus_3 efficiency_3 in_service",
@@ -69,6 +74,10 @@ _LAYOUTS: Mapping[str, _Table] = {
 _BUS_CELLS = attrgetter(
     "id", "area", "demand_mw", "shunt_mw", "base_kv", "name", "latitude_deg", "longitude_deg", "carrier"
 )
+_LINK_CELLS = attrgetter(*_LAYOUTS["links.csv"].columns[:-1])
+_PIPE_REACTANCE_PU = 0.1
+"""Pipes form no loops, so every reactance gives the same flows."""
+_WH_PER_KWH = 1000
 _OUTPUT_COLUMNS = (("to_bus", "efficiency"), ("to_bus_2", "efficiency_2"), ("to_bus_3", "efficiency_3"))
 SERIES = "series.csv"
 _REQUIRED_FILES = frozenset({"system.csv", "buses.csv", "branches.csv", "units.csv"})
@@ -87,25 +96,31 @@ def read_csv_folder(path: Path) -> Case:
     """
     if not path.is_dir():
         raise GridError(str(path), "", "is not a folder", "give the folder that holds system.csv and buses.csv")
-    tables = {name: _rows(path, name) for name in _LAYOUTS}
-    branch_rows = tables["branches.csv"] + tables["tie_lines.csv"]
+    carrier_rows = _rows(path, "carriers.csv", ())
+    measures = _measures(carrier_rows)
+    tables = {name: _rows(path, name, measures) for name in _LAYOUTS}
+    branch_rows, pipe_rows = tables["branches.csv"] + tables["tie_lines.csv"], tables["pipes.csv"]
     base_mva, name = _system(path, tables["system.csv"])
-    buses = tuple(map(_bus, tables["buses.csv"]))
+    buses = _with_heat_losses(map(_bus, tables["buses.csv"]), pipe_rows)
     bus_of = {bus.id: bus for bus in buses}
+    for row in carrier_rows:
+        _known(row, "carrier", {bus.carrier for bus in buses})
     units = [_unit(row, bus_of) for row in tables["units.csv"]]
-    mixes = list(_converters(tables["converters.csv"], bus_of))
+    links = [(row, mixed) for row in tables["links.csv"] for mixed in _link_parts(row, bus_of)]
+    mixes = [*_converters(tables["converters.csv"], bus_of), *(([row], mixed) for row, mixed in links if mixed.units)]
     grid = Grid(
         name=name,
         base_mva=base_mva,
         buses=(*buses, *(bus for _, mixed in mixes for bus in mixed.inside)),
-        branches=tuple(map(_branch, branch_rows)),
+        branches=(*map(_branch, branch_rows), *(_pipe(row, bus_of) for row in pipe_rows)),
         resources=(*units, *(unit for _, mixed in mixes for unit in mixed.units)),
-        links=tuple(map(_link, tables["links.csv"])),
+        links=tuple(link for _, mixed in links for link in mixed.links),
         converters=tuple(converter for _, mixed in mixes for converter in mixed.converters),
+        measures=measures,
     )
     converter_rows = [row for rows, _ in mixes for row in rows]
     unit_rows = (*tables["units.csv"], *converter_rows)
-    rows = (*tables["buses.csv"], *branch_rows, *unit_rows, *converter_rows, *tables["links.csv"])
+    rows = (*tables["buses.csv"], *branch_rows, *pipe_rows, *unit_rows, *converter_rows, *(row for row, _ in links))
     elements: tuple[Element, ...] = (*buses, *grid.branches, *grid.resources, *grid.converters, *grid.links)
     places = {label(element): row.place for element, row in zip(elements, rows, strict=True)}
     places |= {"": (str(path / "buses.csv"), ""), "base_mva": (str(path / "system.csv"), "")}
@@ -120,7 +135,7 @@ def read_csv_folder(path: Path) -> Case:
 
 def read_series(folder: Path, grid: Grid) -> tuple[SeriesRow, ...]:
     """Return the time series in a folder's `series.csv`, or an empty tuple if there is no such file."""
-    return _series(grid, _rows(folder, SERIES))
+    return _series(grid, _rows(folder, SERIES, grid.measures))
 
 
 @dataclass(frozen=True, slots=True)
@@ -130,6 +145,7 @@ class _Row:
     file: str
     line: int
     cells: Mapping[str, str]
+    measures: Sequence[Measure]
 
     @property
     def place(self) -> tuple[str, str]:
@@ -150,13 +166,29 @@ class _Row:
             if default is None:
                 raise self.error(f"{column} is blank", "give a number")
             return default
+        digits, _, unit = cell.strip().partition(" ")
         try:
-            value = float(cell)
+            value = float(digits)
         except ValueError:
             value = math.nan
         if not math.isfinite(value):
             raise self.error(f"{column} {cell!r} is not a finite number", "give a number such as 12.5")
-        return value
+        return value * self._factor(column, unit) if unit else value
+
+    def _factor(self, column: str, unit: str) -> float:
+        """Return the factor that converts a number in the unit of a carrier to the unit of its column."""
+        factors = {}
+        for one in self.measures:
+            if column.endswith("_mw"):
+                factors[one.rate] = one.mwh_per_unit
+            elif column.startswith("efficiency"):
+                factors[f"{one.unit}/MWh"] = one.mwh_per_unit
+            elif column == "c1":
+                factors[f"per {one.unit}"] = 1 / one.mwh_per_unit
+        if unit not in factors:
+            remedy = " or one in ".join(["give a plain number", *factors])
+            raise self.error(f"{column} cannot have the unit {unit!r}", f"{remedy} (carriers.csv declares units)")
+        return factors[unit]
 
     def optional(self, column: str) -> float | None:
         """Return a number, or None for a blank cell."""
@@ -175,13 +207,13 @@ class _Row:
         return _FLAGS[cell.lower()]
 
 
-def _rows(folder: Path, name: str) -> list[_Row]:
+def _rows(folder: Path, name: str, measures: Sequence[Measure]) -> list[_Row]:
     """Return the rows of a file, or an empty list if the file is optional and missing."""
     file = folder / name
     try:
         # Spreadsheets put a byte order mark first; utf-8-sig reads files with and without it.
         with file.open(encoding="utf-8-sig", newline="") as stream:
-            return list(_parsed(str(file), _LAYOUTS[name], stream))
+            return list(_parsed(str(file), _LAYOUTS[name], stream, measures))
     except FileNotFoundError:
         if name in _REQUIRED_FILES:
             raise GridError(str(file), "", "the file is missing", "add it, with at least its header line") from None
@@ -192,7 +224,7 @@ def _rows(folder: Path, name: str) -> list[_Row]:
         raise GridError(str(file), "", f"cannot be read ({error.strerror})", "make it a readable file") from None
 
 
-def _parsed(file: str, layout: _Table, stream: Iterable[str]) -> Iterator[_Row]:
+def _parsed(file: str, layout: _Table, stream: Iterable[str], measures: Sequence[Measure]) -> Iterator[_Row]:
     reader = csv.reader(stream, strict=True)
     header: list[str] = []
     try:
@@ -209,7 +241,7 @@ def _parsed(file: str, layout: _Table, stream: Iterable[str]) -> Iterator[_Row]:
                 problem = f"has {len(cells)} cells for {len(header)} columns"
                 raise GridError(file, where, problem, "give one cell per column, and quote cells that contain a comma")
             else:
-                yield _Row(file, reader.line_num, dict(zip(header, cells, strict=True)))
+                yield _Row(file, reader.line_num, dict(zip(header, cells, strict=True)), measures)
     except csv.Error as error:
         raise GridError(file, f"line {reader.line_num}", f"is not CSV ({error})", "correct the quotes") from None
     if not header:
@@ -242,6 +274,48 @@ def _system(folder: Path, rows: Iterable[_Row]) -> tuple[float, str]:
         raise GridError(str(folder / "system.csv"), "", "key 'base_mva' is missing", "add a line such as base_mva,100")
     name = given["name"].text("value") if "name" in given else folder.resolve().name
     return given["base_mva"].number("value"), name
+
+
+def _measures(rows: Iterable[_Row]) -> tuple[Measure, ...]:
+    found: list[Measure] = []
+    for row in rows:
+        one = Measure(row.text("carrier"), row.text("unit"), round(row.number("kwh_per_unit") * _WH_PER_KWH))
+        if one.wh_per_unit < 1:
+            raise row.error(f"kwh_per_unit is {row.text('kwh_per_unit')}", "give 0.001 or more")
+        for other in (Measure(ELECTRICITY), *found):
+            if other.carrier == one.carrier or other.unit == one.unit:
+                remedy = "give each carrier one unit with a name of its own, such as m3 and Nm3"
+                raise row.error(f"{other.carrier} already has the unit {other.unit}", remedy)
+        found.append(one)
+    return tuple(found)
+
+
+def _with_heat_losses(buses: Iterable[Bus], pipes: Iterable[_Row]) -> tuple[Bus, ...]:
+    """Return the buses with the heat that pipes lose. Each end of a pipe withdraws half of it, whatever the flow is."""
+    lost_mw: dict[str, float] = {}
+    for row in pipes:
+        if loss := row.number("loss_mw_per_k", 0.0):
+            if loss < 0:
+                raise row.error(f"loss_mw_per_k {loss:g} is negative", "give 0 or more")
+            half_mw = loss * abs(row.number("inside_c") - row.number("outside_c")) / 2
+            for end in (row.text("from_bus"), row.text("to_bus")):
+                lost_mw[end] = lost_mw.get(end, 0.0) + half_mw
+    return tuple(replace(bus, shunt_mw=bus.shunt_mw + lost_mw[bus.id]) if bus.id in lost_mw else bus for bus in buses)
+
+
+def _pipe(row: _Row, bus_of: Mapping[str, Bus]) -> Branch:
+    tail, head = (_known(row, end, bus_of) for end in ("from_bus", "to_bus"))
+    if bus_of[tail].carrier == ELECTRICITY:
+        raise row.error(f"bus {tail} has {ELECTRICITY}", "correct its carrier, or declare a line in branches.csv")
+    return Branch(row.text("id"), tail, head, 0.0, _PIPE_REACTANCE_PU, ratings=Ratings(row.limit("max_mw")))
+
+
+def _link_parts(row: _Row, bus_of: Mapping[str, Bus]) -> Iterable[Mix]:
+    """Return the elements of a link. A link with wrong limits stays as it is, so that the validation names it."""
+    link, efficiency = _link(row), row.number("efficiency", 1.0)
+    if efficiency == 1 or link.min_mw > link.max_mw:
+        return [Mix((), (), links=(link,))]
+    return lossy_link(link, efficiency, *(bus_of[_known(row, end, bus_of)] for end in ("from_bus", "to_bus")))
 
 
 def _bus(row: _Row) -> Bus:
@@ -450,7 +524,9 @@ def write_csv_folder(case: Case, path: Path) -> None:
         "buses.csv": [_BUS_CELLS(bus) for bus in grid.buses if bus.carrier != INSIDE],
         "branches.csv": [_branch_cells(b) for b in grid.branches if b.id not in ties],
         "tie_lines.csv": [_branch_cells(b) for b in grid.branches if b.id in ties],
-        "links.csv": _cells("links.csv", grid.links),
+        "pipes.csv": [],
+        "carriers.csv": [(one.carrier, one.unit, one.wh_per_unit / _WH_PER_KWH) for one in grid.measures],
+        "links.csv": [(*_LINK_CELLS(link), None) for link in grid.links],
         "units.csv": _cells("units.csv", [unit for unit in grid.resources if unit.id not in at_converter]),
         "converters.csv": _converter_rows(grid, at_converter),
         "costs.csv": [(cost.resource, *point) for cost in case.costs for point in cost.points],

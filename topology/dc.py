@@ -24,7 +24,7 @@ import scipy.sparse.linalg as spl
 
 from topology.arrays import FloatArray, IntArray
 from topology.errors import GridError
-from topology.grid import INSIDE, Branch, Grid
+from topology.grid import INSIDE, Branch, Grid, Measure
 from topology.units import RATIO_BITS, watts
 
 Convention = Literal["pglib", "matpower"]
@@ -98,6 +98,11 @@ class DcNetwork:
     link_max_w: IntArray
     carriers: tuple[str, ...]
     conversions: Conversions = NO_CONVERSIONS
+    measures: tuple[Measure, ...] = ()
+
+    def measure(self, carrier: str) -> Measure:
+        """Return the unit in which people count a carrier."""
+        return next((one for one in self.measures if one.carrier == carrier), Measure(carrier))
 
     @property
     def bus_count(self) -> int:
@@ -163,6 +168,7 @@ class DcNetwork:
             link_min_w=_NONE,
             link_max_w=_NONE,
             carriers=tuple(self.carriers[i] for i in buses),
+            measures=self.measures,
         )
 
     def without_branches(self, branches: IntArray) -> DcNetwork:
@@ -288,6 +294,7 @@ def build_dc_network(grid: Grid, convention: Convention = "pglib") -> DcNetwork:
         link_max_w=_integers(watts(link.max_mw) for link in links),
         conversions=_conversions(grid),
         carriers=tuple(bus.carrier for bus in grid.buses),
+        measures=grid.measures,
     )
 
 

@@ -12,6 +12,8 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from typing import TYPE_CHECKING, NamedTuple
 
+from topology.units import W_PER_MW
+
 if TYPE_CHECKING:
     import networkx as nx
 
@@ -27,7 +29,26 @@ class Ratings(NamedTuple):
 ELECTRICITY = "electricity"
 """The carrier of a bus that names no other."""
 INSIDE = "inside a converter"
-"""The carrier of buses inside converters, see `topology.operating_points`. Results do not show them."""
+"""The carrier of buses inside converters, see `topology.composites`. Results do not show them."""
+LINK_LOSSES = "link losses"
+"""The kind of the converter at the end of a link with losses. No other converter may feed the carrier that it draws."""
+
+
+class Measure(NamedTuple):
+    """The unit in which people count a carrier, such as m3 for water. The market counts each one as `wh_per_unit`."""
+
+    carrier: str
+    unit: str = "MWh"
+    wh_per_unit: int = W_PER_MW
+
+    @property
+    def mwh_per_unit(self) -> float:
+        return self.wh_per_unit / W_PER_MW
+
+    @property
+    def rate(self) -> str:
+        """The unit of flows, such as m3/h."""
+        return "MW" if self.unit == "MWh" else f"{self.unit}/h"
 
 
 @dataclass(frozen=True, slots=True)
@@ -82,7 +103,8 @@ class Branch:
 class ControllableLink:
     """An HVDC link, or a pipe with a pump. The market sets its flow between `min_mw` and `max_mw`.
 
-    Flow is positive from `from_bus` to `to_bus`. Its losses are not modelled. `owner` receives its congestion rent.
+    Flow is positive from `from_bus` to `to_bus`. `owner` receives its congestion rent. For links with losses, see
+    `topology.composites`.
     """
 
     id: str
@@ -146,6 +168,7 @@ class Grid:
     resources: tuple[Resource, ...] = ()
     links: tuple[ControllableLink, ...] = ()
     converters: tuple[Converter, ...] = ()
+    measures: tuple[Measure, ...] = ()
 
     @cached_property
     def bus_position(self) -> Mapping[str, int]:
@@ -169,6 +192,12 @@ class Grid:
         """For each bus inside a converter, the bus from which the converter draws."""
         inside = {bus.id for bus in self.buses if bus.carrier == INSIDE}
         return {end.bus: one.from_bus for one in self.converters for end in one.outputs if end.bus in inside}
+
+    @cached_property
+    def link_ends(self) -> Mapping[str, str]:
+        """For each bus at the end of a link with losses, the bus that the link feeds."""
+        lossy = {unit.bus for unit in self.resources if unit.kind == LINK_LOSSES}
+        return {one.from_bus: one.outputs[0].bus for one in self.converters if one.id in lossy}
 
     @cached_property
     def resource_names(self) -> Mapping[str, str]:

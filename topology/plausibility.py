@@ -12,7 +12,7 @@ from dataclasses import replace
 import numpy as np
 
 from topology.errors import GridError
-from topology.grid import INSIDE, Case, CostRow, SeriesRow
+from topology.grid import INSIDE, LINK_LOSSES, Case, CostRow, SeriesRow
 from topology.validation import counted
 
 ROUNDING_PER_H = 0.01
@@ -77,6 +77,7 @@ def _demand_warnings(case: Case, source: str) -> Iterator[str]:
     """Compare the highest demand with the capacity of all units, and with the sum of the demands in `Grid.buses`."""
     yields = {one.id: math.fsum(output.efficiency for output in one.outputs) for one in case.grid.converters}
     units = [unit for unit in case.grid.resources if unit.in_service and unit.carrier != INSIDE]
+    units = [unit for unit in units if unit.kind != LINK_LOSSES]
     capacity_mw = math.fsum(max(unit.max_mw, 0.0) * yields.get(unit.bus, 1.0) for unit in units)
     static_mw = math.fsum(bus.demand_mw for bus in case.grid.buses)
     peak_mw, time = _peak_demand(case)

@@ -199,6 +199,8 @@ def _warnings(case: Case, model: DcNetwork) -> Iterator[str]:
     idle = [one.id for one in elements if not one.in_service]
     if idle:
         yield counted("elements out of service left out", idle)
+    if grid.measures:
+        yield counted("carriers in MW instead of their own unit", [one.carrier for one in grid.measures])
     constant = [cost.resource for cost in case.costs if cost.polynomial and cost.polynomial[0]]
     if constant:
         yield counted("units whose constant cost c0 is left out", constant)

@@ -18,6 +18,7 @@ from pathlib import Path
 from statistics import fmean
 from typing import Any
 
+from topology.composites import Mix, lossy_link
 from topology.errors import GridError
 from topology.grid import (
     ELECTRICITY,
@@ -162,7 +163,8 @@ class _Reader:
 
     def case(self) -> Case:
         """Return the case, with warnings about everything that it lacks."""
-        buses = tuple(self._buses())
+        buses = list(self._buses())
+        bus_of = {bus.id: bus for bus in buses}
         for name, row in self._kinds["generators"].rows.items():
             self._add_generator(name, row)
         links: list[ControllableLink] = []
@@ -171,11 +173,17 @@ class _Reader:
         for name, row in self._kinds["links"].rows.items():
             outputs = tuple(self._outputs(name, row))
             if len(outputs) == 1 and self._carrier.get(outputs[0].bus) == self._carrier.get(row["bus0"]):
-                links.append(self._link(name, row, outputs[0]))
+                for part in self._link(name, row, outputs[0], bus_of):
+                    buses += part.inside
+                    links += part.links
+                    converters += part.converters
+                    self._units += part.units
             else:
                 converters.append(self._converter(name, f"link {name}" if name in taken else name, row, outputs))
         branches = [*self._branches("lines"), *self._branches("transformers")]
-        grid = Grid(self._name, BASE_MVA, buses, tuple(branches), tuple(self._units), tuple(links), tuple(converters))
+        grid = Grid(
+            self._name, BASE_MVA, tuple(buses), tuple(branches), tuple(self._units), tuple(links), tuple(converters)
+        )
         found = validate(grid)
         return Case(grid, tuple(self._costs), tuple(self._series), (*self._warnings(branches), *found))
 
@@ -245,6 +253,9 @@ class _Reader:
             lowest_mw = 0.0
         carrier = self._carrier.get(elements.rows[name]["bus0"] if kind == "links" else bus, ELECTRICITY)
         self._units.append(Resource(unit, bus, lowest_mw, max(most_mw), carrier, label))
+        self._add_cost(elements, name, unit)
+
+    def _add_cost(self, elements: _Elements, name: str, unit: str) -> None:
         linear, quadratic = (elements.number(name, cost) for cost in _COSTS)
         if linear or quadratic:
             self._costs.append(CostRow(unit, (0.0, linear, quadratic) if quadratic else (0.0, linear)))
@@ -258,13 +269,21 @@ class _Reader:
             if bus and (efficiency := links.number(name, f"efficiency{port}")):
                 yield Output(bus, efficiency)
 
-    def _link(self, name: str, row: Mapping[str, Any], output: Output) -> ControllableLink:
+    def _link(self, name: str, row: Mapping[str, Any], output: Output, bus_of: Mapping[str, Bus]) -> list[Mix]:
+        """Return the elements of a link within a carrier, and add its costs."""
         links = self._kinds["links"]
-        if output.efficiency != 1 or any(links.number(name, cost) for cost in _COSTS):
-            self._lossy.append(name)
         capacity_mw = links.capacity(name, "p_nom")
         low, high = (capacity_mw * links.number(name, limit) for limit in ("p_min_pu", "p_max_pu"))
-        return ControllableLink(name, row["bus0"], output.bus, low, high)
+        link = ControllableLink(name, row["bus0"], output.bus, low, high)
+        is_free = output.efficiency == 1 and not any(links.number(name, cost) for cost in _COSTS)
+        if is_free or output.bus not in bus_of:
+            return [Mix((), (), links=(link,))]
+        if low < 0:
+            self._lossy.append(name)
+        parts = list(lossy_link(link, output.efficiency, bus_of[link.from_bus], bus_of[link.to_bus]))
+        for part in parts:
+            self._add_cost(links, name, part.units[0].id)
+        return parts
 
     def _converter(self, name: str, unit: str, row: Mapping[str, Any], outputs: tuple[Output, ...]) -> Converter:
         self._add_unit("links", name, unit, unit, row["carrier"] or "converter")
@@ -306,7 +325,7 @@ class _Reader:
         if {timedelta(hours=weight) for weight in weights} != {min(steps, default=timedelta(hours=1))}:
             yield "the weightings of snapshots are not read: each interval lasts as long as the shortest step"
         if self._lossy:
-            yield counted("links within a carrier whose losses and costs are ignored", self._lossy)
+            yield counted("links whose losses and costs count in both directions, unlike in PyPSA", self._lossy)
         if self._one_way:
             yield counted("links between carriers that run forwards only", self._one_way)
         shifted = [branch.id for branch in branches if branch.shift_deg]

@@ -20,7 +20,7 @@ import numpy as np
 from topology.arrays import IntArray
 from topology.dc import NO_CONVERSIONS, SUSCEPTANCE_LIMIT_W_PER_RAD, UNLIMITED_W, Conversions, DcNetwork
 from topology.errors import GridError
-from topology.grid import ELECTRICITY, HIGHEST_EFFICIENCY
+from topology.grid import ELECTRICITY, HIGHEST_EFFICIENCY, Measure
 from topology.regions import Interconnection, LinkEnd, RegionGrid
 from topology.units import RATIO_BITS
 
@@ -153,6 +153,12 @@ def encode_region(region: RegionGrid) -> bytes:
     conversions = network.conversions
     if set(network.carriers) != {ELECTRICITY}:
         columns["carriers"] = list(network.carriers)
+    if network.measures:
+        columns |= {
+            "measured_carriers": [one.carrier for one in network.measures],
+            "units": [one.unit for one in network.measures],
+            "wh_per_unit": [one.wh_per_unit for one in network.measures],
+        }
     if conversions.ids:
         columns |= {
             "converters": list(conversions.ids),
@@ -218,9 +224,18 @@ def _network(fields: _Fields) -> DcNetwork:
         link_max_w=none,
         conversions=_conversions(fields, len(buses)),
         carriers=fields.texts("carriers", len(buses)) if fields.has("carriers") else (ELECTRICITY,) * len(buses),
+        measures=_measures(fields),
     )
     fields.expect_range("flow_max_w", network.flow_min_w, network.flow_max_w)
     return network
+
+
+def _measures(fields: _Fields) -> tuple[Measure, ...]:
+    if not fields.has("measured_carriers"):
+        return ()
+    carriers = fields.texts("measured_carriers", distinct=True)
+    sizes_wh = fields.integers("wh_per_unit", len(carriers), 1, UNLIMITED_W).tolist()
+    return tuple(map(Measure, carriers, fields.texts("units", len(carriers)), sizes_wh))
 
 
 def _conversions(fields: _Fields, buses: int) -> Conversions:

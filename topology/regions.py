@@ -257,7 +257,7 @@ def regions_from_file(grid: Grid, path: Path) -> tuple[str, ...]:
         raise GridError(
             str(path), "", f"cannot be read ({error})", "give a CSV file with columns bus,region"
         ) from error
-    mapping |= {inside: mapping[bus] for inside, bus in grid.drawn_from.items() if bus in mapping}
+    mapping |= {added: mapping[bus] for added, bus in {**grid.drawn_from, **grid.link_ends}.items() if bus in mapping}
     missing = [bus.id for bus in grid.buses if bus.id not in mapping]
     if missing:
         subject = f"bus {missing[0]} has" if len(missing) == 1 else f"bus {missing[0]} and {len(missing) - 1} more have"

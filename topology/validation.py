@@ -15,6 +15,7 @@ from topology.errors import GridError
 from topology.grid import (
     ELECTRICITY,
     HIGHEST_EFFICIENCY,
+    LINK_LOSSES,
     Branch,
     Bus,
     ControllableLink,
@@ -226,8 +227,11 @@ def _converter_problems(converter: Converter, grid: Grid) -> Iterator[_Problem]:
     if not any(unit.bus == converter.id for unit in grid.resources):
         yield _Problem(where, "it has no unit that offers its power", "add a resource whose bus is the converter")
     drawn = carrier_of[grid.drawn_from.get(converter.from_bus, converter.from_bus)]
+    is_link = any(unit.bus == converter.id and unit.kind == LINK_LOSSES for unit in grid.resources)
+    if is_link and sum(output.efficiency for output in converter.outputs) > 1:
+        yield _Problem(where, "the link would create energy", "give an efficiency of at most 1")
     for bus, efficiency in converter.outputs:
-        if carrier_of[bus] == drawn:
+        if carrier_of[bus] == drawn and not is_link:
             problem = f"it turns {drawn} into {drawn}"
             yield _Problem(where, problem, "correct a bus or its carrier, or declare a link instead")
         if not 0 < efficiency <= HIGHEST_EFFICIENCY:

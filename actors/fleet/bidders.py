@@ -13,7 +13,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from datetime import UTC, datetime
 from itertools import accumulate, pairwise
-from math import inf
+from math import isfinite
 from random import Random
 
 from actors.fleet import storage
@@ -60,7 +60,7 @@ class Store(Bidder):
         super().__init__(())
         self._store = store
         self._duration_s = plan.duration_s
-        forecast, expected = plan.forecast_micro_per_mwh, store.expected_micro_per_mwh
+        forecast, expected = plan.forecast_micro_per_mwh[store.name], store.expected_micro_per_mwh
         forecast = forecast if expected is None else (expected,) * len(forecast)
         self._values = storage.values_after(store, forecast, plan.duration_s)
         self._stored = store.stored_wh * storage.UNITS_PER_WH
@@ -75,10 +75,10 @@ class Store(Bidder):
         return storage.offer(self._store, number, self._values[number], self._stored, self._duration_s)
 
     def idle_w(self, number: int) -> int:
-        """Return the power that the store needs. Without an instruction, it withdraws no more than that."""
+        """Return the power that the store needs. Without an instruction, it charges no more than that."""
         left = storage.left_after_use(self._store, number, self._stored)
         needed_w = storage.needed_w(self._store, number, self._values[number], left, self._duration_s)
-        return min(0, self._store.limits_in(number).solar_w - needed_w)
+        return self._store.direction * max(0, needed_w - self._store.limits_in(number).solar_w)
 
     def operate(self, number: int, power_w: int, price: int) -> None:
         """Change the stored energy."""
@@ -119,24 +119,30 @@ class Strategic(Bidder):
                 name=self._name,
                 start=start,
                 hours=self._hours,
-                cost=[(step.width_w / W_PER_MW, step.price_micro_per_mwh / MICRO) for step in cost.steps],
-                fixed_mw=cost.fixed_w / W_PER_MW,
+                cost=_signed_steps(cost),
+                fixed_mw=self.idle_w(number) / W_PER_MW,
                 past=tuple(self._past),
                 random=self._random,
             )
             steps = self._strategy.offer(unit)
-            problem = _problem(steps, unit.available_mw)
+            problem = _problem(steps, unit)
             if problem:
                 raise FleetError(f"strategy of unit {self._name}, interval {start.isoformat()}: {problem}")
-            self._offered = Curve(cost.fixed_w, _in_whole_numbers(steps), cost.fixed_cost_micro_per_h)
+            lowest_w = self.idle_w(number) - watts(_bought_mw(steps))
+            self._offered = Curve(lowest_w, _in_whole_numbers(steps), cost.fixed_cost_micro_per_h)
         return self._offered
+
+    def idle_w(self, number: int) -> int:
+        """Return the power of the unit if it neither buys nor sells."""
+        cost = self.curves[number]
+        return max(cost.fixed_w, min(0, cost.fixed_w + sum(step.width_w for step in cost.steps)))
 
     def operate(self, number: int, power_w: int, price: int) -> None:
         """Tell the user's class the result. Raises FleetError."""
         self.offer(number)
         earned = profit(self.curves[number], power_w, per_mwh(price)) * self._hours
         result = Result(self._start(number), per_mwh(price), power_w / W_PER_MW, earned)
-        self._strategy.learn(result)
+        self._strategy.operate(result)
         self._past.append(result)
         self._state += (power_w, price)
         self._offered = None
@@ -154,18 +160,34 @@ class Strategic(Bidder):
         return datetime.fromtimestamp(self._plan.intervals[number].start_s, UTC)
 
 
-def _problem(steps: Steps, available_mw: float) -> str:
+def _signed_steps(curve: Curve) -> Steps:
+    """Return the steps of a curve in MW. Those below an injection of zero are purchases, and have negative power."""
+    found, start_w = [], curve.fixed_w
+    for width_w, price in curve.steps:
+        bought_w = min(width_w, max(0, -start_w))
+        found += [(power_w / W_PER_MW, price / MICRO) for power_w in (-bought_w, width_w - bought_w) if power_w]
+        start_w += width_w
+    return found
+
+
+def _bought_mw(steps: Steps) -> float:
+    return sum(max(0.0, -power_mw) for power_mw, _ in steps)
+
+
+def _problem(steps: Steps, unit: Unit) -> str:
     """Return what is wrong with the steps of an offer, or an empty text."""
     rules = MarketRules()
     lowest, highest = rules.price_floor_micro_per_mwh / MICRO, rules.price_cap_micro_per_mwh / MICRO
     if len(steps) > STEPS_MAX:
         return f"{len(steps)} steps; offer at most {STEPS_MAX}"
     for power_mw, price in steps:
-        if not 0 <= power_mw < inf:
-            return f"a step of {power_mw:g} MW; offer 0 MW or more"
+        if not isfinite(power_mw):
+            return f"a step of {power_mw:g} MW; offer a finite power"
         if not lowest <= price <= highest:
             return f"a price of {price:g} per MWh; offer {lowest:g} to {highest:g}"
-    offered_mw = sum(power_mw for power_mw, _ in steps)
+    if watts(_bought_mw(steps)) > watts(_bought_mw(unit.cost)):
+        return f"the steps buy {_bought_mw(steps):g} MW together; buy at most {_bought_mw(unit.cost):g} MW"
+    offered_mw, available_mw = sum(max(0.0, power_mw) for power_mw, _ in steps), unit.available_mw
     if watts(offered_mw) > watts(available_mw):
         return f"the steps have {offered_mw:g} MW together; offer at most {available_mw:g} MW"
     return ""
@@ -174,7 +196,7 @@ def _problem(steps: Steps, available_mw: float) -> str:
 def _in_whole_numbers(steps: Steps) -> tuple[Step, ...]:
     """Return steps in the order of their prices. The ends of steps are rounded, so that their sum stays the same."""
     ordered = sorted(steps, key=lambda step: step[1])
-    ends = [0, *(watts(end_mw) for end_mw in accumulate(power_mw for power_mw, _ in ordered))]
+    ends = [0, *(watts(end_mw) for end_mw in accumulate(abs(power_mw) for power_mw, _ in ordered))]
     pairs = zip(pairwise(ends), ordered, strict=True)
     made = [Step(end - start, round(price * MICRO)) for (start, end), (_, price) in pairs]
     return tuple(step for step in made if step.width_w)

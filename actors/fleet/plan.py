@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from enum import IntEnum
 from functools import cached_property
 
@@ -25,7 +25,8 @@ PER_MILLE = 1000
 MILLION = 1_000_000
 LOAD, BATTERY, CONVERTER = "load-", "battery-", "converter-"
 """The names of loads, batteries and converters begin with these."""
-STORES = (BATTERY, "vehicle-", "heat-pump-", "electrolyser-", "water-pump-")
+TANK, CHP = "tank-", "chp-"
+STORES = (BATTERY, TANK, CHP, "vehicle-", "heat-pump-", "electrolyser-", "water-pump-")
 """The names of stores begin with one of these."""
 
 
@@ -145,6 +146,9 @@ class PlannedStore:
     `discharge_per_mille` thousandths of the energy that it loses. It keeps `kept_ppm` millionths of its energy from one
     interval to the next. With `expected_micro_per_mwh`, it always expects this price, whatever the forecast says.
 
+    With `fuel_micro_per_mwh`, the store charges while it injects, like a plant that fills a tank with its waste heat.
+    Each injected MWh then costs this much fuel. Such a store cannot discharge into the grid.
+
     It has one meter for injection and one for withdrawal.
     """
 
@@ -156,6 +160,7 @@ class PlannedStore:
     discharge_per_mille: int = 950
     kept_ppm: int = MILLION
     expected_micro_per_mwh: int | None = None
+    fuel_micro_per_mwh: int | None = None
 
     def __post_init__(self) -> None:
         if self.capacity_wh <= 0 or any(min(one.charge_w, one.discharge_w, one.solar_w) < 0 for one in self.limits):
@@ -168,6 +173,15 @@ class PlannedStore:
             raise FleetError(f"{self.name}: it would inject more than it withdraws; lower the efficiency of charging")
         if not 0 < self.kept_ppm <= MILLION:
             raise FleetError(f"{self.name}: it loses all its energy in an interval; lower its losses")
+
+    @property
+    def direction(self) -> int:
+        """The injection for each W of charging."""
+        return -1 if self.fuel_micro_per_mwh is None else 1
+
+    def charging_price(self, price_micro_per_mwh: int) -> int:
+        """Return the cost of charging with a MWh at this price of the market. A negative cost counts as zero."""
+        return max(0, (self.fuel_micro_per_mwh or 0) - self.direction * price_micro_per_mwh)
 
     def limits_in(self, number: int) -> Limits:
         """Return the limits in the interval with this number."""
@@ -215,7 +229,7 @@ class PlannedTie:
 class FleetPlan:
     """The resources of one region for consecutive intervals. The `owner` has most of them, and bids for the others.
 
-    `forecast_micro_per_mwh` holds the price that stores expect in each interval.
+    `forecast_micro_per_mwh` holds the price that each store expects in each interval, by the name of the store.
     """
 
     region: str
@@ -224,7 +238,7 @@ class FleetPlan:
     intervals: tuple[Interval, ...]
     resources: tuple[PlannedResource, ...]
     stores: tuple[PlannedStore, ...] = ()
-    forecast_micro_per_mwh: tuple[int, ...] = ()
+    forecast_micro_per_mwh: Mapping[str, tuple[int, ...]] = field(default_factory=dict)
     lying: tuple[Lying, ...] = ()
     late: tuple[Late, ...] = ()
     ties: tuple[PlannedTie, ...] = ()
@@ -245,7 +259,7 @@ class FleetPlan:
                 raise FleetError(
                     f"{resource.name}: {len(resource.curves)} curves for {count} intervals; give one for each"
                 )
-        if self.stores and len(self.forecast_micro_per_mwh) != count:
+        if any(len(self.forecast_micro_per_mwh.get(store.name, ())) != count for store in self.stores):
             raise FleetError(f"fleet of {self.region}: stores need a forecast price for each of {count} intervals")
         if len({entry.name for entry in self.entries}) != len(self.entries):
             raise FleetError(f"fleet of {self.region}: a resource is given twice; remove one")

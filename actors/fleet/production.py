@@ -10,12 +10,14 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
-from actors.fleet.plan import CONVERTER, LOAD, PER_MILLE, STORES, FleetPlan, PlannedResource, PlannedStore
+from actors.fleet.plan import CHP, CONVERTER, LOAD, PER_MILLE, STORES, FleetPlan, PlannedStore
 from coordinator.interval.statements.schedules import Curve
 from coordinator.interval.statements.topics import Interval
 from coordinator.market.fixed_point import PRICE_BITS
 from coordinator.market.offers import MICRO, Step
 from topology.units import W_PER_MW
+
+_WITHOUT_FUEL = tuple(prefix for prefix in STORES if prefix != CHP)
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,8 +45,8 @@ def operation(rows: Iterable[tuple[str, Curve, int]]) -> Operation:
     For a unit with a strategy, the offer is the one of `honest_offers`.
     """
     given = list(rows)
-    stored = [power_w for name, _, power_w in given if name.startswith(STORES)]
-    others = [(curve, power_w) for name, curve, power_w in given if not name.startswith(STORES)]
+    stored = [power_w for name, _, power_w in given if name.startswith(_WITHOUT_FUEL)]
+    others = [(curve, power_w) for name, curve, power_w in given if not name.startswith(_WITHOUT_FUEL)]
     free = [(curve, power_w) for name, curve, power_w in given if not name.startswith((*STORES, CONVERTER))]
     loads = [(curve, power_w) for curve, power_w in others if curve.fixed_w < 0]
     shed_w = sum(_shed_w(curve, power_w) for curve, power_w in loads)
@@ -62,13 +64,17 @@ def operation(rows: Iterable[tuple[str, Curve, int]]) -> Operation:
 
 
 def honest_offers(plans: Iterable[FleetPlan]) -> dict[tuple[Interval, str], Curve]:
-    """Return the true costs of all units with a strategy, by interval and resource. Other units offer their cost."""
-    units = [(plan, unit) for plan in plans for unit in plan.resources if unit.strategy]
-    return {
-        (interval, unit.name): curve
-        for plan, unit in units
-        for interval, curve in zip(plan.intervals, unit.curves, strict=True)
-    }
+    """Return the true costs of units with a strategy and of stores with fuel. Other units offer their cost."""
+    costs = {}
+    for plan in plans:
+        for number, interval in enumerate(plan.intervals):
+            costs |= {(interval, unit.name): unit.curves[number] for unit in plan.resources if unit.strategy}
+            costs |= {
+                (interval, store.name): Curve(0, (Step(store.limits_in(number).charge_w, store.fuel_micro_per_mwh),))
+                for store in plan.stores
+                if store.fuel_micro_per_mwh is not None
+            }
+    return costs
 
 
 def production_cost(curve: Curve, power_w: int) -> float:
@@ -112,13 +118,6 @@ def _curtailed_w(curve: Curve, power_w: int) -> int:
     return max(0, free_w - max(power_w, 0)) if free_w > 0 else 0
 
 
-def unlimited_prices(resources: Sequence[PlannedResource]) -> tuple[int, ...]:
-    """Return `unlimited_price` for each interval of planned units and loads."""
-    names = [one.name for one in resources]
-    by_interval = zip(*(one.curves for one in resources), strict=True)
-    return tuple(unlimited_price(zip(names, curves, strict=True)) for curves in by_interval)
-
-
 def unlimited_price(offers: Iterable[tuple[str, Curve]]) -> int:
     """Return the price, in micro-units per MWh, at which units would meet all demand if no line had a limit.
 
@@ -144,9 +143,9 @@ def stored_price(prices_micro_per_mwh: Sequence[int], store: PlannedStore) -> in
     If the store cannot inject energy, the value is the cost of storing a MWh at the mean price.
 
     Stores apply this rule to their price forecasts when they plan. Results apply it to prices without forecast errors
-    (`unlimited_price`). All results therefore value the energy that is left in stores in the same way.
+    (`actors.scenario.forecast`). All results therefore value the energy that is left in stores in the same way.
     """
-    mean = max(0, sum(prices_micro_per_mwh) // max(1, len(prices_micro_per_mwh)))
+    mean = store.charging_price(sum(prices_micro_per_mwh) // max(1, len(prices_micro_per_mwh)))
     if any(limits.discharge_w for limits in store.limits):
         return mean * store.discharge_per_mille // PER_MILLE
     return mean * PER_MILLE // store.charge_per_mille

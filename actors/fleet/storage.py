@@ -63,7 +63,7 @@ def values_after(store: PlannedStore, forecast_micro: Sequence[int], duration_s:
     value = _allowed(store, last, Value(0, (at_end,)))
     values = [value]
     for number in range(last, 0, -1):
-        traded = _with_trade(store, number, value, max(0, forecast_micro[number]), duration_s)
+        traded = _with_trade(store, number, value, store.charging_price(forecast_micro[number]), duration_s)
         value = _allowed(store, number - 1, _before_use(store, number, traded))
         values.append(value)
     return tuple(reversed(values))
@@ -126,7 +126,7 @@ def left_after_use(store: PlannedStore, number: int, stored: int) -> int:
 def stored_after(store: PlannedStore, number: int, stored: int, power_w: int, duration_s: int) -> int:
     """Return the stored energy after an interval at this power, injection positive."""
     limits, left = store.limits_in(number), left_after_use(store, number, stored)
-    charged_w = min(limits.charge_w, limits.solar_w - power_w)
+    charged_w = min(limits.charge_w, limits.solar_w + store.direction * power_w)
     if charged_w < 0:
         left -= released_by(store, -charged_w, duration_s)
     else:
@@ -139,7 +139,7 @@ def check_store(store: PlannedStore, intervals: int, duration_s: int) -> None:
     stored = store.stored_wh * UNITS_PER_WH
     for number in range(intervals):
         limits = store.limits_in(number)
-        stored = stored_after(store, number, stored, limits.solar_w - limits.charge_w, duration_s)
+        stored = stored_after(store, number, stored, limits.solar_w + store.direction * limits.charge_w, duration_s)
         if stored < limits.least_wh * UNITS_PER_WH:
             missing_mwh = (limits.least_wh - stored / UNITS_PER_WH) / MILLION
             problem = f"it lacks {missing_mwh:.3g} MWh in interval {number}, even if it always charges at full power"
@@ -158,9 +158,14 @@ def offer(store: PlannedStore, number: int, value: Value, stored: int, duration_
     The store buys energy if its later value, after losses, is at least the price. It sells energy if its later value
     is not higher than the price. It offers only powers that it can keep for the whole interval. It pays any price
     for energy that it needs, and offers the power of solar panels at a price of 0.
+
+    A store with fuel asks for the cost of the fuel, less the value of the energy that it gains.
     """
     limits, left = store.limits_in(number), left_after_use(store, number, stored)
     sold, bought = _sold(store, number, value, left, duration_s), _bought(store, number, value, left, duration_s)
+    if store.fuel_micro_per_mwh is not None:
+        fuel, gains = store.fuel_micro_per_mwh, _steps([*bought, (limits.charge_w, 0)])
+        return Curve(bought[0][0], tuple(Step(width_w, fuel - gain) for width_w, gain in gains))
     sun = [Step(limits.solar_w, 0)] if limits.solar_w else []
     return Curve(-bought[-1][0], (*sun, *_steps(bought)[::-1], *_steps(sold)))
 

@@ -12,7 +12,7 @@ its price in money per MWh. This one adds a mark-up to the cost of its unit, and
         def offer(self, unit):
             return [(power_mw, price + self.mark_up) for power_mw, price in unit.cost]
 
-        def learn(self, result):  # optional: called after each interval
+        def operate(self, result):  # optional: called after each interval
             self.mark_up += self.step if result.power_mw > 0 else -self.step
 
 The scenario names the class, the units, and the arguments of `__init__`:
@@ -48,7 +48,7 @@ from actors.fleet.plan import FleetPlan, PlannedStrategy
 from topology.errors import suggestion
 
 Steps = Sequence[tuple[float, float]]
-"""Steps of an offer: power in MW, and price in money per MWh."""
+"""Steps of an offer: power in MW, and price in money per MWh. Positive power sells, and negative power buys."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,17 +85,17 @@ class Unit:
 
     @property
     def available_mw(self) -> float:
-        """The most power that the steps of an offer may have together."""
-        return sum(power_mw for power_mw, _ in self.cost)
+        """The most power that the steps of an offer may sell together."""
+        return sum(max(0.0, power_mw) for power_mw, _ in self.cost)
 
 
 class Strategy(Protocol):
-    """The methods of a strategy. A class needs no base class, and may lack `learn`."""
+    """The methods of a strategy. A class needs no base class, and may lack `operate`."""
 
     def offer(self, unit: Unit) -> Steps:
         """Return the steps to offer in the next interval, in any order. Power that is not offered is withheld."""
 
-    def learn(self, result: Result) -> None:
+    def operate(self, result: Result) -> None:
         """Receive the result of an interval."""
 
 
@@ -125,11 +125,11 @@ class UserStrategy:
         with self._errors_named(unit.start):
             return [(float(power_mw), float(price)) for power_mw, price in self._strategy.offer(unit)]
 
-    def learn(self, result: Result) -> None:
+    def operate(self, result: Result) -> None:
         """Pass on the result of an interval, if the class wants to know it. Raises FleetError."""
-        if hasattr(self._strategy, "learn"):
+        if hasattr(self._strategy, "operate"):
             with self._errors_named(result.start):
-                self._strategy.learn(result)
+                self._strategy.operate(result)
 
     @contextmanager
     def _errors_named(self, start: datetime | None = None) -> Iterator[None]:

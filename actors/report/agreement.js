@@ -192,4 +192,4 @@ function showColumns() {
   ])));
 }
 
-for (const show of [showHead, showTiles, showGrid, showPrices, showMix, showLines, showMoney, showSuspects, showDisputes, showScores, showAgreement, showFaults, showProof, showColumns]) show();
+for (const show of [showHead, showTiles, showGrid, showCarriers, showPrices, showMix, showLines, showMoney, showSuspects, showDisputes, showScores, showAgreement, showFaults, showProof, showColumns]) show();

@@ -11,7 +11,7 @@ import re
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from datetime import datetime, timedelta
-from itertools import pairwise
+from itertools import pairwise, product
 from statistics import median
 from typing import Any, cast
 
@@ -21,6 +21,7 @@ import pyarrow.compute as pc
 from actors.results.tables import PROOFS, TABLES
 from actors.study.area_price import PricedDemand, weighted_lmp
 from coordinator.node.setup.members import validator_of
+from topology.grid import ELECTRICITY
 
 Json = dict[str, object]
 Tables = Mapping[str, pa.Table]
@@ -42,14 +43,19 @@ def figures(tables: Tables) -> Json:
     intervals = tables["intervals"].sort_by("interval")
     place = {start: number for number, start in enumerate(intervals["interval"].to_pylist())}
     regions = _distinct(tables["areas"], "region") or _distinct(tables["offers"], "region")
+    prices, balances = (tables[name].filter(pc.field("carrier") == ELECTRICITY) for name in ("prices", "balances"))
+    electric_ties = tables["tie_lines"].filter(pc.field("from_bus").isin(prices["bus"].unique()))
     return {
         "regions": regions,
         "intervals": [_interval(row) for row in intervals.to_pylist()],
         "areas": _areas(tables["areas"], regions, place),
         "lmp_weighted": _average_lmp(tables["areas"], tables["intervals"]),
-        "buses": _buses(tables["prices"], regions, place),
-        "mix": _mix(tables["dispatch"], regions, place),
-        "ties": _ties(tables["tie_lines"], place),
+        "buses": _buses(prices, regions, place),
+        "mix": _mix(balances if tables["balances"].num_rows else tables["dispatch"], regions, place),
+        "ties": _ties(electric_ties, place),
+        "carriers": _carriers(tables["carriers"], place),
+        "balances": _series(tables["balances"], ("region", "carrier", "role", "kind"), "power_mw", place),
+        "coupling": _coupling(tables["coupling"], intervals, place),
         "lines": _lines(tables["flows"], tables["tie_lines"], place),
         "congested": _congested(tables["flows"], place),
         "transfers": _transfers(tables["settlements"], regions),
@@ -142,6 +148,39 @@ def _mix(table: pa.Table, regions: Sequence[str], place: Place) -> Json:
             kind: _by_interval([row for row in own if row["kind"] == kind], place, "power_mw_sum") for kind in present
         }
     return cast(Json, found)
+
+
+def _series(table: pa.Table, names: Sequence[str], value: str, place: Place) -> list[dict[str, Any]]:
+    """Return one column by interval, for each group of rows that agree in all `names`."""
+    found: dict[tuple[object, ...], list[Mapping[str, object]]] = {}
+    for row in table.to_pylist():
+        found.setdefault(tuple(row[name] for name in names), []).append(row)
+    return [
+        {name: rows[0][name] for name in names} | {value: _by_interval(rows, place, value)} for rows in found.values()
+    ]
+
+
+def _carriers(table: pa.Table, place: Place) -> Json:
+    """Return the unit of each carrier, and its price by region and interval."""
+    found: dict[str, Any] = {}
+    for one in _series(table, ("carrier", "unit", "mwh_per_unit", "region"), "price_eur_per_unit", place):
+        empty = {"unit": one["unit"], "mwh_per_unit": one["mwh_per_unit"], "prices": {}}
+        found.setdefault(one["carrier"], empty)["prices"][one["region"]] = one["price_eur_per_unit"]
+    return found
+
+
+def _coupling(table: pa.Table, intervals: pa.Table, place: Place) -> list[Json]:
+    """Return the cost and the unserved demand of the run if nothing, carriers, regions, or both are coupled."""
+    hours, rows = [seconds / 3600 for seconds in intervals["duration_s"].to_pylist()], table.to_pylist()
+
+    def total(coupled: tuple[bool, ...], name: str) -> float | None:
+        own = [row for row in rows if (row["regions_coupled"], row["carriers_coupled"]) == coupled]
+        if any(row[name] is None for row in own):
+            return None
+        return float(sum(row[name] * hours[place[row["interval"]]] for row in own))
+
+    ways = product((False, True), repeat=2)
+    return [{"eur": total(way, "cost_eur_per_h"), "shed_mwh": total(way, "shed_mw")} for way in ways]
 
 
 def _ties(table: pa.Table, place: Place) -> list[Json]:

@@ -41,6 +41,7 @@ function showHead() {
 
 function showTiles() {
   const column = (name) => DATA.intervals.map((one) => one[name]), areas = Object.values(DATA.areas);
+  const electric = DATA.balances.length ? ": electricity" : "";
   const has = (name) => column(name).some(known);
   const prices = (name) => areas.flatMap((one) => one[name]).filter(known);
   const [low, high] = [Math.min(...prices("lmp_min_eur_per_mwh")), Math.max(...prices("lmp_max_eur_per_mwh"))];
@@ -50,9 +51,9 @@ function showTiles() {
   put("tiles",
     has("production_cost_eur_per_h") ? money("Production cost", "production_eur", energy(column("production_cost_eur_per_h")), "fuel and other costs of production") : [],
     money("Cost of accepted bids", "cost_eur", energy(column("objective_eur_per_h")), lacking ? `without ${plural(lacking, "uncoupled interval")}` : "what the market minimizes"),
-    tile("Average price", ["lmp_weighted", DATA.lmp_weighted], number(DATA.lmp_weighted, 2), "EUR/MWh", "demand-weighted average LMP"),
-    tile("Range of prices", ["price_range", `${low} ${high}`], prices("lmp_min_eur_per_mwh").length ? `${number(low, 1)} to ${number(high, 1)}` : "–", "EUR/MWh", "lowest and highest LMP of all buses"),
-    power("Demand served", "demand_mwh", demand, `peak ${number(Math.max(0, ...demand))} MW`),
+    tile(`Average price${electric}`, ["lmp_weighted", DATA.lmp_weighted], number(DATA.lmp_weighted, 2), "EUR/MWh", "demand-weighted average LMP"),
+    tile(`Range of prices${electric}`, ["price_range", `${low} ${high}`], prices("lmp_min_eur_per_mwh").length ? `${number(low, 1)} to ${number(high, 1)}` : "–", "EUR/MWh", "lowest and highest LMP of all buses"),
+    power(`Demand served${electric}`, "demand_mwh", demand, `peak ${number(Math.max(0, ...demand))} MW`),
     has("curtailed_mw") ? power("Curtailed", "curtailed_mwh", column("curtailed_mw"), "energy that was offered at no cost and not taken") : [],
     has("shed_mw") ? power("Energy not served", "shed_mwh", column("shed_mw"), "demand that could not be supplied", true) : [],
     tile("Congestion", ["congested_h", sum(tight.map(hours))], number(sum(tight.map(hours)), each % 1 ? 1 : 0), `of ${number(sum(DATA.intervals.map(hours)), each % 1 ? 1 : 0)} h`, `${number(DATA.lines.binding || 0)} of ${plural(DATA.lines.count, "line")} reach a limit`));
@@ -231,6 +232,7 @@ function choose(at) {
   document.getElementById("slider").setAttribute("aria-valuetext", labels[at] || "");
   put("when", labels[at] || "");
   document.getElementById("graph").redraw();
+  document.getElementById("flows")?.redraw?.();
   showExchange();
   showInterval();
   document.querySelectorAll("svg .chosen").forEach((mark) => mark.moveTo(at));

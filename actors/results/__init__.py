@@ -13,6 +13,7 @@ interval_outcome  prices and flows of an interval on the whole grid
 economy_rows      payments of contracts, responses to events, and certificates of origin
 settlement_rows   the payments of each interval, and their reasons
 production        the production cost of each interval
+carrier_rows      prices and balances of several carriers, and the savings of coupling them
 suspects          such meters in a run
 collect           all tables
 checks/           is the run feasible, optimal, paid for and proven?

@@ -9,13 +9,14 @@ from pathlib import Path
 
 from actors.fleet.plan import LOAD, STORES
 from actors.fleet.production import per_mwh, profit
+from actors.results.carrier_rows import balance_rows, carrier_rows, coupling_rows
 from actors.results.economy_rows import certificate_rows, contract_rows, response_rows
 from actors.results.errors import RunError
 from actors.results.events import PHASES, Event, case_times, fault_rows, phase_seconds, read_events
 from actors.results.hub_history import EndedInterval, HubHistory, read_hub_history
 from actors.results.interval_outcome import GridStudy, IntervalOutcome
 from actors.results.ledger_blocks import read_blocks, validator_names
-from actors.results.production import Costs, production_rows, true_costs
+from actors.results.production import Costs, offers_at_cost, production_rows, sites_of, true_costs
 from actors.results.region_history import Bill, RegionHistory, read_region_history
 from actors.results.run_grid import RunLedgers, open_run
 from actors.results.run_ledgers import ChainFile
@@ -127,6 +128,20 @@ def table_rows(record: RunRecord) -> dict[str, list[Row]]:
             rows["prices"] += _price_rows(record, outcome)
             rows["flows"] += _flow_rows(record, outcome)
             rows["tie_lines"] += _tie_rows(record, ended, outcome)
+    return rows | _rows_of_carriers(record, costs or {})
+
+
+def _rows_of_carriers(record: RunRecord, costs: Costs) -> dict[str, list[Row]]:
+    rows: dict[str, list[Row]] = {"carriers": [], "balances": [], "coupling": []}
+    grid = record.study.grid
+    if grid.network.markets == (ELECTRICITY,) and not grid.network.conversions.ids:
+        return rows
+    for interval, outcome in record.outcomes.items():
+        for region, own in zip(record.regions, grid.regions, strict=True):
+            rows["carriers"] += carrier_rows(region, own, outcome)
+            rows["balances"] += balance_rows(region, own, outcome)
+        variants = coupling_rows(grid, sites_of(record.regions), offers_at_cost(record.regions, interval, costs))
+        rows["coupling"] += ((_start_ms(interval), *row) for row in variants)
     return rows
 
 
@@ -319,7 +334,7 @@ def _score_rows(region: RegionHistory) -> Iterator[Row]:
 def _interval_rows(record: RunRecord, costs: Costs) -> Iterator[Row]:
     phases, nothing, times = phase_seconds(record.events), (None,) * len(PHASES), case_times(record.events)
     intervals = [ended.interval for ended in record.hub.ended]
-    produced = production_rows(record.folder.path, costs, record.regions, intervals)
+    produced = production_rows(record.folder.path, record.study.grid.network, costs, record.regions, intervals)
     for ended in record.hub.ended:
         interval, start = ended.interval, _start_ms(ended.interval)
         messages = [message for message in record.hub.messages if message.topic.interval == interval]

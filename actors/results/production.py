@@ -13,19 +13,22 @@ from pathlib import Path
 import pyarrow.parquet as pq
 
 from actors.fleet.plan import STORES, PlannedStore
-from actors.fleet.production import honest_offers, operation, stored_price, unlimited_price
+from actors.fleet.production import honest_offers, operation, stored_price
 from actors.fleet.storage import UNITS_PER_WH, stored_after
 from actors.results.region_history import RegionHistory
 from actors.results.tables import FOLDER, PRODUCTION, Row
 from actors.runner.run_folder import RunFolder
 from actors.scenario.cases import SECONDS_PER_HOUR
+from actors.scenario.forecast import expected_prices
 from actors.scenario.households import battery_sites
 from actors.scenario.market import market_of
 from actors.scenario.scenario import read_scenario
+from actors.scenario.stores import planned_at
 from coordinator.interval.statements.schedules import Curve
 from coordinator.interval.statements.topics import Interval
 from coordinator.market.offers import MICRO
 from topology.case_files import read_case
+from topology.dc import DcNetwork
 from topology.units import W_PER_MW
 
 Costs = Mapping[tuple[Interval, str], Curve]
@@ -41,7 +44,7 @@ def true_costs(run: Path) -> Costs | None:
     if not path.is_file():
         return None
     scenario = read_scenario(path)
-    if not scenario.strategies:
+    if not scenario.strategies and not scenario.chp_plants:
         return {}
     if scenario.config_hash != RunFolder(run).manifest().get("config_hash"):
         return None
@@ -49,19 +52,12 @@ def true_costs(run: Path) -> Costs | None:
 
 
 def production_rows(
-    run: Path, costs: Costs, regions: Sequence[RegionHistory], intervals: Sequence[Interval]
+    run: Path, network: DcNetwork, costs: Costs, regions: Sequence[RegionHistory], intervals: Sequence[Interval]
 ) -> dict[Interval, Row]:
     """Return the columns `PRODUCTION` of each interval for which every region has a schedule."""
     known = [interval for interval in intervals if all(interval in region.schedules for region in regions)]
-    prices = [
-        unlimited_price(
-            (name, costs.get((interval, name), curve))
-            for region in regions
-            for name, curve in region.sorted_offers(interval).items()
-        )
-        for interval in known
-    ]
-    stores = _stores(run / "scenario.yaml", intervals)
+    prices = expected_prices(network, sites_of(regions), (offers_at_cost(regions, one, costs) for one in known))
+    stores = _stores(run / "scenario.yaml", network, intervals)
     stored = {name: store.stored_wh * UNITS_PER_WH for name, store in stores.items()}
     rows: dict[Interval, Row] = {}
     for interval in known:
@@ -74,18 +70,30 @@ def production_rows(
                 name: stored_after(stores[name], number, stored[name], power_w, duration_s)
                 for name, power_w in powers_w.items()
             }
-            gained = sum((held - stored[name]) * stored_price(prices, stores[name]) for name, held in after.items())
+            gained = sum(
+                (held - stored[name]) * stored_price(prices[name], stores[name]) for name, held in after.items()
+            )
             worth = gained * SECONDS_PER_HOUR / (duration_s * UNITS_PER_WH * W_PER_MW * MICRO)
             stored |= after
         rows[interval] = (done.production_cost, done.flexed_cost, worth, done.shed_mw, done.curtailed_mw)
     return rows
 
 
-def _stores(scenario: Path, intervals: Sequence[Interval]) -> dict[str, PlannedStore]:
+def sites_of(regions: Sequence[RegionHistory]) -> dict[str, str]:
+    """Return the site of each resource."""
+    return {name: resource.bus for region in regions for name, resource in region.resources.items()}
+
+
+def offers_at_cost(regions: Sequence[RegionHistory], interval: Interval, costs: Costs) -> dict[str, Curve]:
+    """Return all offers of an interval, with true costs instead of the offers of strategies."""
+    return {name: curve for name, curve, _ in _dispatched(regions, interval, costs)}
+
+
+def _stores(scenario: Path, network: DcNetwork, intervals: Sequence[Interval]) -> dict[str, PlannedStore]:
     if not intervals or not scenario.is_file():
         return {}
     given = read_scenario(scenario)
-    found = [store.planned(intervals) for store in given.stores.values()]
+    found = [planned_at(network, store, intervals) for store in given.stores.values()]
     return {one.name: one for one in (*found, *(site.store for site in battery_sites(given.households)))}
 
 

@@ -101,6 +101,43 @@ AREAS = Table(
         Column("demand_mw", _REAL, "MW", "demand that is served, without batteries that charge"),
     ),
 )
+_CARRIER = Column("carrier", _TEXT, "", "form of energy, such as electricity or heat")
+CARRIERS = Table(
+    "carriers",
+    "interval, region and carrier, if the grid has other carriers than electricity",
+    (
+        _INTERVAL,
+        _REGION,
+        _CARRIER,
+        Column("unit", _TEXT, "", "unit of the carrier: MWh, or the unit that the case gives it, such as m3"),
+        Column("mwh_per_unit", _REAL, "MWh", "energy that all other tables count for one such unit"),
+        Column("price_eur_per_unit", _REAL, "EUR/unit", "demand-weighted average LMP; the mean LMP without demand"),
+        Column("demand_per_h", _REAL, "units/h", "demand that is served, without converters, batteries and tanks"),
+    ),
+)
+BALANCES = Table(
+    "balances",
+    "interval, region, carrier and kind of resource, if the grid has other carriers than electricity",
+    (
+        _INTERVAL,
+        _REGION,
+        _CARRIER,
+        Column("role", _TEXT, "", "supply, demand, conversion or storage"),
+        _KIND,
+        Column("power_mw", _REAL, "MW", "scheduled injection into the carrier; negative: withdrawal"),
+    ),
+)
+COUPLING = Table(
+    "coupling",
+    "interval and way to clear it again without stores and faults, if the grid has other carriers than electricity",
+    (
+        _INTERVAL,
+        Column("regions_coupled", _FLAG, "", "whether lines, pipes and links between regions carry energy"),
+        Column("carriers_coupled", _FLAG, "", "whether converters between carriers run"),
+        Column("cost_eur_per_h", _REAL, "EUR/h", "cost without penalties; null if a link cannot carry its minimum"),
+        Column("shed_mw", _REAL, "MW", "demand of all carriers that could not be served"),
+    ),
+)
 OFFERS = Table(
     "offers",
     "interval, resource and step of its offer",
@@ -421,6 +458,9 @@ TABLES = (
     INTERVALS,
     AREAS,
     PRICES,
+    CARRIERS,
+    BALANCES,
+    COUPLING,
     OFFERS,
     DISPATCH,
     FLOWS,

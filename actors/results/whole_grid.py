@@ -71,6 +71,7 @@ def join(public: Interconnection, regions: Sequence[RegionGrid]) -> WholeGrid:
         link_max_w=public.link_max_w,
         conversions=_conversions(regions),
         carriers=_texts(buses, regions, "carriers"),
+        measures=regions[0].network.measures,
     )
     return WholeGrid(network, region_of_bus, region_of_branch, tuple(regions), public, ties)
 

@@ -4,6 +4,7 @@ parties     the keys for households, communities and events
 stores      the keys for batteries, vehicles, heat pumps and other devices that plan ahead
 scenario    the keys of a scenario file
 cases       the intervals of a case, with the demand and the offers in each
+forecast    the prices that stores can expect
 case_plan   the plans of the fleets
 households  the offers and batteries of households with accounts of their own
 agreements  the contracts of households, communities and events

@@ -3,7 +3,7 @@
 Units offer their available power, at the costs in the case. Loads withdraw the demand of the case's time series.
 `gridaccord couple` clears the same offers, but without flexible demand and stores. Flexible demand is part of the
 load's offer and not a resource of its own, because no meter can measure energy that a household does not use. Stores
-forecast the price of a grid without line limits, with a random error.
+expect the prices of `actors.scenario.forecast`, with a random error.
 """
 
 from __future__ import annotations
@@ -14,12 +14,13 @@ from dataclasses import dataclass
 
 from actors.fleet.errors import FleetError
 from actors.fleet.plan import LOAD, PER_MILLE, FleetPlan, Late, Lying, PlannedResource, PlannedStore, PlannedStrategy
-from actors.fleet.production import unlimited_prices
 from actors.scenario.cases import MarketInterval, interval_demand_w, interval_offers
+from actors.scenario.forecast import expected_prices
 from coordinator.interval.statements.schedules import Curve, check_curve
 from coordinator.interval.statements.topics import Interval
 from coordinator.market.costs import DEFAULT_SEGMENTS
 from coordinator.market.offers import MICRO, MarketRules, Step
+from topology.dc import build_dc_network
 from topology.grid import Case
 
 _METERS_WITHOUT_FEEDER = 2
@@ -100,17 +101,19 @@ def plans_of_case(
     homes = {home.resource.name: (home.resource, home.bus) for home in parameters.homes}
     single = sum(one.meters for one, _ in (*units.values(), *homes.values())) + sum(one.meters for one in stores)
     found = {**units, **_loads(case, markets, parameters, parameters.meters - single), **homes}
-    forecast = _forecast(found, markets, parameters)
+    prices = prices_of_stores(case, parameters, [entry for entry, _ in found.values()])
+    forecasts = {one: _forecast(one, markets, parameters) for one in set(prices.values())}
     plans = {}
     for region in dict.fromkeys(region_of_site.values()):
+        own = tuple(site.store for site in parameters.stores if region_of_site[site.bus] == region)
         plans[region] = FleetPlan(
             region,
             owner_of[region],
             parameters.seed,
             case_intervals(markets),
             tuple(entry for entry, bus in found.values() if region_of_site[bus] == region),
-            tuple(site.store for site in parameters.stores if region_of_site[site.bus] == region),
-            forecast,
+            own,
+            {store.name: forecasts[prices[store.name]] for store in own},
             parameters.lying,
             parameters.late,
         )
@@ -123,6 +126,15 @@ def buses_of_resources(case: Case, parameters: FleetParameters) -> dict[str, str
     loads = {LOAD + bus: bus for bus in case.load_buses}
     homes = {home.resource.name: home.bus for home in parameters.homes}
     return {**units, **loads, **homes, **{site.store.name: site.bus for site in parameters.stores}}
+
+
+def prices_of_stores(
+    case: Case, parameters: FleetParameters, resources: Sequence[PlannedResource]
+) -> dict[str, tuple[int, ...]]:
+    """Return the prices that each store can expect if these units and loads offer their cost."""
+    names, by_interval = [one.name for one in resources], zip(*(one.curves for one in resources), strict=True)
+    offers = (dict(zip(names, curves, strict=True)) for curves in by_interval)
+    return expected_prices(build_dc_network(case.grid), buses_of_resources(case, parameters), offers)
 
 
 Placed = dict[str, tuple[PlannedResource, str]]
@@ -177,8 +189,7 @@ def load_curve(demand_w: int, flexible_per_mille: int, prices: Sequence[int]) ->
     return Curve(-demand_w, tuple(steps))
 
 
-def _forecast(resources: Placed, markets: Sequence[MarketInterval], parameters: FleetParameters) -> tuple[int, ...]:
-    prices = unlimited_prices([entry for entry, _ in resources.values()])
+def _forecast(prices: Sequence[int], markets: Sequence[MarketInterval], parameters: FleetParameters) -> tuple[int, ...]:
     return tuple(
         _forecast_price(price, market.start_s, parameters) for price, market in zip(prices, markets, strict=True)
     )

@@ -9,14 +9,15 @@ from statistics import fmean
 
 from actors.fleet.plan import MILLION, PER_MILLE, FleetPlan, Late, Lie, Lying, PlannedStrategy
 from actors.fleet.storage import check_store
-from actors.scenario.case_plan import FleetParameters, StoreSite, case_intervals, plans_of_case
+from actors.scenario.case_plan import FleetParameters, StoreSite, case_intervals, plans_of_case, prices_of_stores
 from actors.scenario.cases import MarketInterval, run_intervals, with_load_profile
 from actors.scenario.consortium import owner_of
 from actors.scenario.households import battery_sites, homes_of
 from actors.scenario.scenario import FaultKind, Scenario, Strategy
+from actors.scenario.stores import planned_at
 from coordinator.node.setup.errors import ConfigurationError
 from topology.case_files import choose_regions
-from topology.dc import build_dc_network
+from topology.dc import DcNetwork, build_dc_network
 from topology.errors import suggestion
 from topology.grid import Case
 
@@ -36,6 +37,11 @@ class ScenarioMarket:
     def regions(self) -> list[str]:
         """The names of the regions."""
         return list(self.plans)
+
+    def expected_prices(self) -> dict[str, tuple[int, ...]]:
+        """Return the prices that each store would expect without errors in its forecast."""
+        resources = [one for plan in self.plans.values() for one in plan.resources]
+        return prices_of_stores(self.case, self.parameters, resources)
 
     @property
     def places(self) -> dict[str, tuple[float, float]]:
@@ -64,7 +70,7 @@ def market_of(scenario: Scenario, case: Case) -> ScenarioMarket:
     regions = list(dict.fromkeys(region_of_site.values()))
     owners = {region: owner_of(scenario, regions, region) for region in regions}
     intervals = _intervals(scenario, case)
-    parameters = fleet_parameters(scenario, intervals)
+    parameters = fleet_parameters(scenario, intervals, network)
     for site in parameters.stores:
         check_store(site.store, len(intervals), intervals[0].duration_s)
     plans = plans_of_case(case, intervals, region_of_site, owners, parameters)
@@ -117,7 +123,7 @@ def _intervals(scenario: Scenario, case: Case) -> tuple[MarketInterval, ...]:
     return intervals[:wanted]
 
 
-def fleet_parameters(scenario: Scenario, intervals: Sequence[MarketInterval]) -> FleetParameters:
+def fleet_parameters(scenario: Scenario, intervals: Sequence[MarketInterval], network: DcNetwork) -> FleetParameters:
     """Return the scenario's settings for devices, converted to whole numbers such as per mille and Wh."""
     lying, slow, late = (
         _timed(scenario, kind, intervals)
@@ -128,7 +134,10 @@ def fleet_parameters(scenario: Scenario, intervals: Sequence[MarketInterval]) ->
         meters=scenario.devices.meters,
         flexible_per_mille=round(scenario.devices.flexible_share * PER_MILLE),
         stores=(
-            *(StoreSite(one.bus, one.planned(case_intervals(intervals))) for one in scenario.stores.values()),
+            *(
+                StoreSite(one.bus, planned_at(network, one, case_intervals(intervals)))
+                for one in scenario.stores.values()
+            ),
             *battery_sites(scenario.households),
         ),
         homes=homes_of(scenario.households, scenario.events, scenario.seed, intervals),

@@ -27,7 +27,7 @@ import yaml
 from pydantic import AwareDatetime, BaseModel, ConfigDict, Field, JsonValue, model_validator
 
 from actors.scenario.parties import Community, Event, HouseholdGroup
-from actors.scenario.stores import Battery, Electrolyser, HeatPump, Store, Vehicle, WaterPump
+from actors.scenario.stores import Battery, ChpPlant, Electrolyser, HeatPump, Store, Tank, Vehicle, WaterPump
 from coordinator.node.setup.contract_file import ContractTerms
 from coordinator.node.setup.errors import ConfigurationError
 from coordinator.node.setup.home import File, Name, Pace, Strict, read_settings
@@ -226,7 +226,7 @@ class Cluster(Strict):
         return self.hosts.get(organization, self.host)
 
 
-STORE_KEYS = ("batteries", "vehicles", "heat_pumps", "electrolysers", "water_pumps")
+STORE_KEYS = ("batteries", "vehicles", "heat_pumps", "electrolysers", "water_pumps", "chp_plants", "tanks")
 """The keys of a scenario for devices that plan ahead."""
 
 
@@ -261,6 +261,8 @@ class Scenario(Strict):
     heat_pumps: tuple[HeatPump, ...] = ()
     electrolysers: tuple[Electrolyser, ...] = ()
     water_pumps: tuple[WaterPump, ...] = ()
+    chp_plants: tuple[ChpPlant, ...] = ()
+    tanks: tuple[Tank, ...] = ()
     strategies: tuple[Strategy, ...] = ()
     market: Market = Market()
     pace: Pace = Pace(delay_ms=200, heartbeat_ms=1000)

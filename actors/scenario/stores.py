@@ -1,4 +1,4 @@
-"""The keys of a scenario for devices that plan ahead: batteries, vehicles, heat pumps, electrolysers, water pumps.
+"""The keys of a scenario for devices that plan ahead: batteries, tanks, vehicles, heat pumps and others.
 
 batteries: [{name: hill, bus: lake, power_mw: 50, energy_mwh: 200}]
 vehicles: [{name: depot, bus: mill, power_mw: 6, energy_mwh: 24, used_mwh: 16, arrives: 18, leaves: 7}]
@@ -10,14 +10,18 @@ All of them are stores: they can withdraw energy now and use it later. A class h
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import replace
 from itertools import pairwise
 from typing import Annotated, ClassVar
 
 from pydantic import BeforeValidator, Field, model_validator
 
+from actors.fleet.errors import FleetError
 from actors.fleet.plan import MILLION, PER_MILLE, Limits, PlannedStore
 from coordinator.interval.statements.topics import Interval
 from coordinator.node.setup.home import Name, Strict
+from topology.dc import DcNetwork
+from topology.grid import ELECTRICITY, Measure
 from topology.units import W_PER_MW
 
 Share = Annotated[float, Field(ge=0, le=1)]
@@ -46,8 +50,6 @@ class Store(Strict):
     """The resource is named after the kind of device and this name, such as `battery-hill`."""
     bus: str
     """The bus that the device is connected to."""
-    power_mw: Positive
-    """Highest power at which it withdraws energy."""
     initial: Share = 0.5
     """Stored energy at the start of the run, as a share of the capacity."""
     plans_ahead: bool = True
@@ -60,6 +62,10 @@ class Store(Strict):
 
     def planned(self, intervals: Sequence[Interval]) -> PlannedStore:
         """Return the plan of the device. Raises FleetError."""
+        raise NotImplementedError
+
+    def at_carrier(self, measure: Measure) -> Store:
+        """Return the device in MW and MWh, given the carrier of its bus. Raises FleetError if it does not fit."""
         raise NotImplementedError
 
     def _store(
@@ -83,7 +89,43 @@ class Store(Strict):
         )
 
 
-class Battery(Store):
+class Tank(Store):
+    """Storage for any carrier: a tank of heat or cold, a gas cavern, the gas in a pipeline, a reservoir of water."""
+
+    kind = "tank"
+
+    capacity: Positive
+    """The most that it holds, in the unit of its carrier: MWh, or the unit in `carriers.csv`, such as m3."""
+    rate: Positive
+    """The most that it takes or gives in an hour, in the same unit."""
+    efficiency: Annotated[float, Field(gt=0, le=1)] = 1.0
+    """Share of the intake that it gives back."""
+    loss_per_h: Annotated[float, Field(ge=0, lt=1)] = 0.0
+    """Share of its content that it loses in an hour."""
+
+    def at_carrier(self, measure: Measure) -> Store:
+        size_mwh = measure.mwh_per_unit
+        return self.model_copy(update={"capacity": self.capacity * size_mwh, "rate": self.rate * size_mwh})
+
+    def planned(self, intervals: Sequence[Interval]) -> PlannedStore:
+        one_way, kept = self.efficiency**0.5, (1 - self.loss_per_h) ** _hours(intervals)
+        return self._store([Limits(_whole(self.rate), _whole(self.rate))], self.capacity, (one_way, one_way), kept)
+
+
+class Electric(Store):
+    """A device that plans ahead, and trades electricity only."""
+
+    power_mw: Positive
+    """Highest electric power."""
+
+    def at_carrier(self, measure: Measure) -> Store:
+        if measure.carrier != ELECTRICITY:
+            remedy = f"choose a bus with {ELECTRICITY}, or use the key `tanks`"
+            raise FleetError(f"{self.resource}: bus {self.bus} has {measure.carrier}; {remedy}")
+        return self
+
+
+class Battery(Electric):
     """A battery, perhaps with solar panels behind the same meter. It buys and sells at the later value of energy."""
 
     kind = "battery"
@@ -114,7 +156,7 @@ class Battery(Store):
         return self._store(limits, self.energy_mwh, (one_way, one_way))
 
 
-class Vehicle(Store):
+class Vehicle(Electric):
     """An electric vehicle, or several that come and go together. They charge while they are parked."""
 
     kind = "vehicle"
@@ -152,7 +194,7 @@ class Vehicle(Store):
         return since_arrival < (self.leaves - self.arrives) % _HOURS_OF_DAY
 
 
-class HeatPump(Store):
+class HeatPump(Electric):
     """A heat pump that keeps a building or a tank of water within a range of temperatures."""
 
     kind = "heat pump"
@@ -182,7 +224,30 @@ class HeatPump(Store):
         return self._store(limits, capacity * (self.highest_c - base_c), (self.cop, 1.0), 1 - loss * hours / capacity)
 
 
-class Electrolyser(Store):
+class ChpPlant(Electric):
+    """A combined heat and power plant that heats its site from a tank. A cooler removes heat that finds no room."""
+
+    kind = "chp"
+    careless_price = _AT_ANY_PRICE
+
+    fuel_per_mwh: Annotated[float, Field(ge=0, le=1000)]
+    """Price of a MWh of fuel."""
+    electric_efficiency: Annotated[float, Field(ge=0.2, le=1)] = 0.4
+    """Electricity for each unit of fuel."""
+    heat_efficiency: Annotated[float, Field(gt=0, le=1)] = 0.45
+    """Heat for each unit of fuel."""
+    tank_mwh: Positive
+    """Heat that the tank can hold."""
+    drawn_mw: Powers
+    """Heat that the site draws from the tank."""
+
+    def planned(self, intervals: Sequence[Interval]) -> PlannedStore:
+        heat, fuel = (one / self.electric_efficiency for one in (self.heat_efficiency, self.fuel_per_mwh))
+        store = self._store(_supplied(self.power_mw, self.drawn_mw, intervals), self.tank_mwh, (heat, 1.0))
+        return replace(store, fuel_micro_per_mwh=round(fuel * MILLION))
+
+
+class Electrolyser(Electric):
     """An electrolyser that delivers hydrogen from a tank under a contract."""
 
     kind = "electrolyser"
@@ -198,7 +263,7 @@ class Electrolyser(Store):
         return self._store(_supplied(self.power_mw, self.delivery_mw, intervals), self.tank_mwh, (self.efficiency, 1.0))
 
 
-class WaterPump(Store):
+class WaterPump(Electric):
     """A pump that fills a reservoir, from which water is drawn."""
 
     kind = "water pump"
@@ -214,6 +279,12 @@ class WaterPump(Store):
         mwh_per_m3 = self.kwh_per_m3 / _KWH_PER_MWH
         drawn_mw = [volume * mwh_per_m3 for volume in self.drawn_m3_per_h]
         return self._store(_supplied(self.power_mw, drawn_mw, intervals), self.reservoir_m3 * mwh_per_m3)
+
+
+def planned_at(network: DcNetwork, store: Store, intervals: Sequence[Interval]) -> PlannedStore:
+    """Return the plan of a device at its bus of a network. Raises FleetError."""
+    carrier = network.carriers[network.bus_ids.index(store.bus)]
+    return store.at_carrier(network.measure(carrier)).planned(intervals)
 
 
 def _supplied(power_mw: float, used_mw: Sequence[float], intervals: Sequence[Interval]) -> list[Limits]:

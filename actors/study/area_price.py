@@ -12,7 +12,7 @@ from statistics import fmean
 from types import MappingProxyType
 from typing import NamedTuple
 
-from actors.fleet.plan import BATTERY, CONVERTER
+from actors.fleet.plan import BATTERY, CONVERTER, TANK
 from actors.fleet.production import per_mwh
 from coordinator.interval.statements.schedules import Scheduled
 from topology.units import W_PER_MW
@@ -50,4 +50,4 @@ def scheduled_lmp(
 
 
 def _demand_mw(row: Scheduled) -> float:
-    return 0.0 if row.resource.startswith(BATTERY) else max(0, -row.power_w) / W_PER_MW
+    return 0.0 if row.resource.startswith((BATTERY, TANK)) else max(0, -row.power_w) / W_PER_MW

@@ -10,7 +10,7 @@ from dataclasses import dataclass, replace
 
 from actors.scenario.cases import MarketInterval
 from actors.study.area_price import PricedDemand, weighted_lmp
-from topology.grid import ELECTRICITY
+from topology.grid import ELECTRICITY, Measure
 
 
 def area_label(region: str, carrier: str) -> str:
@@ -152,6 +152,8 @@ class IntervalResult:
     shed: tuple[NamedPower, ...]
     curtailed: tuple[NamedPower, ...]
     violations: tuple[NamedPower, ...]
+    measures: Mapping[str, Measure]
+    """The unit in which people count each carrier. All numbers here are in MW and MWh."""
 
     @property
     def carriers(self) -> tuple[str, ...]:

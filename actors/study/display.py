@@ -17,7 +17,7 @@ from actors.study.coupled import BranchFlow, CentralReference, IntervalResult, N
 from actors.study.output import records
 from actors.study.study import Settings
 from actors.study.summary import RunSummary, commitment_note
-from topology.grid import INSIDE, Case, Grid
+from topology.grid import INSIDE, Case, Grid, Measure
 
 _WIDTH_OF_FILES = 140
 _TIME_WIDTH = 25
@@ -208,18 +208,20 @@ def show_clear(report: ClearReport, case: str) -> None:
         "seconds": f"{result.seconds:.3f} on the critical path",
     }
     for carrier in result.carriers:
-        own = result.of_carrier(carrier)
+        own, measure = result.of_carrier(carrier), result.measures[carrier]
+        low, mean, high = (_per_unit(price, measure) for price in (own.lmp_min, own.lmp_weighted, own.lmp_max))
         pairs["LMP" if own.regions == result.regions else f"LMP of {carrier}"] = (
-            f"{_money(own.lmp_min)} to {_money(own.lmp_max)} {asset}/MWh, "
-            f"demand-weighted average {_money(own.lmp_weighted)}"
+            f"{low} to {high} {asset}/{measure.unit}, demand-weighted average {mean}"
         )
     pairs["commitment"] = commitment_note(report.relaxed_minimum)
     _show_pairs(console, pairs)
     _show_regions(console, result, asset)
     _show_congested(console, result, asset)
     console.print()
+    measure_at = {price.bus: result.measures[price.carrier] for price in result.prices}
     for link in result.links:
-        _line(console, f"{link.name}: {link.flow_mw:.1f} MW")
+        measure = measure_at[link.to_bus]
+        _line(console, f"{link.name}: {link.flow_mw / measure.mwh_per_unit:.1f} {measure.rate}")
     for label, powers in (("shed", result.shed), ("curtailed", result.curtailed), ("violated", result.violations)):
         _line(console, f"{label}: {_powers(powers)}")
     if report.with_prices:
@@ -227,6 +229,10 @@ def show_clear(report: ClearReport, case: str) -> None:
     for name in report.tables:
         _show_records(console, records(result, name))
     _show_warnings(console, report.warnings)
+
+
+def _per_unit(price_per_mwh: float | None, measure: Measure) -> str:
+    return _money(None if price_per_mwh is None else price_per_mwh * measure.mwh_per_unit)
 
 
 def _show_regions(console: Console, result: IntervalResult, asset: str) -> None:

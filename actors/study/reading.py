@@ -66,6 +66,7 @@ def read_outcome(coupled: CoupledInterval) -> IntervalResult:
         shed=tuple(NamedPower(f"bus {bus}", power / W_PER_MW) for bus, power in shed_w.items()),
         curtailed=_curtailed(coupled, dispatch, curtailed_w),
         violations=_violations(coupled, flows, flow_w),
+        measures={carrier: cut.network.measure(carrier) for carrier in cut.network.markets},
     )
 
 

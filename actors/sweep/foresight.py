@@ -44,7 +44,7 @@ def foresight(
     cut: RegionCut,
     rules: MarketRules,
     resources: Mapping[str, Resource],
-    prices_micro_per_mwh: Sequence[int],
+    prices_micro_per_mwh: Mapping[str, Sequence[int]],
 ) -> Foresight:
     """Solve all intervals in one program, with all regions coupled. The prices determine the value of stored energy.
 
@@ -55,7 +55,7 @@ def foresight(
     position = {bus: place for place, bus in enumerate(cut.network.bus_ids)}
     stores = [store for plan in market.plans.values() for store in plan.stores]
     buses = [position[resources[store.name].bus] for store in stores]
-    worth = [stored_price(prices_micro_per_mwh, store) / MICRO for store in stores]
+    worth = [stored_price(prices_micro_per_mwh[store.name], store) / MICRO for store in stores]
     blocks = [angle_program(problem, elastic=True) for problem in problems]
     program = _with_stores(blocks, stores, buses, worth, hours)
     columns = LinearProgram(*program, algorithm="ipm").solve().columns * (POWER_UNIT_W / W_PER_MW)
@@ -68,6 +68,8 @@ def foresight(
         cost += hours * float(accepted_mw[is_offer] @ steps.price_micro_per_mwh[is_offer]) / MICRO
         shed_mwh += hours * float(accepted_mw[steps.kind == StepKind.SHED].sum())
         first += len(block.cost)
+    charged_mw = columns[first:].reshape(len(blocks), 5, len(stores))[:, 0]
+    cost += hours * float((charged_mw * _fuel_per_mwh(stores)).sum())
     stored_mwh = columns[len(columns) - len(stores) :].tolist()
     for store, price, left_mwh in zip(stores, worth, stored_mwh, strict=True):
         cost -= (left_mwh - store.stored_wh / W_PER_MW) * price
@@ -107,7 +109,7 @@ def _with_stores(
     own = sp.csr_matrix(sp.hstack([-hours * sp.diags(up), hours * sp.diags(1 / down), nothing, -one, one]))
     before = sp.csr_matrix(sp.hstack([sp.csr_matrix((count, 4 * count)), -sp.diags(kept)]))
     storage = sp.kron(sp.identity(length), own) + sp.kron(sp.eye(length, k=-1), before)
-    moved = (np.repeat([-1.0, 1.0, 1.0], count), ([*buses] * 3, range(3 * count)))
+    moved = (np.array([store.direction for store in stores] + [1.0] * 2 * count), ([*buses] * 3, range(3 * count)))
     taken = [sp.csr_matrix(moved, (len(block.row_lower), 5 * count)) for block in blocks]
     inside = sp.block_diag([block.matrix for block in blocks])
     apart = sp.csr_matrix((count * length, inside.shape[1]))
@@ -119,7 +121,7 @@ def _with_stores(
     most = _scaled([(one.charge_w, one.discharge_w, one.solar_w, np.inf, capacity) for one, capacity in pairs])
     least = _scaled([(0, 0, 0, 0, one.least_wh) for one in limits])
     lost = MarketRules().value_of_lost_load_micro_per_mwh / MICRO
-    price = _by_column(np.tile([0, 0, 0, lost, 0], count * length), length)
+    price = _by_column(np.array([(hours * fuel, 0, 0, lost, 0) for fuel in _fuel_per_mwh(stores)] * length), length)
     price[len(price) - count :] = np.negative(worth)
     return ProgramArrays(
         cost=np.concatenate([*(hours * block.cost for block in blocks), price]),
@@ -129,6 +131,10 @@ def _with_stores(
         column_lower=np.concatenate([*(block.column_lower for block in blocks), _by_column(least, length)]),
         column_upper=np.concatenate([*(block.column_upper for block in blocks), _by_column(most, length)]),
     )
+
+
+def _fuel_per_mwh(stores: Sequence[PlannedStore]) -> list[float]:
+    return [(store.fuel_micro_per_mwh or 0) / MICRO for store in stores]
 
 
 def _by_column(values: FloatArray, length: int) -> FloatArray:

@@ -20,7 +20,6 @@ from actors.fleet.production import (
     per_mwh,
     profit,
     stored_price,
-    unlimited_prices,
 )
 from actors.fleet.resources import Resources
 from actors.scenario.case_plan import buses_of_resources
@@ -102,7 +101,7 @@ def run_day(scenario: Scenario, study: Study, case: Case) -> MarketDay:
     exchange = Alone(cleared_by) if study.exchange is ExchangeKind.NONE else Coupled(cleared_by)
     horizon = next(iter(market.plans.values())).intervals
     intervals = tuple(regions.run_interval(interval, exchange) for interval in horizon)
-    prices = unlimited_prices([one for plan in market.plans.values() for one in plan.resources])
+    prices = market.expected_prices()
     return MarketDay(
         intervals,
         regions.stored_mwh,
@@ -150,11 +149,12 @@ class _Regions:
         stored_wh = (one for fleet in self._fleets for one in fleet.stored_wh.items())
         return sum(held for name, held in stored_wh if name.startswith(BATTERY)) / W_PER_MW
 
-    def stored_value(self, prices_micro_per_mwh: Sequence[int]) -> float:
+    def stored_value(self, prices_micro_per_mwh: Mapping[str, Sequence[int]]) -> float:
         """Return the value of the energy that stores gained since the start, in money."""
         stored_wh = {name: held for fleet in self._fleets for name, held in fleet.stored_wh.items()}
         return sum(
-            (stored_wh[one.name] - one.stored_wh) * stored_price(prices_micro_per_mwh, one) for one in self._stores
+            (stored_wh[one.name] - one.stored_wh) * stored_price(prices_micro_per_mwh[one.name], one)
+            for one in self._stores
         ) / (W_PER_MW * MICRO)
 
     def run_interval(self, interval: Interval, exchange: Exchange) -> IntervalFigures:

@@ -1,4 +1,4 @@
-# A winter week with five devices that choose the hours in which they withdraw energy.
+# A winter week with six devices that choose the hours in which they withdraw or inject energy.
 # docs/guides/flexibility.md explains them.
 name: Devices that plan ahead
 case: ../strategies/grid
@@ -27,6 +27,8 @@ electrolysers:
   - {name: works, bus: mill, power_mw: 10, tank_mwh: 40, delivery_mw: 3}
 water_pumps:
   - {name: tower, bus: mill, power_mw: 2, kwh_per_m3: 0.5, reservoir_m3: 12000, drawn_m3_per_h: 1500}
+chp_plants:
+  - {name: hospital, bus: town, power_mw: 4, fuel_per_mwh: 30, tank_mwh: 20, drawn_mw: 2}
 batteries: # solar panels that are stronger than their connection to the grid
   - name: meadow
     bus: harbour

@@ -18,5 +18,5 @@ class Learner:
             self.mark_up = unit.random.choice(list(self.profits))
         return [(power_mw, price + self.mark_up) for power_mw, price in unit.cost]
 
-    def learn(self, result: Result) -> None:
+    def operate(self, result: Result) -> None:
         self.profits[self.mark_up].append(result.profit)

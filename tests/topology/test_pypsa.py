@@ -102,7 +102,7 @@ def test_everything_that_a_case_cannot_hold_is_named(pypsa: Any, tmp_path: Path)
     for expected in (
         "stores left out: 1 (tank)",
         "attributes of generators that are not read: ramp_limit_up",
-        "links within a carrier whose losses and costs are ignored: 1 (pipe)",
+        "links whose losses and costs count in both directions, unlike in PyPSA: 1 (pipe)",
         "values of links that vary, of which only the average counts: 1 (efficiency of boiler)",
     ):
         assert expected in warnings

@@ -32,7 +32,7 @@ def plan(duration_s: int = 3600, households: int = 40, **changes: object) -> Fle
         PlannedResource("load-1", (load,) * HOURS, False, households),
         PlannedResource("load-2", (Curve(-700_017, ()),) * HOURS, False, 3),
     )
-    made = FleetPlan("A", "alice", 7, intervals, resources, (BATTERY,), PRICES)
+    made = FleetPlan("A", "alice", 7, intervals, resources, (BATTERY,), {BATTERY.name: PRICES})
     return replace(made, **changes)  # type: ignore[arg-type]
 
 

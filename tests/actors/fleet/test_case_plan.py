@@ -69,7 +69,7 @@ def test_flexible_demand_is_part_of_what_a_bus_withdraws() -> None:
 
 def test_every_offer_of_the_day_is_valid() -> None:
     for plan in rts_plans(FleetParameters(stores=SITES), 48).values():
-        assert min(plan.forecast_micro_per_mwh) >= 0
+        assert all(min(prices) >= 0 for prices in plan.forecast_micro_per_mwh.values())
         for entry in plan.resources:
             for curve in entry.curves:
                 check_offer(Offer(entry.name, "1", curve.fixed_w, curve.steps), RULES)

@@ -256,10 +256,10 @@ def test_impossible_plans_are_refused_with_a_reason() -> None:
     with pytest.raises(FleetError, match="without gaps"):
         replace(made, intervals=(*made.intervals[:-1], Interval(10**6 * 3600, 3600)))
     with pytest.raises(FleetError, match="unit-1: 6 curves for 5"):
-        replace(made, intervals=made.intervals[:-1], forecast_micro_per_mwh=(0,) * 5)
+        replace(made, intervals=made.intervals[:-1])
     with pytest.raises(FleetError, match="given twice"):
         replace(made, resources=made.resources * 2)
     with pytest.raises(FleetError, match="forecast"):
-        replace(made, forecast_micro_per_mwh=())
+        replace(made, forecast_micro_per_mwh={})
     with pytest.raises(FleetError, match="operate intervals in order"):
         new_fleet(made).operate(made.intervals[1])

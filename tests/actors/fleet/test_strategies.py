@@ -51,7 +51,7 @@ def test_a_unit_that_offers_its_cost_offers_the_same_as_without_a_strategy() -> 
 
 def test_a_strategy_sees_the_results_of_earlier_intervals() -> None:
     code = HONEST.replace("return", "assert [(one.price, one.power_mw) for one in unit.past] == self.seen; return")
-    code += "    seen = []\n    def learn(self, result):\n"
+    code += "    seen = []\n    def operate(self, result):\n"
     code += "        assert abs(result.profit - (11.000003 * 40 - 5 * 30 - 5 * 50)) < 1e-6, result.profit\n"
     code += "        self.seen.append((40, 11.000003))\n"
     resources = Resources(with_strategy(code))

@@ -8,10 +8,10 @@ import pytest
 
 from actors.fleet.bidders import Store as Bidder
 from actors.fleet.errors import FleetError
-from actors.fleet.plan import STORES, FleetPlan
-from actors.fleet.production import stored_price, unlimited_prices
+from actors.fleet.plan import STORES
+from actors.fleet.production import stored_price
 from actors.fleet.storage import check_store
-from actors.scenario.market import market_of
+from actors.scenario.market import ScenarioMarket, market_of
 from actors.scenario.scenario import read_scenario
 from actors.scenario.stores import HeatPump, Store, Vehicle
 from coordinator.interval.statements.topics import Interval
@@ -26,15 +26,13 @@ PAGE = (ROOT / "docs" / "guides" / "flexibility.md").read_text(encoding="utf-8")
 
 
 @cache
-def week() -> tuple[FleetPlan, tuple[int, ...]]:
-    """Return a plan with the forecasts of the example, and the prices without forecast errors."""
-    plans = market_of(EXAMPLE, read_case(EXAMPLE.case)).plans.values()
-    return next(iter(plans)), unlimited_prices([one for plan in plans for one in plan.resources])
+def week() -> ScenarioMarket:
+    return market_of(EXAMPLE, read_case(EXAMPLE.case))
 
 
 def cost_of_week(device: Store) -> float:
     """Return what a device pays in the week of the example, less the value of the energy that its store gained."""
-    plan, prices = week()
+    plan, prices = week().plans[week().region_of_site[device.bus]], week().expected_prices()[device.resource]
     store, paid = device.planned(plan.intervals), 0
     bidder = Bidder(plan, store)
     for number, price in enumerate(prices):
@@ -42,7 +40,7 @@ def cost_of_week(device: Store) -> float:
         power_w = curve.fixed_w + sum(step.width_w for step in curve.steps if step.price_micro_per_mwh <= price)
         bidder.operate(number, power_w, 0)
         assert store.limits_in(number).least_wh <= bidder.stored_wh <= store.capacity_wh
-        paid -= power_w * price
+        paid -= power_w * (price - (store.fuel_micro_per_mwh or 0))
     return (paid - (bidder.stored_wh - store.stored_wh) * stored_price(prices, store)) / MILLION**2
 
 

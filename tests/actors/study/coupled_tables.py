@@ -73,7 +73,10 @@ def _rows(case: Case, result: IntervalResult) -> Iterator[tuple[str, Row]]:
         lmps = {f"lmp_{name}_eur_per_mwh": getattr(region, f"lmp_{name}") for name in ("weighted", "min", "max")}
         yield "areas", {"region": region.name, "demand_mw": region.demand_mw, **lmps}
     for price in result.prices:
-        yield "prices", {"region": price.region, "bus": price.bus, "lmp_eur_per_mwh": price.lmp}
+        yield (
+            "prices",
+            {"region": price.region, "bus": price.bus, "carrier": price.carrier, "lmp_eur_per_mwh": price.lmp},
+        )
     for unit in result.dispatch:
         yield (
             "dispatch",

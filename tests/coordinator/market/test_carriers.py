@@ -22,9 +22,9 @@ from tests.support.carriers import MW, carrier_market, reference_cost_per_h
 from tests.support.coupling import MessageByMessage, Tamper, couple, open_session
 from tests.support.random_grids import Market
 from topology.arrays import IntArray
+from topology.composites import mix
 from topology.dc import build_dc_network
 from topology.grid import Bus, Grid, Output, Resource
-from topology.operating_points import mix
 from topology.units import watts
 
 SEEDS = range(12)

@@ -1,0 +1,59 @@
+"""Elements of a case that the grid composes of simpler ones, so that the market needs no rules for them.
+
+A converter with several operating points runs at any mix of them. It feeds a bus inside itself, and each point is a
+converter that draws from this bus. The balance of the bus keeps the points within their shared capacity.
+
+A link with losses ends at a bus of its own, from which a converter passes on the power that arrives. Each direction is
+such a link, because a reverse flow would create energy.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from typing import NamedTuple
+
+from topology.grid import INSIDE, LINK_LOSSES, Bus, ControllableLink, Converter, Output, Resource
+
+
+class Mix(NamedTuple):
+    """The elements that represent a converter. If it has several points, the whole comes first, then its points."""
+
+    converters: tuple[Converter, ...]
+    units: tuple[Resource, ...]
+    inside: tuple[Bus, ...] = ()
+    links: tuple[ControllableLink, ...] = ()
+
+
+def mix(unit: Resource, from_bus: str, area: str, points: Sequence[tuple[Output, ...]]) -> Mix:
+    """Return the elements for a converter with these points. `unit` offers the power that the converter draws.
+
+    Each point can draw more than the whole, so that only the limit of the whole binds. Points therefore earn nothing:
+    all profit belongs to `unit`.
+    """
+    if len(points) == 1:
+        return Mix((Converter(unit.id, from_bus, points[0]),), (unit,))
+    bus = Bus(f"{unit.id}:input", area=area, carrier=INSIDE)
+    whole = Converter(unit.id, from_bus, (Output(bus.id, 1.0),))
+    parts = [Converter(f"{unit.id}:{number}", bus.id, outputs) for number, outputs in enumerate(points, start=1)]
+    units = [
+        Resource(part.id, part.id, 0.0, 2 * unit.max_mw, INSIDE, "operating point", unit.in_service) for part in parts
+    ]
+    return Mix((whole, *parts), (unit, *units), (bus,))
+
+
+def lossy_link(link: ControllableLink, efficiency: float, tail: Bus, head: Bus) -> Iterator[Mix]:
+    """Yield the elements for each direction of a link from `tail` to `head`. Its limits count where power enters it.
+
+    The converter can draw more than the link carries, so that the congestion rent belongs to the owner of the link.
+    """
+    back = replace(link, id=f"{link.id}:back", from_bus=link.to_bus, min_mw=-link.max_mw, max_mw=-link.min_mw)
+    for one, fed in ((link, head), (back, tail)):
+        if one.max_mw > 0:
+            end, name = Bus(f"{one.id}:end", area=fed.area, carrier=fed.carrier), f"{one.id}:losses"
+            yield Mix(
+                (Converter(name, end.id, (Output(fed.id, efficiency),)),),
+                (Resource(name, name, 0.0, 2 * one.max_mw, fed.carrier, LINK_LOSSES, one.in_service),),
+                (end,),
+                (replace(one, to_bus=end.id, min_mw=max(0.0, one.min_mw)),),
+            )
