@@ -33,6 +33,7 @@ _SLOW = (
     "actors/cluster/test_ray_cluster.py",
     "actors/runner/test_interruptions.py",
     "actors/runner/test_machines.py",
+    "actors/runner/test_examples.py",
     "actors/sweep/test_sweeping.py",
     "coordinator/node/between/test_following_hub.py",
     "coordinator/node/test_versions.py",

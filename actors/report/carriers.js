@@ -60,7 +60,7 @@ function drawFlows(width) {
 }
 
 function showCarrierPrices() {
-  put("carrier-prices", CARRIERS.map((carrier, at) => el("div", {}, [el("h3", {}, `Price of ${carrier}`), el("div", { id: `carrier-${at}` })])));
+  document.getElementById("carrier-prices").append(...CARRIERS.map((carrier, at) => el("div", {}, [el("h3", {}, `Price of ${carrier}`), el("div", { id: `carrier-${at}` })])));
   Object.entries(DATA.carriers).forEach(([carrier, { unit, prices }], at) => {
     const series = Object.entries(prices).map(([region, values]) => ({ name: area(region), color: regionColor(region), dash: regionDash(region), values }));
     fit(`carrier-${at}`, (width) => [stepLines({ title: `price of ${carrier} in each area`, unit: `EUR/${unit}`, across: "time", series, shade: alone, width, height: 180, format: euros }),

@@ -1,7 +1,7 @@
 // A flow diagram (Sankey). Flows go from left to right, and their width shows their size.
 // Nodes: {name, text, color, column}. Flows: {from, to, size, color, text}; `to` must be in a later column than `from`.
 
-const BAR = 10, NODE_GAP = 30, LANE_GAP = 6;
+const BAR = 10, MARGIN = 95, NODE_GAP = 30, LANE_GAP = 6;
 
 // A flow gets a lane in each column that it passes, so that it never runs behind a node.
 function withLanes(nodes, flows) {
@@ -46,11 +46,11 @@ function settle(columns, scale, height) {
 
 function sankey({ title, nodes, flows, width }) {
   const { columns, pieces } = withLanes(nodes, flows), total = (column) => sum(column.map((one) => one.size));
-  const scale = 300 / Math.max(...columns.map(total)), wide = Math.max(width, 125 * columns.length);
+  const scale = 300 / Math.max(...columns.map(total)), wide = Math.max(width, 140 * columns.length);
   const height = 30 + Math.max(...columns.map((column) => total(column) * scale + sum(column.map((one) => (one.lane ? LANE_GAP : NODE_GAP)))));
   settle(columns, scale, height);
   columns.forEach((column, at) => column.forEach((one) => {
-    Object.assign(one, { x: ((wide - 110) * at) / (columns.length - 1), top: one.middle - (one.size * scale) / 2 });
+    Object.assign(one, { x: MARGIN + ((wide - 2 * MARGIN - BAR) * at) / (columns.length - 1), top: one.middle - (one.size * scale) / 2 });
     for (const [side, far, end] of [[one.entering, "from", "end"], [one.leaving, "to", "start"]]) {
       side.sort((piece, other) => piece[far].middle - other[far].middle).reduce((top, piece) => (piece[end] = top) + piece.flow.size * scale, one.top);
     }
@@ -65,7 +65,8 @@ function sankey({ title, nodes, flows, width }) {
     root.append(band);
   }
   for (const one of nodes) {
-    const text = (dy, value, more) => svg("text", { x: one.x + BAR + 5, y: one.middle + dy, "pointer-events": "none", ...more }, value);
+    const side = one.entering.length ? { x: one.x + BAR + 5 } : { x: one.x - 5, "text-anchor": "end" };
+    const text = (dy, value, more) => svg("text", { ...side, y: one.middle + dy, "pointer-events": "none", ...more }, value);
     root.append(svg("rect", { x: one.x, y: one.top, width: BAR, height: Math.max(2, one.size * scale), rx: 2, fill: one.color }),
       text(-2, one.name, { "font-weight": 600 }), text(11, one.text(one.size)));
   }

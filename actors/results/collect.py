@@ -7,6 +7,8 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
+import numpy as np
+
 from actors.fleet.plan import LOAD, STORES
 from actors.fleet.production import per_mwh, profit
 from actors.results.carrier_rows import balance_rows, carrier_rows, coupling_rows
@@ -24,6 +26,7 @@ from actors.results.settlement_rows import settlement_rows, tie_rents
 from actors.results.suspects import suspect_rows
 from actors.results.tables import FOLDER, PRODUCTION, TABLES, Row, write_tables
 from actors.results.whole_grid import join
+from actors.scenario.cases import SECONDS_PER_HOUR
 from actors.study.area_price import scheduled_lmp
 from coordinator.escrow.protocol.netting import WATT_SECONDS_PER_MWH
 from coordinator.interval.chain.region import RegionIntervals
@@ -34,7 +37,7 @@ from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.formats.block import decode_payload
 from coordinator.ledger.formats.receipt import DONE
 from coordinator.market.offers import MICRO
-from coordinator.market.sites import electric_shares
+from coordinator.market.sites import electric_shares, injection_at_buses
 from topology.dc import UNLIMITED_W
 from topology.grid import ELECTRICITY, INSIDE
 from topology.regions import tie_name
@@ -284,15 +287,31 @@ def _tie_readings(record: RunRecord, ended: EndedInterval, tie: str, regions: tu
     assert ended.agreement is not None, "regions state readings of coupled intervals only"
     schedules = dict(zip((line.name for line in rules.lines), ended.agreement.agreed.ties, strict=True))
     money = difference_wh / _WH_PER_MWH * per_mwh(abs(schedules[tie].price))
-    return (*energy, True, money, max(regions, key=lambda name: abs(_unexplained_wh(record, ended.interval, name))))
+    return (
+        *energy,
+        True,
+        money,
+        max(regions, key=lambda name: abs(_unexplained_wh(record, ended.interval, name, tie))),
+    )
 
 
-def _unexplained_wh(record: RunRecord, interval: Interval, name: str) -> int:
-    """Return the energy that enters a region according to its meters, but does not leave it."""
-    region = next(one for one in record.regions if one.name == name)
-    ties = record.hub.tie_meters[interval][name]
-    positions = RegionIntervals.of(region.view).positions(interval).values()
-    return sum(row.energy_wh for row in ties) + sum(position.metered_wh for position in positions)
+def _unexplained_wh(record: RunRecord, interval: Interval, name: str, tie: str) -> float:
+    """Return the energy of a tie-line's carrier that enters a region according to its meters, but does not leave it.
+
+    Links have no meters, so their schedules count.
+    """
+    study, grid, network = record.study, record.study.grid, record.study.grid.network
+    number = grid.interconnection.region_names.index(name)
+    region, carriers = record.regions[number], np.array(network.carriers)
+    carrier_of = dict(zip(grid.interconnection.tie_names, carriers[network.from_bus[grid.tie_branches]], strict=True))
+    site_wh = np.zeros(len(network.site_ids), dtype=np.int64)
+    for resource, position in RegionIntervals.of(region.view).positions(interval).items():
+        site_wh[study.site(region.resources[resource].bus)] += position.metered_wh
+    links_w = record.outcomes[interval].injection_w - study.injected_w([region], [region.schedules[interval]])
+    bus_wh = injection_at_buses(network, site_wh) + links_w * interval.duration_s / SECONDS_PER_HOUR
+    ties = [row for row in record.hub.tie_meters[interval][name] if carrier_of.get(row.resource) == carrier_of[tie]]
+    own = (grid.region_of_bus == number) & (carriers == carrier_of[tie])
+    return sum(row.energy_wh for row in ties) + float(bus_wh[own].sum())
 
 
 # Bills and intervals.

@@ -105,7 +105,7 @@ class GridStudy:
             energy = price[first][switched.network.components]
         held = {} if ended.agreement is None else ended.agreement.held_w
         alone = {
-            number: self._delivered_w(number, schedule, held.get(number))
+            number: self._delivered_w(number, self.injected_w([regions[number]], [schedule]), held.get(number))
             for number, schedule in enumerate(known)
             if schedule.is_alone
         }
@@ -143,15 +143,17 @@ class GridStudy:
         level[network.components[boundary]] = agreed - congestion[boundary]
         return np.asarray(congestion + level[network.components])
 
-    def _delivered_w(self, number: int, found: ScheduleSet, held_w: IntArray | None) -> IntArray:
+    def _delivered_w(self, number: int, injected_w: IntArray, held_w: IntArray | None) -> IntArray:
         """Return the power that a region delivers to the others at its boundary buses.
 
         This is the power that the agreement assumes, or zero if the region's schedule does not deliver it.
         """
-        nothing = np.zeros(len(self.grid.regions[number].boundary), dtype=np.int64)
-        scheduled_w = sum(row.power_w for row in found.schedule.rows)
-        is_held = held_w is not None and abs(int(held_w.sum()) - scheduled_w) <= RULES.tolerance_w
-        return held_w if held_w is not None and is_held else nothing
+        own = self.grid.regions[number]
+        nothing, left_w = np.zeros(len(own.boundary), dtype=np.int64), injected_w[own.buses]
+        if held_w is None:
+            return nothing
+        left_w[own.boundary] -= held_w
+        return held_w if np.abs(np.bincount(own.network.components, left_w)).max() <= RULES.tolerance_w else nothing
 
     def _put_alone(self, number: int, cleared: ClearedAlone, arrays: tuple[FloatArray, FloatArray, FloatArray]) -> None:
         price, energy, shadow = arrays

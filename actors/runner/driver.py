@@ -158,7 +158,7 @@ class Driver:
             rounds=max((one.rounds for one in coupled), default=0),
             attempts=max((one.attempts for one in coupled), default=0),
             alone=[one.region for one in done if not one.is_coupled],
-            prices_per_mwh={one.region: one.lmp for one in done},
+            prices_per_mwh=dict.fromkeys(self._regions) | {one.region: one.lmp for one in done},
             demand_mw=round(sum(one.demand_mw for one in done), 3),
             traded_mw=round(sum(max(0.0, one.exported_mw) for one in done), 3),
             readings=sum(one.readings for one in done),

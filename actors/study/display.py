@@ -361,7 +361,7 @@ def _money(value: float | None, digits: int = 2) -> str:
 
 def _console() -> Console:
     """Return a console for standard output. Files and pipes have no width, so they get a fixed one."""
-    return Console(highlight=False, markup=False, width=None if sys.stdout.isatty() else _WIDTH_OF_FILES)
+    return Console(highlight=False, markup=False, emoji=False, width=None if sys.stdout.isatty() else _WIDTH_OF_FILES)
 
 
 def _table(first: str, *numbers: str) -> Table:

@@ -3,16 +3,14 @@
 from __future__ import annotations
 
 import sys
-from datetime import datetime
-from math import inf
 from pathlib import Path
-from random import Random
 from typing import Any
 
 import pytest
 
 from actors.scenario.cases import market_intervals
 from actors.study.study import Settings, Study
+from benchmarks.carriers import random_network
 from topology.case_files import read_case
 from topology.errors import GridError
 from topology.grid import Case
@@ -45,31 +43,6 @@ def optimum(network: Any) -> float:
     status, condition = network.optimize(solver_name="highs", log_to_console=False)
     assert (status, condition) == ("ok", "optimal")
     return float(network.objective)
-
-
-def random_network(library: Any, seed: int) -> Any:
-    """Return a network with a loop of lines, a gas pipe, heat, converters, and units that vary or must run."""
-    random, network = Random(f"pypsa {seed}"), library.Network()
-    network.set_snapshots([datetime(2030, 1, 1, hour) for hour in range(0, 6, 2)])
-    network.snapshot_weightings.loc[:, :] = 2.0
-
-    def varying(low: float, high: float) -> list[float]:
-        return [random.uniform(low, high) for _ in network.snapshots]
-
-    for bus, carrier in (("a", "AC"), ("b", "AC"), ("c", "AC"), ("gas", "gas"), ("far gas", "gas"), ("heat", "heat")):
-        network.add("Bus", bus, carrier=carrier, v_nom=110.0)
-        network.add("Load", f"load {bus}", bus=bus, p_set=varying(5.0, 40.0))
-        network.add("Generator", f"reserve {bus}", bus=bus, p_nom=200.0, marginal_cost=random.uniform(150.0, 300.0))
-    for name, s_nom in (("ab", random.uniform(10.0, 30.0)), ("bc", random.uniform(10.0, 30.0)), ("ca", inf)):
-        network.add("Line", name, bus0=name[0], bus1=name[1], x=random.uniform(5.0, 40.0), r=1.0, s_nom=s_nom)
-    network.add("Generator", "wind", bus="a", p_nom=90.0, p_max_pu=varying(0.0, 1.0), marginal_cost=1.0)
-    network.add("Generator", "coal", bus="b", p_nom=60.0, p_min_pu=0.1, marginal_cost=random.uniform(40.0, 70.0))
-    network.add("Generator", "well", bus="far gas", p_nom=150.0, marginal_cost=random.uniform(15.0, 35.0))
-    network.add("Link", "pipe", bus0="far gas", bus1="gas", p_nom=random.uniform(40.0, 120.0), p_min_pu=-1.0)
-    network.add("Link", "heat pump", bus0="c", bus1="heat", p_nom=5.0, efficiency=random.uniform(2.5, 4.0))
-    plant = {"bus0": "gas", "bus1": "c", "bus2": "heat", "efficiency": 0.4, "efficiency2": 0.45}
-    network.add("Link", "plant", p_nom=random.uniform(20.0, 90.0), marginal_cost=2.0, **plant)
-    return network
 
 
 @pytest.mark.parametrize("seed", range(4))

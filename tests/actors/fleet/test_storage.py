@@ -24,13 +24,14 @@ def stores(draw: st.DrawFn) -> PlannedStore:
     """Return a store with limits for each hour. It is a heat pump if it gains more energy than it withdraws."""
     capacity = draw(st.integers(MILLION, 500 * MILLION))
     charge_per_mille, power = draw(st.integers(700, 1000) | st.integers(1001, 5000)), st.integers(0, 200 * MILLION)
+    fuel = draw(st.none() | st.none() | st.integers(0, 150 * MILLION))
     limits = st.builds(
         Limits,
         charge_w=power,
-        discharge_w=power if charge_per_mille <= 1000 else st.just(0),
+        discharge_w=power if charge_per_mille <= 1000 and fuel is None else st.just(0),
         used_wh=st.just(0) | st.integers(-capacity // 4, capacity // 4),
         least_wh=st.just(0) | st.integers(0, capacity),
-        solar_w=st.just(0) | power,
+        solar_w=st.just(0) | power if fuel is None else st.just(0),
     )
     return PlannedStore(
         "store",
@@ -40,6 +41,7 @@ def stores(draw: st.DrawFn) -> PlannedStore:
         charge_per_mille,
         draw(st.integers(700, 1000)),
         draw(st.integers(800_000, MILLION)),
+        fuel_micro_per_mwh=fuel,
     )
 
 
@@ -69,6 +71,8 @@ def best_by_program(store: PlannedStore, forecast: list[int], stored_mwh: float,
     count = len(forecast) - 1
     limits = [store.limits_in(number) for number in range(1, count + 1)]
     paid = np.maximum(np.array(forecast[1:], dtype=float), 0)
+    if store.fuel_micro_per_mwh is not None:
+        paid = store.fuel_micro_per_mwh - np.array(forecast[1:], dtype=float)
     gains, losses = store.charge_per_mille / 1000, 1000 / store.discharge_per_mille
     kept = np.eye(count) - np.eye(count, k=-1) * store.kept_ppm / MILLION
     change = np.hstack([-gains * np.eye(count), losses * np.eye(count), kept])
@@ -87,7 +91,7 @@ def best_by_program(store: PlannedStore, forecast: list[int], stored_mwh: float,
 
 
 @given(stores(), prices)
-@settings(max_examples=25, deadline=None)
+@settings(max_examples=40, deadline=None)
 def test_the_value_of_stored_energy_equals_a_linear_program(store: PlannedStore, forecast: list[int]) -> None:
     assume(can_keep_its_limits(store, HOUR_S))
     last = stored_price(forecast, store)
@@ -119,7 +123,10 @@ def test_a_store_keeps_its_bounds_for_any_dispatch_of_its_offers(
         limits, curve = store.limits_in(number), storage.offer(store, number, value, stored, duration_s)
         check_offer(Offer("store", "1", curve.fixed_w, curve.steps), RULES)
         highest_w = curve.fixed_w + sum(step.width_w for step in curve.steps)
-        assert -limits.charge_w <= curve.fixed_w <= highest_w <= limits.discharge_w + limits.solar_w
+        if store.fuel_micro_per_mwh is None:
+            assert -limits.charge_w <= curve.fixed_w <= highest_w <= limits.discharge_w + limits.solar_w
+        else:
+            assert 0 <= curve.fixed_w <= highest_w == limits.charge_w
         power_w = data.draw(st.integers(curve.fixed_w, highest_w))
         stored = storage.stored_after(store, number, stored, power_w, duration_s)
         assert limits.least_wh * storage.UNITS_PER_WH <= stored <= store.capacity_wh * storage.UNITS_PER_WH

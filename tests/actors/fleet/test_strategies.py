@@ -14,7 +14,9 @@ from actors.fleet.resources import Resources
 from actors.scenario.scenario import read_scenario
 from actors.sweep.combinations import Study
 from actors.sweep.market_day import run_day
+from coordinator.interval.statements.schedules import Curve
 from coordinator.market.fixed_point import PRICE_BITS
+from coordinator.market.offers import Step
 from tests.actors.fleet.support import plan
 from tests.actors.support import ROOT
 from topology.case_files import read_case
@@ -65,6 +67,17 @@ def test_steps_may_come_in_any_order_and_withhold_power() -> None:
     assert offered.steps == ((3 * MILLION, 60_500_000), (2 * MILLION, 70 * MILLION))
 
 
+def test_a_device_of_a_user_buys_and_sells() -> None:
+    cost = Curve(-4 * MILLION, (Step(9 * MILLION, 0),))
+    code = HONEST.replace("return unit.cost", "assert unit.cost == [(-4, 0), (5, 0)]; return [(2, 50), (-3, 20)]")
+    made = with_strategy(code)
+    device = replace(made.resources[0], curves=(cost,) * len(made.intervals))
+    resources = Resources(replace(made, resources=(device,), stores=()))
+    steps = (Step(3 * MILLION, 20 * MILLION), Step(2 * MILLION, 50 * MILLION))
+    assert resources.curve("unit-1") == Curve(-3 * MILLION, steps)
+    assert resources.idle_w().tolist() == [0]
+
+
 def test_rounded_steps_fit_into_the_available_power() -> None:
     code = HONEST.replace("unit.cost", "[(unit.available_mw / 6, 50)] * 6")
     assert sum(step.width_w for step in Resources(with_strategy(code)).curve("unit-1").steps) == 10 * MILLION
@@ -98,7 +111,7 @@ def test_a_restored_strategy_makes_the_same_offers() -> None:
             HONEST.replace("unit.cost", "[(11, 5)]"),
             "unit 1, interval .*: the steps have 11 MW together; offer at most 10",
         ),
-        (HONEST.replace("unit.cost", "[(-1, 5)]"), "a step of -1 MW; offer 0 MW or more"),
+        (HONEST.replace("unit.cost", "[(-1, 5)]"), "the steps buy 1 MW together; buy at most 0 MW"),
         (HONEST.replace("unit.cost", "[(6, float('nan'))]"), "a price of nan per MWh; offer -9000 to 9000"),
     ],
 )

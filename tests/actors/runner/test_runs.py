@@ -252,24 +252,3 @@ def _check_resumed(log: list[dict[str, Any]]) -> None:
     assert numbers == sorted(numbers)
     assert numbers.count(0) == 1, "a finished interval ran again"
     assert len(of_kind(log, "run_ended")) == 1
-
-
-def test_regions_trade_several_carriers_on_ray(tmp_path: Path) -> None:
-    scenario = tmp_path / "scenario.yaml"
-    content = {
-        "name": "carriers",
-        "case": str(ROOT / "examples/carriers/grid"),
-        "intervals": 1,
-        "devices": {"meters": 40, "flexible_share": 0},
-    }
-    scenario.write_text(json.dumps(content), encoding="utf-8")
-    run(scenario, tmp_path / "run", "--json")
-    result = json.loads((tmp_path / "run.out").read_text(encoding="utf-8"))
-    assert result["verified"]
-    assert result["totals"]["production_cost_eur"] == pytest.approx(6250.62, abs=0.01), "as `gridaccord clear` shows"
-    tables = read_tables(tmp_path / "run" / FOLDER)
-    price = {row["bus"]: (row["carrier"], row["lmp_eur_per_mwh"]) for row in tables["prices"].to_pylist()}
-    assert price["town-heat"] == ("heat", pytest.approx(58 / 3.2))
-    assert price["terminal"] == ("gas", pytest.approx(30))
-    drawn = {row["resource"]: row["power_mw"] for row in tables["dispatch"].to_pylist()}
-    assert drawn["converter-chp"] == pytest.approx(150)

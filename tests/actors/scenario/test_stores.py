@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from functools import cache
 
 import pytest
 
 from actors.fleet.bidders import Store as Bidder
 from actors.fleet.errors import FleetError
-from actors.fleet.plan import STORES
+from actors.fleet.plan import STORES, FleetPlan, PlannedStore
 from actors.fleet.production import stored_price
 from actors.fleet.storage import check_store
 from actors.scenario.market import ScenarioMarket, market_of
@@ -30,11 +31,9 @@ def week() -> ScenarioMarket:
     return market_of(EXAMPLE, read_case(EXAMPLE.case))
 
 
-def cost_of_week(device: Store) -> float:
-    """Return what a device pays in the week of the example, less the value of the energy that its store gained."""
-    plan, prices = week().plans[week().region_of_site[device.bus]], week().expected_prices()[device.resource]
-    store, paid = device.planned(plan.intervals), 0
-    bidder = Bidder(plan, store)
+def cost_of_week(plan: FleetPlan, store: PlannedStore, prices: Sequence[int]) -> float:
+    """Return what a device pays at these prices, less the value of the energy that its store gained."""
+    bidder, paid = Bidder(plan, store), 0
     for number, price in enumerate(prices):
         curve = bidder.offer(number)
         power_w = curve.fixed_w + sum(step.width_w for step in curve.steps if step.price_micro_per_mwh <= price)
@@ -46,7 +45,9 @@ def cost_of_week(device: Store) -> float:
 
 @pytest.mark.parametrize("device", EXAMPLE.stores.values(), ids=lambda device: device.resource)
 def test_planning_saves_in_a_week_what_the_guide_says(device: Store) -> None:
-    careless, planned = (cost_of_week(device.model_copy(update={"plans_ahead": plans})) for plans in (False, True))
+    plan, prices = week().plans[week().region_of_site[device.bus]], week().expected_prices()[device.resource]
+    stores = (device.model_copy(update={"plans_ahead": plans}).planned(plan.intervals) for plans in (False, True))
+    careless, planned = (cost_of_week(plan, store, prices) for store in stores)
     assert planned < careless
     assert f"| `{device.resource}` | {careless:,.0f} | {planned:,.0f} |" in PAGE
     assert device.resource.startswith(STORES)

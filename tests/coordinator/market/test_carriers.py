@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import replace
 from functools import cache
+from itertools import product
 
 import numpy as np
 import pytest
@@ -135,6 +136,22 @@ def test_another_limit_or_price_is_rejected() -> None:
             assert rejected(problem, replace(clearing, price=dearer)) == "gap"
             refused["price"] += 1
     assert min(refused.values()) > 5
+
+
+def test_another_limit_of_a_pipe_is_rejected() -> None:
+    refused = set()
+    for seed in SEEDS:
+        problem, clearing = cleared(seed)
+        network = problem.network
+        is_pipe = np.array(network.carriers)[network.from_bus] != "electricity"
+        for pipe, change in product(np.flatnonzero(is_pipe & (clearing.shadow_price != 0)).tolist(), (-MW, MW)):
+            least, most = changed(network.flow_min_w, pipe, -change), changed(network.flow_max_w, pipe, change)
+            assert rejected(replace(problem, network=replace(network, flow_min_w=least, flow_max_w=most)), clearing)
+            refused.add("branch")
+        if (clearing.link_w > MW).any():
+            assert rejected(replace(problem, network=replace(network, link_max_w=clearing.link_w - MW)), clearing)
+            refused.add("link")
+    assert refused == {"branch", "link"}
 
 
 def test_the_value_of_a_converter_at_its_limit_counts_in_the_gap() -> None:

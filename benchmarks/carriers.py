@@ -1,0 +1,146 @@
+"""Compare markets of several carriers with PyPSA, and count their rounds. It needs the extra `pypsa`.
+
+    python -m benchmarks.carriers [--networks 200]
+
+PyPSA solves each interval of `examples/five_carriers` as exported, and random networks that it has written itself. The
+exit code is 1 if a cost differs by more than 1e-6 from PyPSA's.
+"""
+
+from __future__ import annotations
+
+import argparse
+import logging
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from datetime import datetime
+from math import inf
+from pathlib import Path
+from random import Random
+from statistics import fmean
+from tempfile import TemporaryDirectory
+from typing import Any, NamedTuple
+
+import numpy as np
+
+from actors.scenario.cases import market_intervals
+from actors.study.study import Settings, Study
+from topology.case_files import read_case
+from topology.grid import ELECTRICITY, Case
+from topology.pypsa_export import write_pypsa
+from topology.pypsa_import import pypsa_library
+from topology.units import W_PER_MW
+
+EXAMPLE = Path(__file__).resolve().parents[1] / "examples" / "five_carriers"
+
+
+class Compared(NamedTuple):
+    """The relative differences of an interval's cost, and its rounds with all carriers and with electricity alone.
+
+    `from_central_w` is the power that costs the difference from the central program, at the highest price.
+    """
+
+    from_pypsa: float
+    from_central: float
+    from_central_w: float
+    rounds: int
+    electric_rounds: int
+
+
+def random_network(library: Any, seed: int) -> Any:
+    """Return three regions with six carriers, a loop of lines, pipes, converters, and units that vary or must run."""
+    random, network = Random(f"pypsa {seed}"), library.Network()
+    network.set_snapshots([datetime(2030, 1, 1, hour) for hour in range(0, 6, 2)])
+    network.snapshot_weightings.loc[:, :] = 2.0
+
+    def varying(low: float, high: float) -> list[float]:
+        return [random.uniform(low, high) for _ in network.snapshots]
+
+    carrier_of = {**dict.fromkeys("abc", "AC"), "gas": "gas", "far gas": "gas", "heat": "heat", "far heat": "heat"}
+    area_of = {"a": "a", "b": "b", "c": "c", "gas": "c", "far gas": "a", "heat": "c", "far heat": "b"}
+    others = {carrier: random.choice("abc") for carrier in ("cold", "water", "hydrogen")}
+    buses = [*carrier_of, *others]
+    carriers, areas = [*carrier_of.values(), *others], [*area_of.values(), *others.values()]
+    network.add("Bus", buses, carrier=carriers, area=areas, v_nom=110.0)
+    network.add("Load", buses, bus=buses, p_set=np.array([varying(8.0, 40.0) for _ in buses]).T)
+    network.add("Generator", buses, bus=buses, p_nom=200.0, marginal_cost=[random.uniform(150, 300) for _ in buses])
+    for bus, area in others.items():
+        size = {"p_nom": random.uniform(2.0, 30.0), "efficiency": random.uniform(0.5, 4.0)}
+        network.add("Link", f"to {bus}", bus0=area, bus1=bus, **size)
+    lossy = {"p_nom": random.uniform(5.0, 40.0), "efficiency": random.uniform(0.8, 0.99), "marginal_cost": 1.0}
+    network.add("Link", "heat main", bus0="heat", bus1="far heat", **lossy)
+    for name, s_nom in (("ab", random.uniform(10.0, 30.0)), ("bc", random.uniform(10.0, 30.0)), ("ca", inf)):
+        network.add("Line", name, bus0=name[0], bus1=name[1], x=random.uniform(5.0, 40.0), r=1.0, s_nom=s_nom)
+    network.add("Generator", "wind", bus="a", p_nom=90.0, p_max_pu=varying(0.0, 1.0), marginal_cost=1.0)
+    network.add("Generator", "coal", bus="b", p_nom=60.0, p_min_pu=0.1, marginal_cost=random.uniform(40.0, 70.0))
+    network.add("Generator", "well", bus="far gas", p_nom=150.0, marginal_cost=random.uniform(15.0, 35.0))
+    network.add("Link", "pipe", bus0="far gas", bus1="gas", p_nom=random.uniform(40.0, 120.0), p_min_pu=-1.0)
+    network.add("Link", "heat pump", bus0="c", bus1="heat", p_nom=5.0, efficiency=random.uniform(2.5, 4.0))
+    plant = {"bus0": "gas", "bus1": "c", "bus2": "heat", "efficiency": 0.4, "efficiency2": 0.45}
+    network.add("Link", "plant", p_nom=random.uniform(20.0, 90.0), marginal_cost=2.0, **plant)
+    return network
+
+
+def electric_part(case: Case) -> Case:
+    """Return a case without its other carriers and converters."""
+    grid = case.grid
+    kept = {bus.id for bus in grid.buses if bus.carrier == ELECTRICITY}
+    units = {unit.id: unit for unit in grid.resources if unit.bus in kept}
+    part = replace(
+        grid,
+        buses=tuple(bus for bus in grid.buses if bus.id in kept),
+        branches=tuple(branch for branch in grid.branches if branch.from_bus in kept),
+        links=tuple(link for link in grid.links if link.from_bus in kept),
+        resources=tuple(units.values()),
+        converters=(),
+    )
+    return Case(part, case.costs, tuple(row for row in case.series if row.id in kept or row.id in units))
+
+
+def compare(case: Case, network: Any) -> Iterator[Compared]:
+    """Solve a case here and its network in PyPSA. Raises RuntimeError if PyPSA finds no optimum."""
+    _, condition = network.optimize(solver_name="highs", log_to_console=False)
+    if condition != "optimal":
+        raise RuntimeError(f"PyPSA ends with {condition} on {case.grid.name}")
+    units, links = network.c.generators, network.c.links
+    costs = (units.dynamic.p * units.static.marginal_cost).sum(axis=1)
+    costs += (links.dynamic.p0 * links.static.marginal_cost).sum(axis=1)
+    study, electric = Study(case, Settings()), Study(electric_part(case), Settings())
+    for interval, cost in zip(market_intervals(case, ""), costs, strict=True):
+        found, central = study.couple(interval), study.central(interval).objective
+        differences = abs(found.objective / cost - 1), abs(found.objective / central - 1)
+        rounded_w = abs(found.objective - central) / found.lmp_max * W_PER_MW
+        yield Compared(*differences, rounded_w, found.rounds, electric.couple(interval).rounds)
+
+
+def show(name: str, rows: Sequence[Compared]) -> bool:
+    """Print a row of the table. Return whether all costs are close enough."""
+    from_pypsa, from_central, rounded_w, *rounds = zip(*rows, strict=True)
+    counts = " | ".join(f"{fmean(one):.2f}, at most {max(one)}" for one in rounds)
+    central = f"{max(from_central):.1e}, {max(rounded_w):.1f} W"
+    print(f"| {name} | {len(rows)} | {max(from_pypsa):.1e} | {central} | {counts} |", flush=True)
+    return bool(max(from_pypsa) <= 1e-6)
+
+
+def main() -> None:
+    """Print the table."""
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--networks", type=int, default=200, help="number of random networks")
+    count, library, passed = parser.parse_args().networks, pypsa_library("benchmark"), []
+    logging.disable(logging.WARNING)
+    print("| Case | Intervals | From PyPSA | From central | Rounds | Rounds, electricity alone |\n" + "|---" * 6 + "|")
+    with TemporaryDirectory() as folder:
+        for season in ("winter", "summer"):
+            case, file = read_case(EXAMPLE / season), Path(folder) / f"{season}.nc"
+            write_pypsa(case, file)
+            passed.append(show(season, list(compare(case, library.Network(file)))))
+        rows: list[Compared] = []
+        for seed in range(count):
+            network, file = random_network(library, seed), Path(folder) / f"{seed}.nc"
+            network.export_to_netcdf(file)
+            rows += compare(read_case(file), network)
+        passed.append(show(f"{count} random networks", rows))
+    raise SystemExit(not all(passed))
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,63 @@
+"""The examples with five carriers and with learning bidders run on Ray, from offers to the report."""
+
+from __future__ import annotations
+
+import json
+from collections import defaultdict
+from pathlib import Path
+
+import pytest
+
+from actors.results.tables import FOLDER, read_tables
+from actors.scenario.cases import market_intervals
+from actors.scenario.scenario import Fault, FaultKind, Market, read_scenario
+from actors.study.study import Settings, Study
+from actors.sweep import combinations
+from actors.sweep.market_day import run_day
+from tests.actors.runner.support import run
+from tests.actors.support import ROOT
+from tests.actors.test_report import Shown, in_a_browser, opened
+from topology.case_files import read_case
+
+
+@in_a_browser
+def test_five_carriers_are_traded_although_a_meter_is_slow_and_a_region_silent(tmp_path: Path) -> None:
+    slow = Fault(kind=FaultKind.SLOW_TIE_METER, interval=0, region="valley", line="heat-main", factor=0.5)
+    faults = slow, Fault(kind=FaultKind.SILENT, interval=1, region="town")
+    changes = {"intervals": 2, "faults": faults, "market": Market(fallback="held")}
+    scenario = read_scenario(ROOT / "examples/five_carriers/winter.yaml").model_copy(update=changes)
+    (tmp_path / "scenario.yaml").write_text(scenario.resolved, encoding="utf-8")
+    run(tmp_path / "scenario.yaml", tmp_path / "run", "--json")
+    assert json.loads((tmp_path / "run.out").read_text(encoding="utf-8"))["verified"]
+    tables = {name: table.to_pylist() for name, table in read_tables(tmp_path / "run" / FOLDER).items()}
+    assert next(row["suspect"] for row in tables["tie_lines"] if row["disputed"]) == "valley"
+    assert {"unit-offshore", "unit-digester", "unit-wood"} <= {row["resource"] for row in tables["certificates"]}
+    left_mw = defaultdict[str, float](float)
+    for row in tables["balances"]:
+        left_mw[row["carrier"]] += row["power_mw"]
+    assert left_mw == pytest.approx(dict.fromkeys(("electricity", "gas", "heat", "cold", "water"), 0), abs=1e-4)
+    water = next(row for row in tables["carriers"] if row["carrier"] == "water")
+    assert water["price_eur_per_unit"] == pytest.approx((1 + 50) / 250), "wind power and desalination, per m3"
+
+    text, complaints = opened(tmp_path / "run" / "report.html", tmp_path / "profile")
+    shown, case = Shown(text).figures, read_case(scenario.case)
+    assert complaints == []
+    burnt_mwh = sum(row["metered_mwh"] for row in tables["bills"] if row["resource"] == "converter-boiler")
+    assert float(shown["flow/gas/boiler"]) == pytest.approx(burnt_mwh)
+    assert float(shown["flow/boiler/heat"]) == pytest.approx(0.92 * burnt_mwh)
+    nothing, carriers, regions, both = (float(shown[f"coupling/{way}"]) for way in range(4))
+    assert both < min(carriers, regions) <= max(carriers, regions) < nothing
+    study = Study(case, Settings())
+    assert both == pytest.approx(sum(study.couple(one).objective for one in market_intervals(case, "")[:2]))
+
+
+def test_six_learners_earn_on_ray_what_they_earn_in_memory_and_more_than_honest_units(tmp_path: Path) -> None:
+    scenario = read_scenario(ROOT / "examples/strategies/market.yaml").model_copy(update={"intervals": 6})
+    (tmp_path / "scenario.yaml").write_text(scenario.resolved, encoding="utf-8")
+    run(tmp_path / "scenario.yaml", tmp_path / "run")
+    on_ray = sum(read_tables(tmp_path / "run" / FOLDER)["dispatch"]["profit_eur_per_h"].drop_null().to_pylist())
+    case, study = read_case(scenario.case), combinations.Study(foresight=False)
+    days = (run_day(one, study, case) for one in (scenario, scenario.model_copy(update={"strategies": ()})))
+    in_memory, honest = (sum(one.profit for one in day.intervals) for day in days)
+    assert on_ray == pytest.approx(in_memory)
+    assert on_ray > 1.2 * honest > 0
