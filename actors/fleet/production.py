@@ -65,7 +65,7 @@ def operation(rows: Iterable[tuple[str, Curve, int]]) -> Operation:
 
 def honest_offers(plans: Iterable[FleetPlan]) -> dict[tuple[Interval, str], Curve]:
     """Return the true costs of units with a strategy and of stores with fuel. Other units offer their cost."""
-    costs = {}
+    costs: dict[tuple[Interval, str], Curve] = {}
     for plan in plans:
         for number, interval in enumerate(plan.intervals):
             costs |= {(interval, unit.name): unit.curves[number] for unit in plan.resources if unit.strategy}
