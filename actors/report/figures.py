@@ -58,6 +58,7 @@ def figures(tables: Tables) -> Json:
         "coupling": _coupling(tables["coupling"], intervals, place),
         "lines": _lines(tables["flows"], tables["tie_lines"], place),
         "congested": _congested(tables["flows"], place),
+        "binding": _by_interval(tables["flows"].filter(pc.field("binding")).to_pylist(), place, "binding"),
         "transfers": _transfers(tables["settlements"], regions),
         "nettings": _nettings(tables["settlements"]),
         "bills": _bills(tables["bills"]),

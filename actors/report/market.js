@@ -46,7 +46,7 @@ function showTiles() {
   const prices = (name) => areas.flatMap((one) => one[name]).filter(known);
   const [low, high] = [Math.min(...prices("lmp_min_eur_per_mwh")), Math.max(...prices("lmp_max_eur_per_mwh"))];
   const demand = labels.map((_, at) => sum(areas.map((one) => one.demand_mw[at])));
-  const tight = DATA.intervals.filter((_, at) => DATA.congested[at].length || DATA.ties.some((tie) => tie.binding[at]));
+  const tight = DATA.intervals.filter((_, at) => DATA.binding[at]);
   const lacking = column("objective_eur_per_h").filter((value) => !known(value)).length;
   put("tiles",
     has("production_cost_eur_per_h") ? money("Production cost", "production_eur", energy(column("production_cost_eur_per_h")), "fuel and other costs of production") : [],
