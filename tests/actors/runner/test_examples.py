@@ -23,7 +23,7 @@ from topology.case_files import read_case
 @in_a_browser
 def test_five_carriers_are_traded_although_a_meter_is_slow_and_a_region_silent(tmp_path: Path) -> None:
     slow = Fault(kind=FaultKind.SLOW_TIE_METER, interval=0, region="valley", line="heat-main", factor=0.5)
-    faults = slow, Fault(kind=FaultKind.SILENT, interval=1, region="valley")
+    faults = slow, Fault(kind=FaultKind.SILENT, interval=1, region="city")
     changes = {"intervals": 2, "faults": faults, "market": Market(fallback="held")}
     scenario = read_scenario(ROOT / "examples/five_carriers/winter.yaml").model_copy(update=changes)
     (tmp_path / "scenario.yaml").write_text(scenario.resolved, encoding="utf-8")
