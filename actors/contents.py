@@ -10,7 +10,8 @@ from google.protobuf.message import Message
 from pydantic import TypeAdapter, ValidationError
 
 from coordinator.consensus.errors import DecodeError
-from coordinator.economy.origin import Claim, Transfer
+from coordinator.economy.origin import Claim, Reissue, Transfer
+from coordinator.economy.remittances import Allowance
 from coordinator.interval.chain.region_records import Mandate, NamedResource, Rules
 from coordinator.interval.statements.outages import Outage
 from coordinator.interval.statements.schedules import Curve, Offers
@@ -39,6 +40,8 @@ _TRANSACTIONS: Mapping[str, type[Message] | type[Record]] = {
     "mandate": Mandate,
     "transfer_origin": Transfer,
     "claim_origin": Claim,
+    "reissue_origin": Reissue,
+    "allow_debits": Allowance,
 }
 _CHANGES: Mapping[str, type[Message] | type[Record]] = {
     "validators": pb.Validators,

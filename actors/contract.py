@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Collection
+from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
@@ -12,14 +13,18 @@ import typer
 from rich.console import Console
 from rich.table import Table
 
+from actors.report.plot import plot_payments
 from actors.results.errors import RunError
 from actors.results.run_ledgers import region_files
 from actors.serve import Address, AsJson, ChainName, HomePath, carry_out, view_of, with_client
 from coordinator.economy.baseline import baseline_wh
-from coordinator.economy.contracts import END, Contract, End, RegionContracts, mean_price
+from coordinator.economy.contracts import END, Contract, End, RegionContracts, signer_for
 from coordinator.economy.formula import FormulaError
+from coordinator.economy.prices import Prices, bus_prices
+from coordinator.economy.pseudonyms import NEW_PSEUDONYM, NewPseudonym
 from coordinator.economy.templates import TEMPLATES
-from coordinator.economy.terms import PPM, Contracts, Terms, month_of, payment
+from coordinator.economy.terms import PPM, RENT, Contracts, Terms, month_of, payment
+from coordinator.interval.chain.hub_books import NAME as HUB_MODULE
 from coordinator.interval.chain.region import CONNECTION, RegionIntervals
 from coordinator.interval.chain.region_records import NamedResource, Resource
 from coordinator.interval.statements.topics import Interval
@@ -48,9 +53,7 @@ TermsFile = Annotated[Path, typer.Argument(metavar="TERMS", help="A YAML file; `
 ContractId = Annotated[str, typer.Argument(metavar="ID", help="The first digits of the contract's or proposal's id.")]
 _OPEN = timedelta(days=30)
 _BAR = 24
-_EVENT = """    noticed: 2030-01-01T00:00:00+00:00  # when the customer hears of the event
-    baseline_days: {}  # earlier days that count
-"""
+_OPTIONAL_TERMS = ("from_bus", "bus", "payer_region", "payee_region", "currency")
 
 
 @commands.command()
@@ -65,42 +68,44 @@ def new(
     if template not in TEMPLATES:
         raise ConfigurationError(f"there is no template {template}{suggestion(template, TEMPLATES)}")
     found = TEMPLATES[template]
-    values = "".join(f"      {name}: {value}\n" for name, value in found.values.items())
-    event = _EVENT.format(found.baseline_days) if found.baseline_days else ""
-    typer.echo(
-        f"""# {found.purpose}
-# Money and prices are in micro-units: 30 EUR/MWh is 30000000.
-contracts:
-  - name: {template}
-    payer: alpha           # {found.payer}
-    payee: beta            # {found.payee}
-    resources: [load-101]  # the meter that counts
-    begins: 2030-01-01T00:00:00+00:00
-    ends: {"2030-01-01T03" if event else "2031-01-01T00"}:00:00+00:00
-{event}    zone: UTC
-    covers_percent: {found.covers_ppm * 100 // PPM}
-    formula: >-
-      {found.formula}
-    values:
-{values}""".rstrip()
-    )
+    keys = {
+        "payer": f"alpha           # {found.payer}",
+        "payee": f"beta            # {found.payee}",
+        "resources": "[load-101]  # the meter that counts",
+        "begins": "2030-01-01T00:00:00+00:00",
+        "ends": "2031-01-01T00:00:00+00:00",
+        **found.keys,
+        **({"baseline_days": f"{found.baseline_days}  # earlier days that count"} if found.baseline_days else {}),
+        "zone": "UTC",
+        "covers_percent": found.covers_ppm * 100 // PPM,
+        "formula": f">-\n      {found.formula}",
+    }
+    typer.echo(f"# {found.purpose}\n# Money and prices are in micro-units: 30 EUR/MWh is 30000000.")
+    typer.echo(f"contracts:\n  - name: {template}")
+    typer.echo("".join(f"    {key}: {text}\n" for key, text in keys.items()) + "    values:")
+    typer.echo("\n".join(f"      {name}: {value}" for name, value in found.values.items()))
 
 
 @commands.command(name="try")
 def try_(
     file: TermsFile,
     run: Annotated[Path, typer.Option(metavar="RUN", help="The folder of a finished run, or of a node.")],
+    plot: Annotated[Path | None, typer.Option(metavar="FILE", help="Draw the payments in this SVG file.")] = None,
     as_json: AsJson = False,
 ) -> None:
     """Show what contracts would have paid in a past run, interval by interval, before anybody agrees to them."""
     views = [chain.view() for chain in region_files(run)]
-    document = []
+    document, charts = [], []
     for one in read_settings(file, ContractFile).contracts:
         terms, rows = _tried(one, views)
         total = sum(amount for _, amount in rows)
         document.append({"contract": terms.name, "total": total / MICRO, "payments": _values(rows)})
+        title = f"{terms.name}: {terms.payer} pays {terms.payee} {total / MICRO:,.2f}"
+        charts.append((printable(title), _values(rows)))
         if not as_json:
-            _show(f"{terms.name}: {terms.payer} pays {terms.payee} {total / MICRO:,.2f}", rows)
+            _show(title, rows)
+    if plot is not None:
+        plot.write_text(plot_payments(charts), encoding="utf-8")
     if as_json:
         typer.echo(json.dumps(document, indent=2))
 
@@ -108,10 +113,13 @@ def try_(
 def _tried(one: ContractTerms, views: list[View]) -> tuple[Terms, list[tuple[Interval, int]]]:
     """Apply a contract to a past run. Return its terms, and the payment that it would have made in each interval."""
     books = next((found for found in map(RegionIntervals.of, views) if found.resource(one.resources[0])), None)
-    intervals = [] if books is None else books.scheduled()
+    intervals = [] if books is None else [one for one in books.scheduled() if not books.is_settled(one)]
     if books is None or not intervals:
         raise RunError(f"contract {one.name}: no region has a schedule for resource {one.resources[0]}")
-    period = {"begins": _start(intervals[0]), "ends": _start(intervals[-1]) + timedelta(days=1)}
+    period = {
+        "begins": _start(intervals[0]),
+        "ends": _start(intervals[-1]) + timedelta(seconds=intervals[-1].duration_s),
+    }
     terms, rows = (one if one.baseline_days else one.model_copy(update=period)).terms(), []
     month_wh: dict[int, tuple[int, int]] = {}
     for interval in intervals:
@@ -122,7 +130,7 @@ def _tried(one: ContractTerms, views: list[View]) -> tuple[Terms, list[tuple[Int
         month, own = month_of(terms.offsets, interval.start_s), positions.get(terms.resources[0])
         earlier_wh = month_wh.get(month, (0, 0))
         try:
-            amount = payment(terms, interval, positions, mean_price(books, interval), expected_wh, earlier_wh)
+            amount = payment(terms, interval, positions, *_prices(books, terms, interval), expected_wh, earlier_wh)
         except FormulaError as error:
             raise RunError(f"contract {terms.name}: {_time(interval)}: {error}") from None
         rows.append((interval, amount))
@@ -133,15 +141,28 @@ def _tried(one: ContractTerms, views: list[View]) -> tuple[Terms, list[tuple[Int
     return terms, rows
 
 
+def _prices(books: RegionIntervals, terms: Terms, interval: Interval) -> tuple[Prices, dict[str, int]]:
+    """Return the prices of a past interval. A further transmission right shares the rent with those that existed."""
+    prices = RegionContracts.of(books.context.view).prices(interval)
+    if prices is None:
+        raise RunError(f"contract {terms.name}: the chain has no prices for {_time(interval)}; use a newer run")
+    at_buses = bus_prices(books, books.positions(interval)) if terms.buses else {}
+    more = max(0, payment(terms, interval, {}, Prices(prices.mean), at_buses)) if terms.payer == RENT else 0
+    return replace(prices, wanted=prices.wanted + more), at_buses
+
+
 @commands.command()
 def propose(home: HomePath, file: TermsFile, chain: ChainName = "", address: Address = "") -> None:
     """Propose contracts to the other parties. They begin when all have accepted, within 30 days."""
-    contracts, opened = _read(file), Home(home)
+    given, opened = read_settings(file, ContractFile).contracts, Home(home)
+    contracts = tuple(one.terms() for one in given)
     name = _region(opened, chain)
     books = RegionIntervals.of(view_of(opened, name))
+    for one in given:
+        one.check_places({found.bus for found in books.resources().values()}, _all_regions(opened))
     owners = {found.owner for one in contracts for resource in one.resources if (found := books.resource(resource))}
     parties = {party for one in contracts for party in (one.payer, one.payee)} | owners
-    _propose(home, address, name, "contracts", parties, Contracts(contracts))
+    _propose(home, address, name, "contracts", {signer_for(books, party) for party in parties}, Contracts(contracts))
 
 
 def _propose(path: Path, address: str, chain: str, kind: str, parties: Collection[str], content: Record) -> None:
@@ -271,8 +292,10 @@ def end(
     typer.echo(f"ends at {at.isoformat()}")
 
 
-def _read(file: Path) -> tuple[Terms, ...]:
-    return tuple(one.terms() for one in read_settings(file, ContractFile).contracts)
+def _all_regions(home: Home) -> list[str]:
+    """Return the names of the consortium's regions, from the genesis of the hub."""
+    found = (home.genesis(one.name).content["modules"] for one in (*home.settings.chains, *home.settings.follows))
+    return [name for one in found if isinstance(one, dict) and HUB_MODULE in one for name in one[HUB_MODULE]["regions"]]
 
 
 def _region(home: Home, chain: str) -> str:
@@ -313,6 +336,7 @@ def _row(number: bytes, found: Contract, now_s: int) -> dict[str, str]:
     terms = found.terms
     problems = {
         "formula": "ended: its formula failed",
+        "price": "ended: a bus of its terms had no price",
         "unpaid": "ended: a debt was not paid",
         "owner": "ended: its meter has another owner",
     }
@@ -335,6 +359,9 @@ def _row(number: bytes, found: Contract, now_s: int) -> dict[str, str]:
 
 def _proposed(agreement: Agreement) -> str:
     """Describe a proposal."""
+    if agreement.kind == NEW_PSEUDONYM:
+        names = NewPseudonym.decode(agreement.content)
+        return printable(f"{names.new} takes over the account, the debts and the score of {names.old}")
     if agreement.kind != CONNECTION:
         return "\n".join(described(terms) for terms in Contracts.decode(agreement.content).contracts)
     named = NamedResource.decode(agreement.content)
@@ -357,6 +384,7 @@ def described(terms: Terms) -> str:
         f"covers {terms.covers_ppm * 100 / PPM:g} % of the meter" if terms.covers_ppm else "",
         f"uses the energy of {', '.join(others)} as well" if others else "",
         _baseline(terms),
+        *(f"{key}: {getattr(terms, key)}" for key in _OPTIONAL_TERMS if getattr(terms, key)),
         *(f"{name} deposits {amount / MICRO:,.2f}" for name, amount in sides if amount),
         f"notice: {terms.notice_s / 86_400:g} days",
     )

@@ -13,6 +13,7 @@ import typer
 from actors.results.errors import RunError
 from actors.results.run_ledgers import LEDGER, read_ledger
 from actors.serve import AsJson, HomePath
+from coordinator.economy import matching
 from coordinator.economy.origin import Certificates
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.ledger.machine.view import View
@@ -69,10 +70,9 @@ def _rows(view: View, region: str, owner: str, last: int) -> Iterator[Row]:
         return
     held = certificates.held(owner)
     for interval in books.scheduled()[-last:]:
-        own = {name: row for name, row in books.positions(interval).items() if row.owner == owner}
-        used_wh = sum(max(0, -row.metered_wh) for row in own.values())
+        matched = matching.in_interval(certificates.records, owner, interval)
+        used_wh, covered_wh = matched.used_wh, matched.matched_wh
         held_wh = sum(energy for (at, _), energy in held.items() if at == interval)
         if used_wh or held_wh:
             start = datetime.fromtimestamp(interval.start_s, UTC).isoformat().removesuffix("+00:00")
-            covered_wh = sum(certificates.used_wh(interval, name) for name in own)
             yield Row(start, region, held_wh / _WH_PER_MWH, used_wh / _WH_PER_MWH, covered_wh / _WH_PER_MWH)

@@ -10,8 +10,10 @@ from typing import TypeVar
 
 from actors.contract import described, printable
 from coordinator.consensus.signing import Scheme
+from coordinator.economy import matching, origin
 from coordinator.economy.contracts import NAME as CONTRACTS
 from coordinator.economy.contracts import Contract, RegionContracts
+from coordinator.economy.pseudonyms import DEFAULTS
 from coordinator.interval.chain.region import DISPATCH_EVENT, RegionIntervals
 from coordinator.interval.chain.region import NAME as REGION
 from coordinator.interval.conduct.scores import BEST, resource_entry
@@ -23,6 +25,7 @@ from coordinator.ledger.formats.receipt import Event, Receipt
 from coordinator.ledger.formats.records import Account
 from coordinator.ledger.machine.handlers import READINGS_COMMITTED
 from coordinator.ledger.machine.readings import Reading
+from coordinator.ledger.machine.registry import reputation
 from coordinator.ledger.storage.store import Store
 from coordinator.ledger.verification.proof_file import Found, ProofFile, Shown, prove, transaction_of, verified
 from coordinator.market.offers import MICRO
@@ -178,6 +181,33 @@ def _payment(shown: Shown, contract: str, time: str) -> str:
     return f"{payer} paid {payee} {paid} under the contract {terms.name!r} {during(interval)}"
 
 
+def _matching(shown: Shown, owner: str, time: str) -> str:
+    interval = _interval(RegionIntervals.of(shown.state).parameters.duration_s, time)
+    found = matching.in_interval(origin.Certificates.of(shown.state).records, owner, interval)
+    return _matched(owner, found, during(interval))
+
+
+def _matching_score(shown: Shown, owner: str, month: str) -> str:
+    start_s = seconds_of(f"{month}-01T00:00Z")
+    found = matching.in_month(origin.Certificates.of(shown.state).records, owner, start_s)
+    return _matched(owner, found, f"in the month {_time(start_s)[:7]} (UTC)")
+
+
+def _matched(owner: str, found: matching.Matched, period: str) -> str:
+    if not found.used_wh:
+        raise InvalidProof(f"the chain knows no use of {owner} {period}")
+    percent = found.matched_wh * 1000 // found.used_wh / 10
+    covered = f"{decimal(found.matched_wh)} of {decimal(found.used_wh)} MWh ({percent} %)"
+    return f"{owner} covered {covered} with certificates of the same interval {period}"
+
+
+def _defaults(shown: Shown, owner: str) -> str:
+    number = reputation(shown.state, owner, DEFAULTS)
+    if not number:
+        raise InvalidProof(f"{owner} has not defaulted on a contract")
+    return f"{owner} had defaulted on {number} of its contracts"
+
+
 def _contract_of(shown: Shown, contract: str) -> Contract:
     return _existing(RegionContracts.of(shown.state).find(bytes.fromhex(contract)), f"there is no contract {contract}")
 
@@ -259,5 +289,8 @@ KINDS: Mapping[str, Kind] = {
     "reading": Kind(("METER", "TIME"), _reading, _find_reading),
     "contract": Kind(("ID",), _contract, module=CONTRACTS),
     "payment": Kind(("ID", "TIME"), _payment, module=CONTRACTS),
+    "defaults": Kind(("OWNER",), _defaults, module=CONTRACTS),
+    "matching": Kind(("OWNER", "TIME"), _matching, module=origin.NAME),
+    "matching_score": Kind(("OWNER", "MONTH"), _matching_score, module=origin.NAME),
 }
 """The kinds of proofs by name. A TIME is the start of an interval."""

@@ -4,11 +4,13 @@
 
 Each contract is a tariff between a customer and one of 100 suppliers. The blocks contain nothing else. Their time
 includes the hash of the new state. Bytes are the keys and values that the state needs for a contract and one interval.
+Each customer is an owner with an account. A transfer between two of them is compared with two bare writes to the tree.
 """
 
 from __future__ import annotations
 
 import hashlib
+import random
 import time
 from collections.abc import Iterator, Mapping
 from dataclasses import asdict, dataclass
@@ -21,10 +23,11 @@ from coordinator.consensus.signing import Ed25519Scheme
 from coordinator.economy.contracts import CONTRACTS, PAID_EVENT
 from coordinator.economy.templates import TEMPLATES
 from coordinator.economy.terms import CONTRACTS_MAX, PPM, Contracts, Terms
-from coordinator.interval.chain.region import BILLED_EVENT, INTERVAL_REGION, Billed
+from coordinator.interval.chain.region import BILLED_EVENT, DISPATCH_EVENT, INTERVAL_REGION, Billed
 from coordinator.interval.chain.region_records import Position
+from coordinator.interval.statements.schedules import Dispatch
 from coordinator.interval.statements.topics import Interval
-from coordinator.ledger.formats.records import Asset
+from coordinator.ledger.formats.records import Account, Asset
 from coordinator.ledger.formats.state_tree import StateTree
 from coordinator.ledger.machine import accounts, registry
 from coordinator.ledger.machine.state import Module
@@ -51,6 +54,8 @@ class ContractRow:
     longest_ms: float
     us_per_contract: float
     bytes_per_contract: float
+    us_per_transfer: float
+    us_per_two_writes: float
 
 
 def context_of(view: View, module: Module, parties: tuple[str, ...] = ()) -> Context:
@@ -80,6 +85,7 @@ def region(contracts: int) -> View:
         agreed = [tariff(name, suppliers[first % _SUPPLIERS]) for name in names[first : first + CONTRACTS_MAX]]
         parties = tuple(name for terms in agreed for name in (terms.payer, terms.payee))
         CONTRACTS.agreements["contracts"](context_of(view, CONTRACTS, parties), Contracts(tuple(agreed)).encode())
+    CONTRACTS.listeners[DISPATCH_EVENT](context_of(view, CONTRACTS), Dispatch(HOUR, bytes(32), contracts).encode())
     return view
 
 
@@ -103,6 +109,21 @@ def blocks(view: View) -> Iterator[float]:
         is_paid = any(event.kind == PAID_EVENT for event in context.events)
 
 
+def transfer_us(view: View, owners: int, *, is_bare: bool) -> float:
+    """Return the time of a transfer between random owners, in blocks of 200. `is_bare` only writes their entries."""
+    chance, entry = random.Random(1), Account(1).encode()
+    pairs = [[f"home-{number:06}" for number in chance.sample(range(owners), 2)] for _ in range(4000)]
+    started = time.process_time()
+    for count, (payer, payee) in enumerate(pairs, 1):
+        if is_bare:
+            view.put(Account.key(payer, "EUR"), entry + count.to_bytes(2))
+            view.put(Account.key(payee, "EUR"), entry + count.to_bytes(2))
+        else:
+            accounts.transfer(view, "EUR", payer, payee, 1)
+        assert count % 200 or view.tree.root
+    return 1e6 * (time.process_time() - started) / len(pairs)
+
+
 def measure(contracts: int) -> ContractRow:
     """Pay one interval with this number of contracts in force."""
     view = region(contracts)
@@ -110,7 +131,10 @@ def measure(contracts: int) -> ContractRow:
     seconds = list(blocks(view))
     size = sum(len(key) + len(value) for key, value in view.items(CONTRACTS.prefix))
     total = sum(seconds)
-    return ContractRow(contracts, total, len(seconds), 1000 * max(seconds), 1e6 * total / contracts, size / contracts)
+    transfers = (transfer_us(View(view.tree), contracts, is_bare=is_bare) for is_bare in (False, True))
+    return ContractRow(
+        contracts, total, len(seconds), 1000 * max(seconds), 1e6 * total / contracts, size / contracts, *transfers
+    )
 
 
 def main(quick: QuickOption = False, json_file: JsonOption = None) -> None:
@@ -128,6 +152,8 @@ def main(quick: QuickOption = False, json_file: JsonOption = None) -> None:
         Column("longest block ms", "longest_ms", ",.0f"),
         Column("us/contract", "us_per_contract", ",.0f"),
         Column("bytes/contract", "bytes_per_contract", ",.0f"),
+        Column("us/transfer", "us_per_transfer", ",.0f"),
+        Column("us/two writes", "us_per_two_writes", ",.0f"),
     )
     print_table("Contracts: paying one interval on one core", columns, log.rows)
     conclude(_criteria(log.rows))

@@ -19,10 +19,14 @@ _SHORTEST = 16
 
 
 class Client(Strict):
-    """A client. It sees the price at its `bus`, or average prices if `bus` is empty."""
+    """A client. It sees the price at its `bus`, or average prices if `bus` is empty.
+
+    It also sees the calls to use less that concern its `resources`.
+    """
 
     secret: str
     bus: str = ""
+    resources: tuple[str, ...] = ()
 
     @field_validator("secret")
     @classmethod

@@ -79,4 +79,7 @@ def _programs(home: Path, clients: Mapping[str, Client]) -> list[Program]:
     for name, client in clients.items():
         if not any(program.has(client.bus) for program in programs):
             raise ConfigurationError(f"clients.{name}.bus: no region of {home} has a resource at bus {client.bus}")
+        for resource in client.resources:
+            if not any(program.has_resource(resource) for program in programs):
+                raise ConfigurationError(f"clients.{name}.resources: no region of {home} has {resource}; correct it")
     return programs

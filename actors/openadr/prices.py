@@ -1,7 +1,8 @@
-"""The program of a region and its events. There is one event for each market interval, with the interval's price."""
+"""The program of a region and its events: the price of each market interval, and the calls to use less."""
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from pathlib import Path
@@ -9,10 +10,12 @@ from pathlib import Path
 from actors.openadr.requests import USAGE, Json
 from actors.results.run_ledgers import open_view
 from actors.study.area_price import scheduled_lmp
+from coordinator.economy.contracts import Contract, RegionContracts
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.chain.region_records import Parameters
 from coordinator.interval.statements.schedules import Scheduled
 from coordinator.interval.statements.topics import Interval
+from coordinator.market.offers import MICRO
 
 _KWH_PER_MWH = 1_000
 _DECIMALS = 9
@@ -52,6 +55,11 @@ class Program:
         with open_view(self.ledger) as view:
             return any(one.bus == bus for one in RegionIntervals.of(view).resources().values())
 
+    def has_resource(self, name: str) -> bool:
+        """Return whether the region has a resource."""
+        with open_view(self.ledger) as view:
+            return RegionIntervals.of(view).resource(name) is not None
+
     def events(self, bus: str, last: int, after_s: float = 0) -> list[Json]:
         """Return the events of the last intervals that end after a time, in the order of time."""
         with open_view(self.ledger) as view:
@@ -72,6 +80,38 @@ class Program:
         with open_view(self.ledger) as view:
             books = RegionIntervals.of(view)
             return self._event(books, books.parameters, int(start), bus)
+
+    def calls(self, resources: Sequence[str], after_s: float) -> list[Json]:
+        """Return the agreed demand response events of these resources that end after a time."""
+        if not resources:
+            return []
+        with open_view(self.ledger) as view:
+            books, currency = RegionContracts.of(view), RegionIntervals.of(view).parameters.asset
+            covers = {number: one for name in resources for number, one in books.covering(name).items()}
+            called = [number for number, one in covers.items() if one.caller and one.until_s > max(after_s, one.from_s)]
+            return [self._call(number, found, currency) for number in called if (found := books.find(number))]
+
+    def _call(self, number: bytes, contract: Contract, currency: str) -> Json:
+        """Return an event. It has the wanted power and the premium if the terms name them as the template does."""
+        terms, values = contract.terms, dict(contract.terms.values)
+        payloads: list[tuple[str, float, Json]] = [("SIMPLE", 1, {})]
+        if "wanted_w" in values:
+            payloads.append(("DISPATCH_SETPOINT_RELATIVE", -values["wanted_w"] / 1000, {"units": "KW"}))
+        if "premium" in values:
+            payloads.append(
+                ("PREMIUM", values["premium"] / (MICRO * _KWH_PER_MWH), {"units": _UNITS, "currency": currency})
+            )
+        return {
+            **metadata(number.hex(), "EVENT", terms.noticed_s),
+            "programID": self.id,
+            "eventName": f"{terms.resources[0]}: {terms.name}",
+            "payloadDescriptors": [
+                {"objectType": "EVENT_PAYLOAD_DESCRIPTOR", "payloadType": kind, **units} for kind, _, units in payloads
+            ],
+            "reportDescriptors": [{"payloadType": USAGE, "units": _UNITS}],
+            "intervalPeriod": {"start": _time(terms.from_s), "duration": f"PT{contract.until_s - terms.from_s}S"},
+            "intervals": [{"id": 0, "payloads": [{"type": kind, "values": [value]} for kind, value, _ in payloads]}],
+        }
 
     def _event(self, books: RegionIntervals, parameters: Parameters, start_s: int, bus: str) -> Json | None:
         """Return the event of an interval, or None if the interval has no price."""

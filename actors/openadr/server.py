@@ -80,8 +80,8 @@ class _Handler(BaseHTTPRequestHandler):
         if (self.command, path) == ("POST", ["auth", "token"]):
             return 200, self._token(body)
         name = self._client()
-        bus = self.server.clients[name].bus
-        request = Request(name, bus, self.command, path, parse_qs(url.query), _parsed(body))
+        client = self.server.clients[name]
+        request = Request(name, client.bus, client.resources, self.command, path, parse_qs(url.query), _parsed(body))
         try:
             return self.server.vtn.answer(request)
         except Problem:

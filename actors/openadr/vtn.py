@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import time
 import uuid
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from threading import Lock
@@ -24,10 +24,11 @@ _FILTERS = ("programID", "eventID", "clientName", "venName", "resourceName", "ve
 
 @dataclass(frozen=True, slots=True)
 class Request:
-    """A request of a client. `bus` is the client's bus, or empty."""
+    """A request of a client. `bus` is the client's bus, or empty. It sees the calls for its `resources`."""
 
     client: str
     bus: str
+    resources: Sequence[str]
     method: str
     path: Sequence[str]
     query: Mapping[str, list[str]]
@@ -73,7 +74,8 @@ class Vtn:
             case ["GET", "events"]:
                 after_s = time.time() if request.query.get("active") == ["true"] else 0
                 programs = self._programs(request)
-                return 200, request.select(e for one in programs for e in one.events(request.bus, self.last, after_s))
+                prices = [event for one in programs for event in one.events(request.bus, self.last, after_s)]
+                return 200, request.select((*prices, *self._calls(request, after_s)))
             case ["GET", "events", name]:
                 return 200, self._event(request, name)
             case [_, "programs" | "events", *_]:
@@ -93,8 +95,12 @@ class Vtn:
         """Return the programs that a client sees: all, or only that of its bus."""
         return [one for one in self.programs if one.has(request.bus)]
 
+    def _calls(self, request: Request, after_s: float = 0) -> Iterator[Json]:
+        return (event for one in self.programs for event in one.calls(request.resources, after_s))
+
     def _event(self, request: Request, name: str) -> Json:
-        return _existing(next(filter(None, (one.event(name, request.bus) for one in self.programs)), None), name)
+        price = next(filter(None, (one.event(name, request.bus) for one in self.programs)), None)
+        return _existing(price or next((one for one in self._calls(request) if one["id"] == name), None), name)
 
     def _own(self, request: Request, kind: str, name: str = "") -> tuple[int, object]:
         """Read or change the client's own objects."""

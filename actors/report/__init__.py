@@ -2,5 +2,6 @@
 
 figures  the data of the figures, from the tables of a run
 page     the page with its style, scripts and data
+plot     the payments of contracts as an SVG file
 command  the command `gridaccord report`
 """

@@ -22,10 +22,12 @@ from coordinator.interval.chain.exchange import TieRules
 from coordinator.interval.chain.hub import END_EVENT
 from coordinator.interval.chain.hub_books import Ended, HubIntervals, Parameters
 from coordinator.interval.chain.hub_exchange import EXCHANGE_EVENT, AmountsDue, Exchanges
+from coordinator.interval.chain.hub_shipments import shipments_nonce
 from coordinator.interval.party.hub_duty import HubDuty
 from coordinator.interval.party.transcript import Transcript
 from coordinator.interval.statements.decisions import Agreed, HubMessage, decode_hub_message
 from coordinator.interval.statements.schedules import Metered, TieMeters
+from coordinator.interval.statements.shipments import Batch, Shipment
 from coordinator.interval.statements.signed import Statement, statements_in
 from coordinator.interval.statements.topics import Interval, Step, Topic, exchange_nonce, netting_nonce
 from coordinator.ledger.formats.receipt import Event, Receipt
@@ -86,6 +88,8 @@ class Purpose(StrEnum):
     """The transfers of an agreement."""
     EXCHANGE = "exchange"
     """The difference between metered and scheduled exchange over tie-lines."""
+    SHIPMENTS = "shipments"
+    """The money of contracts whose parties are in two regions."""
     REPAYMENT = "repayment"
     """Money that a region and the hub still owe each other, because earlier nettings excluded the region."""
 
@@ -120,6 +124,8 @@ class HubHistory:
     tie_rules: TieRules | None = None
     payments: dict[SettlementId, tuple[Leg, ...]] = field(default_factory=dict)
     """The committed payments between accounts. Each leg changes one account."""
+    shipped: list[tuple[str, Shipment]] = field(default_factory=list)
+    """All shipments, each with the region that sent it."""
 
 
 def read_hub_history(run: RunLedgers) -> HubHistory:
@@ -160,6 +166,9 @@ class _HubReader:
             if statement.chain_id == entry.header.chain_id:
                 self._add_message(entry, statement, HUB_SENDER)
                 self._add_agreement(entry, statement.topic, decode_hub_message(statement.message))
+            elif statement.topic.step is Step.SHIPMENTS:
+                sender = self._names[statement.chain_id]
+                self.record.shipped += [(sender, one) for one in Batch.decode(statement.message).shipments]
             elif statement.topic.step is not Step.OUTAGE:  # Outages do not belong to the rounds of an interval.
                 self._add_region_statement(entry, statement, receipt)
         for receipt in applied.receipts:
@@ -181,6 +190,7 @@ class _HubReader:
         about = (topic.interval, self.record.parameters.topology, self.record.parameters.asset)
         self._purposes[netting_nonce(*about)] = (topic.interval, Purpose.COUPLING)
         self._purposes[exchange_nonce(*about)] = (topic.interval, Purpose.EXCHANGE)
+        self._purposes[shipments_nonce(topic.interval)] = (topic.interval, Purpose.SHIPMENTS)
 
     def _add_agreement(self, entry: LedgerBlock, topic: Topic, message: HubMessage) -> None:
         if not isinstance(message, Agreed):

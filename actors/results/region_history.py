@@ -7,22 +7,32 @@ from dataclasses import dataclass, field
 
 from actors.results.ledger_blocks import LedgerBlock, blocks_of
 from actors.results.run_ledgers import ChainFile, read_view
+from coordinator.economy import origin
+from coordinator.economy.remittances import REMITTED_EVENT, Remitted
 from coordinator.escrow.ledger.chains import ESCROW_EVENT
 from coordinator.escrow.protocol.types import Event as EscrowEvent
 from coordinator.escrow.protocol.types import Receipt as EscrowReceipt
 from coordinator.escrow.protocol.types import SettlementId, Verdict
 from coordinator.escrow.protocol.types import decode_event as decode_escrow_event
-from coordinator.interval.chain.recovery import RECOVERED_EVENT
+from coordinator.interval.chain.recovery import RECOVERED_EVENT, RENT_EVENT
 from coordinator.interval.chain.region import BILLED_EVENT, OFFERS, Billed, Paid, RegionIntervals
 from coordinator.interval.chain.region_records import Parameters, Resource
 from coordinator.interval.chain.sealing import OPEN, UNOPENED_EVENT
 from coordinator.interval.statements.schedules import Bill as MeteredBill
 from coordinator.interval.statements.schedules import Curve, Metered, Offers, Schedule
 from coordinator.interval.statements.sealed import OpenedOffers
+from coordinator.interval.statements.shipments import Batch, Shipment
 from coordinator.interval.statements.signed import STATEMENT, Statement
 from coordinator.interval.statements.topics import ALONE, Interval, Step, Topic
 from coordinator.ledger.formats.receipt import Event, Receipt
 from coordinator.ledger.machine.view import View
+
+CertificateUse = origin.Transfer | origin.Claim | origin.Reissue
+_USES: Mapping[str, type[CertificateUse]] = {
+    origin.TRANSFER: origin.Transfer,
+    origin.CLAIM: origin.Claim,
+    origin.REISSUE: origin.Reissue,
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,9 +81,13 @@ class RegionHistory:
     schedules: dict[Interval, ScheduleSet] = field(default_factory=dict)
     bills: list[Bill] = field(default_factory=list)
     recovered_micro: int = 0
-    """The sum that owners paid to the neutral account besides their bills: shares of a deficit, and penalties."""
+    """The sum that owners paid to the neutral account besides their bills: deficits, penalties, rights, shipments."""
     applied: set[SettlementId] = field(default_factory=set)
     """Settlements whose decision was carried out on this chain."""
+    certificate_uses: list[tuple[str, CertificateUse]] = field(default_factory=list)
+    """The transactions about certificates of origin, each with its signer."""
+    delivered: list[Shipment] = field(default_factory=list)
+    """The shipments from other regions."""
 
     def sorted_offers(self, interval: Interval) -> dict[str, Curve]:
         """Return the offers of an interval in the order of the chain's state."""
@@ -91,12 +105,16 @@ class RegionHistory:
                 self._add_offers(Offers.decode(transaction.content))
             elif transaction.kind == OPEN:
                 self._add_offers(OpenedOffers.decode(transaction.content).offers)
+            elif transaction.kind in _USES:
+                self.certificate_uses.append((transaction.signer, _USES[transaction.kind].decode(transaction.content)))
             elif transaction.kind == STATEMENT:
                 self._add_statement(found, Statement.decode(transaction.content), receipt)
         for event in (event for receipt in found.receipts for event in receipt.events):
             if event.kind == ESCROW_EVENT:
                 self._add_escrow_event(decode_escrow_event(event.payload))
-            elif event.kind in (RECOVERED_EVENT, UNOPENED_EVENT):
+            elif event.kind == REMITTED_EVENT:
+                self.recovered_micro += Remitted.decode(event.payload).amount
+            elif event.kind in (RECOVERED_EVENT, RENT_EVENT, UNOPENED_EVENT):
                 self.recovered_micro += Paid.decode(event.payload).amount
 
     def _add_offers(self, given: Offers) -> None:
@@ -116,6 +134,8 @@ class RegionHistory:
             # Offers without a row did not count, because their owner had withdrawn its mandate.
             own = self.offers.get(interval, {})
             self.offers[interval] = {row.resource: own[row.resource] for row in schedule.rows}
+        elif topic.step is Step.SHIPMENTS:
+            self.delivered += Batch.decode(statement.message).shipments
         elif topic.step is Step.METERED:
             bill = MeteredBill.decode(statement.message)
             (paid,) = (event for event in receipt.events if event.kind == BILLED_EVENT)

@@ -12,6 +12,11 @@ of/<resource> 0x00 <id>   Cover, for each contract whose first resource this is
 paid/<interval><id>       what the contract has paid for the interval, in 8 bytes; absent if nothing
 due/<late><interval>      Due: the contracts of the interval are being paid; first bills come before corrections
 closing/<time_s><id>      set for each contract: once the gate of this time is closed, no bill can change its payments
+prices/<interval>         Prices; with a bus behind the interval, the price there in 8 bytes
+mark                      Mark of the last interval with a schedule
+bus/<bus> 0x00 <id>       set for each bus that a contract names
+right/<id>                set for each transmission right
+abroad/, allowed/         see `remittances`
 sample/...                see `baseline`
 volume/, again/, turn      see `volumes`
 
@@ -23,30 +28,46 @@ those of the market's intervals. If the first resource gets another owner, its c
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
-from itertools import chain, islice, takewhile
+from itertools import chain, groupby, islice, takewhile
 
 from coordinator.consensus.errors import DecodeError
-from coordinator.economy import baseline, volumes
+from coordinator.economy import baseline, remittances, volumes
 from coordinator.economy.formula import FormulaError
-from coordinator.economy.terms import PPM, Contracts, Terms, payment
-from coordinator.interval.chain.region import BILLED_EVENT, NEW_OWNER_EVENT, Billed, RegionIntervals
+from coordinator.economy.prices import Mark, Prices, bus_prices, congestion_rent, mean_price
+from coordinator.economy.pseudonyms import DEFAULTS, NEW_PSEUDONYM, change_pseudonym
+from coordinator.economy.terms import PPM, RENT, Contracts, MissingPrice, Terms, payment
+from coordinator.escrow.protocol.types import NEUTRAL
+from coordinator.interval.chain.recovery import RENT_EVENT
+from coordinator.interval.chain.region import (
+    BILLED_EVENT,
+    DELIVERED_EVENT,
+    DISPATCH_EVENT,
+    NEW_OWNER_EVENT,
+    Billed,
+    Paid,
+    RegionIntervals,
+)
 from coordinator.interval.chain.region_records import Position
+from coordinator.interval.statements.schedules import Dispatch
 from coordinator.interval.statements.topics import Interval
-from coordinator.ledger.errors import GenesisError, Rejected
-from coordinator.ledger.formats.codec import INT64_MAX, Hash, Height, Int64, Int128, Record, Uint32
+from coordinator.ledger.errors import BooksBroken, GenesisError, Rejected
+from coordinator.ledger.formats.codec import INT64_MAX, Hash, Height, Int128, Record, Uint32
 from coordinator.ledger.machine import accounts
-from coordinator.ledger.machine.genesis_section import SMALL, number_of
+from coordinator.ledger.machine.genesis_section import SMALL, number_of, text_of
 from coordinator.ledger.machine.readings import reading_rules
-from coordinator.ledger.machine.registry import participant_of
+from coordinator.ledger.machine.registry import count, participant_of, present_name
 from coordinator.ledger.machine.state import Module
 from coordinator.ledger.machine.view import Context, Records, View
-from coordinator.market.fixed_point import PRICE_BITS
 
 NAME = "contracts"
 END, PAY_DEBT, PAID_EVENT = "end_contract", "pay_debt", "contracts_paid"
 _RULES, _CONTRACT, _OF, _PAID, _DUE, _CLOSING = b"rules", b"contract/", b"of/", b"paid/", b"due/", b"closing/"
+_PRICES, _MARK, _BUS, _RIGHT = b"prices/", b"mark", b"bus/", b"right/"
+_RIGHTS_MAX = 256
+"""The most transmission rights in a region, because the block with a schedule adds them all up."""
 _INTERVALS_PER_BLOCK = 64
 _METERS_PER_PAYMENT, _PAYMENTS_WITH_HISTORY = 16, 4
 """Paying a contract takes as long as reading the bills of 16 further resources. It takes four times as long if it
@@ -69,8 +90,8 @@ class Contract(Record):
     """A contract, which applies to intervals that start before `until_s`.
 
     `owed` is what the payer could not pay yet since the gate of `since_s`; it is negative if the payee owes it. After
-    `closes_s` no bill can change its payments. `problem` says why the chain ended it early: `formula`, `unpaid` or
-    `owner`.
+    `closes_s` no bill can change its payments. `problem` says why the chain ended it early: `formula`, `price`,
+    `unpaid` or `owner`.
     """
 
     terms: Terms
@@ -99,7 +120,6 @@ class Cover(Record):
 class Due(Record):
     """The contracts of an interval are paid in the order of their ids, up to `last`. The sums are for the event."""
 
-    mean_price: Int64
     last: bytes = b""
     count: Uint32 = 0
     moved: Int128 = 0
@@ -158,6 +178,15 @@ class RegionContracts:
         covers = self.covering(terms.resources[0]).values()
         return [(one.from_s, one.until_s) for one in covers if one.caller == terms.payer and one.from_s < one.until_s]
 
+    def prices(self, interval: Interval) -> Prices | None:
+        """Return the prices of an interval, or None if it has no schedule or is too old."""
+        return self.records.find(_PRICES + interval.encode(), Prices)
+
+    def bus_prices(self, interval: Interval, terms: Terms) -> dict[str, int]:
+        """Return the known prices at the buses that a contract names, in micro-units per MWh."""
+        found = {bus: self.records.get(_PRICES + interval.encode() + bus.encode()) for bus in terms.buses}
+        return {bus: int.from_bytes(value, "big", signed=True) for bus, value in found.items() if value}
+
     def is_due(self, interval: Interval) -> bool:
         """Return whether contracts still have to be paid for an interval, for the first time or again."""
         repeated = any(start <= interval.encode() for _, start in self.records.items(volumes.AGAIN))
@@ -196,13 +225,46 @@ def _begin(context: Context, content: bytes) -> None:
 def _add(context: Context, books: RegionIntervals, terms: Terms) -> None:
     """Store a contract, and take the collateral."""
     _check_cover(context, terms)
+    _check_place(context, books, terms)
     contract = id_of(terms)
     if context.records.get(_CONTRACT + contract) is not None:
         raise Rejected("exists", f"{terms.name}: there is a contract with the same terms; change its name")
     for party, amount in ((terms.payer, terms.payer_collateral), (terms.payee, terms.payee_collateral)):
         if amount:
-            accounts.lock(context.view, _collateral(contract, party), books.parameters.asset, party, amount)
+            accounts.lock(
+                context.view,
+                _collateral(contract, party),
+                books.parameters.asset,
+                present_name(context.view, party),
+                amount,
+            )
     _put(context, contract, Contract(terms, terms.until_s, _closes_s(context, terms.until_s)))
+    for key in _index_keys(contract, terms):
+        context.records.put(key, b"\x01")
+
+
+def _index_keys(contract: bytes, terms: Terms) -> list[bytes]:
+    """Return the keys by which a new schedule finds named buses and transmission rights."""
+    rights = [_RIGHT + contract] if terms.payer == RENT else []
+    return [*rights, *(_BUS + bus.encode() + b"\0" + contract for bus in terms.buses)]
+
+
+def _check_place(context: Context, books: RegionIntervals, terms: Terms) -> None:
+    """Raise Rejected unless the terms fit this region."""
+    asset = books.parameters.asset
+    if terms.currency not in ("", asset):
+        raise Rejected("other_currency", f"{terms.name}: currency: this region pays in {asset}; convert the values")
+    regions = {terms.payer_region, terms.payee_region} - {""}
+    if regions and books.escrow.region in regions:
+        remedy = "give payer_region and payee_region only for other regions"
+        raise Rejected("same_region", f"{terms.name}: the meter is in {books.escrow.region}; {remedy}")
+    if terms.payer == RENT and len(list(context.records.items(_RIGHT))) >= _RIGHTS_MAX:
+        raise Rejected("too_many", f"{terms.name}: the region has {_RIGHTS_MAX} rights; wait until one has closed")
+
+
+def signer_for(books: RegionIntervals, side: str) -> str:
+    """Return the participant that signs for a side. The grid's operator signs for the congestion rent."""
+    return books.parameters.operator if side == RENT else present_name(books.context.view, side)
 
 
 def _check_parties(context: Context, books: RegionIntervals, terms: Terms) -> None:
@@ -214,8 +276,9 @@ def _check_parties(context: Context, books: RegionIntervals, terms: Terms) -> No
             raise Rejected("no_resource", f"{terms.name}: there is no resource {name[:60]!r} in this region")
         needed.setdefault(resource.owner, f"the owner of {name}")
     for party, part in needed.items():
-        if party not in context.parties or participant_of(context.view, party) is None:
-            raise Rejected("not_party", f"{terms.name}: {party[:60]!r}, {part}, must be a party of the agreement")
+        signer = signer_for(books, party)
+        if signer not in context.parties or participant_of(context.view, signer) is None:
+            raise Rejected("not_party", f"{terms.name}: {signer[:60]!r}, {part}, must be a party of the agreement")
 
 
 def _check_cover(context: Context, terms: Terms) -> None:
@@ -224,11 +287,16 @@ def _check_cover(context: Context, terms: Terms) -> None:
     if len(others) >= RESOURCE_CONTRACTS_MAX:
         raise Rejected("too_many", f"{terms.name}: {terms.resources[0]} has {len(others)} contracts, the most possible")
     beside = [one for one in others if one.from_s < terms.until_s and terms.from_s < one.until_s]
-    starts_s = [terms.from_s, *(one.from_s for one in beside if one.from_s > terms.from_s)]
-    covered = max(sum(one.part_ppm for one in beside if one.from_s <= at_s < one.until_s) for at_s in starts_s)
+    covered = _covered_ppm(beside)
     if covered + terms.covers_ppm > PPM:
         left = f"only {PPM - covered} ppm of {terms.resources[0]} are free"
         raise Rejected("covered", f"{terms.name}: other contracts cover the meter; {left}")
+
+
+def _covered_ppm(covers: Collection[Cover]) -> int:
+    """Return the largest part of a meter that contracts cover at the same time."""
+    parts = (sum(one.part_ppm for one in covers if one.from_s <= other.from_s < one.until_s) for other in covers)
+    return max(parts, default=0)
 
 
 def _of(resource: str, contract: bytes) -> bytes:
@@ -266,6 +334,7 @@ def _put(context: Context, contract: bytes, changed: Contract) -> None:
 def _ended(context: Context, contract: Contract, until_s: int, problem: str = "") -> Contract:
     """Return a contract that ends earlier. If it has not begun yet, it never will."""
     until_s = min(contract.until_s, until_s)
+    problem = contract.problem if contract.problem == "unpaid" else problem
     return replace(contract, until_s=until_s, closes_s=_closes_s(context, until_s), problem=problem)
 
 
@@ -281,7 +350,8 @@ def _on_end(context: Context, content: bytes) -> None:
 def _on_pay_debt(context: Context, content: bytes) -> None:
     wanted = Debt.decode(content).contract
     found = _own_contract(context, wanted)
-    paid = _move(context, wanted, found, 0)
+    with _reporting_rent(context):
+        paid = _move(context, wanted, found, 0)
     if paid.owed == found.owed:
         raise Rejected("insufficient_balance", f"{abs(found.owed)} micro-units are owed; nothing could be paid")
     _put(context, wanted, paid)
@@ -298,12 +368,34 @@ def _on_new_owner(context: Context, payload: bytes) -> None:
 
 def _own_contract(context: Context, contract: bytes) -> Contract:
     found = context.records.find(_CONTRACT + contract, Contract)
-    if found is None or context.signer not in (found.terms.payer, found.terms.payee):
+    sides = () if found is None else (found.terms.payer, found.terms.payee)
+    if found is None or context.signer not in (signer_for(RegionIntervals(context), side) for side in sides):
         raise Rejected("no_contract", f"{context.signer} has no contract {contract.hex()}")
     return found
 
 
 # Payments.
+
+
+def _on_dispatch(context: Context, payload: bytes) -> None:
+    """Store the prices of a new schedule, and its congestion rent."""
+    interval, books, records = Dispatch.decode(payload).interval, RegionIntervals(context), context.records
+    positions, key, earlier = books.positions(interval), _PRICES + interval.encode(), records.find(_MARK, Mark)
+    at_buses = bus_prices(books, positions) if any(records.items(_BUS)) else {}
+    for bus, price in at_buses.items():
+        if any(records.items(_BUS + bus.encode() + b"\0")):
+            records.put(key + bus.encode(), price.to_bytes(8, "big", signed=True))
+    mean, wanted = mean_price(positions.values()), 0
+    for right, _ in records.items(_RIGHT):
+        found = records.find(_CONTRACT + right[len(_RIGHT) :], Contract)
+        if found is not None and found.is_in_force(interval):
+            with suppress(FormulaError):  # It fails again with the bill, which ends it.
+                wanted += max(0, payment(found.terms, interval, {}, Prices(mean), at_buses))
+    transfer = books.escrow.mandate(books.nonce(interval), NEUTRAL, books.parameters.asset) or 0
+    mark = (earlier or Mark()).following(interval.start_s, mean)
+    rent = congestion_rent(interval, positions.values(), transfer)
+    records.put(_MARK, mark.encode())
+    records.put(key, Prices(mean, mark.price, earlier, rent, wanted).encode())
 
 
 def _on_billed(context: Context, payload: bytes) -> None:
@@ -322,39 +414,49 @@ def _on_billed(context: Context, payload: bytes) -> None:
 
 
 def _put_due(context: Context, interval: Interval, *, is_late: bool) -> None:
-    due = Due(mean_price(RegionIntervals(context), interval))
-    context.records.put(_due(interval, is_late=is_late), due.encode())
+    context.records.put(_due(interval, is_late=is_late), Due().encode())
 
 
-def mean_price(books: RegionIntervals, interval: Interval) -> int:
-    """Return the mean price of the region, weighted by scheduled demand, in micro-units per MWh."""
-    rows = books.positions(interval).values()
-    demand_w = [max(0, -row.power_w) for row in rows]
-    weights = demand_w if any(demand_w) else [1] * len(rows)
-    total = sum(weight * row.price for weight, row in zip(weights, rows, strict=True))
-    return total // (sum(weights) or 1) >> PRICE_BITS
+@contextmanager
+def _reporting_rent(context: Context) -> Iterator[None]:
+    """Emit the sum that the neutral account receives from transmission rights meanwhile."""
+    books = RegionIntervals(context)
+    before = accounts.balance(context.view, RENT, books.parameters.asset)
+    yield
+    received = accounts.balance(context.view, RENT, books.parameters.asset) - before
+    if received and books.gate is not None:
+        context.emit(RENT_EVENT, Paid(books.gate, max(-INT64_MAX, min(received, INT64_MAX))).encode())
 
 
 def _end_of_block(context: Context) -> None:
     rules = context.records.find(_RULES, Rules)
     if rules is None:
         return
+    with _reporting_rent(context):
+        left = _pay_due(context, rules)
+    if left is not None:
+        _repeat(context, left, rules)
+        remittances.ship(context, max(1, left))
+        _close(context, rules.payments_per_block)
+
+
+def _pay_due(context: Context, rules: Rules) -> int | None:
+    """Pay the contracts that are due. Return how many more the block could pay, or None if some must wait."""
     left, books = rules.payments_per_block, RegionIntervals(context)
     for key, value in islice(context.records.items(_DUE), _INTERVALS_PER_BLOCK):
         interval, due = Interval.decode(key[len(_DUE) + 1 :]), Due.decode(value)
         for contract, found in () if books.is_settled(interval) else _after(context, due.last):
             if left <= 0:
                 context.records.put(key, due.encode())
-                return
+                return None
             paid, left = 0, left - 1
             if found.is_in_force(interval):
-                paid = _pay(context, interval, contract, found, due.mean_price, rules)
+                paid = _pay(context, interval, contract, found, rules)
                 left -= _effort(found.terms) - 1
             due = replace(due, last=contract, count=due.count + bool(paid), moved=due.moved + abs(paid))
         context.records.delete(key)
         context.emit(PAID_EVENT, ContractsPaid(interval, due.count, due.moved).encode())
-    _repeat(context, left, rules)
-    _close(context, rules.payments_per_block)
+    return left
 
 
 def _repeat(context: Context, left: int, rules: Rules) -> None:
@@ -366,9 +468,9 @@ def _repeat(context: Context, left: int, rules: Rules) -> None:
         if found is None:
             context.records.delete(key)
         elif RegionIntervals(context).is_settled(interval):
-            volumes.count(context.records, contract, found.terms, interval, volume.energy_wh, volume.mean_price)
+            volumes.count(context.records, contract, found.terms, interval, volume.energy_wh)
         else:
-            _pay(context, interval, contract, found, volume.mean_price, rules)
+            _pay(context, interval, contract, found, rules)
         left -= 1 if found is None else _effort(found.terms)
 
 
@@ -384,7 +486,7 @@ def _after(context: Context, last: bytes) -> Iterator[tuple[bytes, Contract]]:
         yield key[len(_CONTRACT) :], Contract.decode(value)
 
 
-def _pay(context: Context, interval: Interval, contract: bytes, found: Contract, mean_price: int, rules: Rules) -> int:
+def _pay(context: Context, interval: Interval, contract: bytes, found: Contract, rules: Rules) -> int:
     """Pay a contract for an interval, and return the difference to what it had paid before.
 
     If its formula fails, it pays nothing for this interval, and ends.
@@ -393,16 +495,21 @@ def _pay(context: Context, interval: Interval, contract: bytes, found: Contract,
     rows = {name: books.position(interval, name) for name in found.terms.resources}
     positions: dict[str, Position] = {name: row for name, row in rows.items() if row is not None}
     baseline_wh = _baseline_wh(context, interval, contract, found.terms)
-    month_wh = _month_wh(context, interval, contract, found.terms, rows[found.terms.resources[0]], mean_price)
+    month_wh = _month_wh(context, interval, contract, found.terms, rows[found.terms.resources[0]])
+    known = RegionContracts(context.records)
+    prices, at_buses = known.prices(interval), known.bus_prices(interval, found.terms)
+    if prices is None:
+        return 0  # Nobody has a schedule in this interval.
     try:
-        amount, changed = payment(found.terms, interval, positions, mean_price, baseline_wh, month_wh), found
-    except FormulaError:
-        amount, changed = 0, _ended(context, found, books.first_open_s, "formula")
-    difference = amount - RegionContracts(context.records).payment(interval, contract)
+        amount, changed = payment(found.terms, interval, positions, prices, at_buses, baseline_wh, month_wh), found
+    except FormulaError as error:
+        problem = "price" if isinstance(error, MissingPrice) else "formula"
+        amount, changed = 0, _ended(context, found, books.first_open_s, problem)
+    difference = amount - known.payment(interval, contract)
     if difference or found.owed:
         changed = _move(context, contract, changed, difference)
-        if changed.owed and _gate_s(context) - changed.since_s > rules.grace_s and not changed.problem:
-            changed = _ended(context, changed, books.first_open_s, "unpaid")
+        if changed.owed and _gate_s(context) - changed.since_s > rules.grace_s:
+            changed = _defaulted(context, _ended(context, changed, books.first_open_s, changed.problem))
     if changed != found:
         _put(context, contract, changed)
     if amount and difference:
@@ -412,14 +519,22 @@ def _pay(context: Context, interval: Interval, contract: bytes, found: Contract,
     return difference
 
 
+def _defaulted(context: Context, found: Contract) -> Contract:
+    """Count a default of the side that owes money, once for each contract."""
+    if found.problem != "unpaid":
+        debtor = found.terms.payer if found.owed > 0 else found.terms.payee
+        count(context.view, present_name(context.view, debtor), DEFAULTS)
+    return replace(found, problem="unpaid")
+
+
 def _month_wh(
-    context: Context, interval: Interval, contract: bytes, terms: Terms, own: Position | None, mean_price: int
+    context: Context, interval: Interval, contract: bytes, terms: Terms, own: Position | None
 ) -> tuple[int, int]:
     """Return what was injected and withdrawn earlier in the month, and count the interval, if the formula needs it."""
     if not terms.needs_volumes:
         return 0, 0
     energy_wh = 0 if own is None else own.metered_wh
-    return volumes.count(context.records, contract, terms, interval, energy_wh, mean_price)
+    return volumes.count(context.records, contract, terms, interval, energy_wh)
 
 
 def _baseline_wh(context: Context, interval: Interval, contract: bytes, terms: Terms) -> int:
@@ -440,13 +555,18 @@ def _move(context: Context, contract: bytes, found: Contract, amount: int) -> Co
     debtor, creditor = (terms.payer, terms.payee) if due > 0 else (terms.payee, terms.payer)
     missing = _transfer(context.view, asset, debtor, creditor, abs(due), _collateral(contract, debtor))
     owed = missing if due > 0 else -missing
+    # A side gains only the money that it has really received.
+    payer_gain, payee_gain = min(0, owed) - min(0, found.owed) - amount, amount - max(0, owed) + max(0, found.owed)
+    remittances.count(context.records, terms.payer_region, present_name(context.view, terms.payer), payer_gain)
+    remittances.count(context.records, terms.payee_region, present_name(context.view, terms.payee), payee_gain)
     is_older = owed * found.owed > 0
     return replace(found, owed=owed, since_s=found.since_s if is_older else _gate_s(context) if owed else 0)
 
 
 def _transfer(view: View, asset: str, debtor: str, creditor: str, amount: int, collateral: bytes) -> int:
     """Transfer as much as an account and its collateral allow, and return what is missing."""
-    if amount <= 0:
+    debtor, creditor = present_name(view, debtor), present_name(view, creditor)
+    if amount <= 0 or debtor == creditor:
         return 0
     try:
         accounts.transfer(view, asset, debtor, creditor, amount)
@@ -465,7 +585,7 @@ def _transfer_part(view: View, asset: str, debtor: str, creditor: str, amount: i
     if free == possible or escrow is None:
         return amount - free
     taken = min(possible - free, escrow.amount)
-    accounts.refund(view, collateral)
+    accounts.release(view, collateral, debtor)
     accounts.transfer(view, asset, debtor, creditor, taken)
     if escrow.amount > taken:
         accounts.lock(view, collateral, asset, debtor, escrow.amount - taken)
@@ -477,15 +597,15 @@ def _close(context: Context, most: int) -> None:
     now_s, late_limit_s = _gate_s(context), reading_rules(context.view).late_limit_s
 
     def is_final(key: bytes) -> bool:
-        if key.startswith(_PAID):
-            return Interval.of_key(key[len(_PAID) :]).end_s + late_limit_s < now_s
+        if key.startswith((_PAID, _PRICES)):
+            return Interval.of_key(key.partition(b"/")[2]).end_s + late_limit_s < now_s
         if key.startswith(baseline.SAMPLE):
             return baseline.is_final(key, now_s, late_limit_s)
         if key.startswith((volumes.AGAIN, volumes.VOLUME)):
             return volumes.is_final(key, now_s, late_limit_s)
         return int.from_bytes(key[len(_CLOSING) :][:8], "big") < now_s
 
-    prefixes = (_PAID, baseline.SAMPLE, volumes.AGAIN, volumes.VOLUME, _CLOSING)
+    prefixes = (_PAID, _PRICES, baseline.SAMPLE, volumes.AGAIN, volumes.VOLUME, _CLOSING)
     found = [takewhile(is_final, (key for key, _ in context.records.items(prefix))) for prefix in prefixes]
     for key in islice(chain(*found), most):
         if key.startswith(_CLOSING):
@@ -503,14 +623,39 @@ def _forget(context: Context, contract: bytes) -> None:
     assert found is not None, "a contract stays until it closes"
     for party in (found.terms.payer, found.terms.payee):
         escrow = accounts.escrow_of(context.view, _collateral(contract, party))
-        if escrow is not None and accounts.balance(context.view, party, escrow.asset) + escrow.amount > INT64_MAX:
+        owner = present_name(context.view, party)
+        if escrow is not None and accounts.balance(context.view, owner, escrow.asset) + escrow.amount > INT64_MAX:
             return
         if escrow is not None:
-            accounts.refund(context.view, _collateral(contract, party))
+            accounts.release(context.view, _collateral(contract, party), owner)
     context.records.delete(_closing(contract, found.closes_s))
     context.records.delete(_of(found.terms.resources[0], contract))
-    if not found.owed:
+    for key in _index_keys(contract, found.terms):
+        context.records.delete(key)
+    if found.owed:
+        context.records.put(_CONTRACT + contract, _defaulted(context, found).encode())
+    else:
         context.records.delete(_CONTRACT + contract)
+
+
+def _check(view: View) -> None:
+    """Raise BooksBroken if contracts cover more than a meter, pay outside their period, or overdraw the rent."""
+    books = RegionContracts.of(view)
+    known = books.all()
+    for resource in {one.terms.resources[0] for one in known.values()}:
+        if _covered_ppm(books.covering(resource).values()) > PPM:
+            raise BooksBroken(f"{NAME}: contracts cover more than the whole meter {resource}")
+    for at, entries in groupby(books.records.items(_PAID), lambda entry: entry[0][len(_PAID) : -_ID_BYTES]):
+        interval, from_rent = Interval.decode(at), 0
+        for key, value in entries:
+            found = known.get(key[-_ID_BYTES:])
+            if found is None or not found.is_in_force(interval):
+                raise BooksBroken(
+                    f"{NAME}: {key[-_ID_BYTES:].hex()} has paid outside its period, at {interval.start_s} s"
+                )
+            from_rent += max(0, int.from_bytes(value, "big", signed=True)) if found.terms.payer == RENT else 0
+        if from_rent > (books.prices(interval) or Prices(0)).rent:
+            raise BooksBroken(f"{NAME}: rights got more than the congestion rent at {interval.start_s} s")
 
 
 def _genesis(context: Context, section: Mapping[str, object]) -> None:
@@ -518,6 +663,12 @@ def _genesis(context: Context, section: Mapping[str, object]) -> None:
     payments = number_of(section, "payments_per_block", NAME, most=SMALL)
     context.records.put(_RULES, Rules(grace_s, payments).encode())
     _begin_at_genesis(context, section.get("agreed", []))
+    debits = section.get("debits", [])
+    if not isinstance(debits, list) or not all(isinstance(entry, dict) for entry in debits):
+        raise GenesisError(f"{NAME}: `debits` must be a list of objects with the keys party, region and amount")
+    for entry in debits:
+        allowance = remittances.Allowance(text_of(entry, "region", NAME), number_of(entry, "amount", NAME, least=0))
+        remittances.allow(context.records, text_of(entry, "party", NAME), allowance)
 
 
 def blocks_to_pay(section: Mapping[str, object]) -> int:
@@ -547,10 +698,16 @@ def _begin_at_genesis(context: Context, agreed: object) -> None:
 
 CONTRACTS = Module(
     name=NAME,
-    handlers={END: _on_end, PAY_DEBT: _on_pay_debt},
-    agreements={NAME: _begin},
-    listeners={BILLED_EVENT: _on_billed, NEW_OWNER_EVENT: _on_new_owner},
+    handlers={END: _on_end, PAY_DEBT: _on_pay_debt, remittances.ALLOW: remittances.on_allow},
+    agreements={NAME: _begin, NEW_PSEUDONYM: change_pseudonym},
+    listeners={
+        DISPATCH_EVENT: _on_dispatch,
+        DELIVERED_EVENT: remittances.on_delivered,
+        BILLED_EVENT: _on_billed,
+        NEW_OWNER_EVENT: _on_new_owner,
+    },
     end_of_block=_end_of_block,
     genesis=_genesis,
+    check=_check,
 )
 """The ledger module. It needs the module `interval_region`."""

@@ -4,14 +4,21 @@ Each bill of a renewable unit issues certificates for the watt-hours that its me
 some of them. The holder can claim them once, for energy that its own meter withdrew in the same interval.
 
 Transactions  transfer_origin  gives certificates to somebody else
-              claim_origin     uses them for the withdrawal of a meter
+              claim_origin     uses them for the withdrawal of a meter, in this region or in another one
+              reissue_origin   issues certificates for a store, which has claimed others when it charged
 
 Key                                       entry
 rules                                     Rules
-totals                                    Totals: the sums over all intervals
+totals/<interval>                         Totals, until a day after the certificates have expired
 lot/<interval><resource>                  Lot: the certificates of a unit for an interval
 held/<interval><owner> 0x00 <resource>    what an owner holds of a lot, in 8 bytes
 used/<interval><resource>                 the withdrawal of a meter that is covered by claims, in 8 bytes
+spent/<interval><resource>                the part of a store's claims that it has reissued or lost, in 8 bytes
+escrow/<interval><digest>                 certificates that wait for the reply of another region, in 8 bytes
+matched/, month/                          see `matching`
+
+A claim for a meter in another region puts the certificates into escrow. That region accepts claims up to its scheduled
+import in the interval. Only its reply ends the escrow, so no certificate counts in both regions.
 
 Late readings can correct a bill. A part of each lot therefore stays in reserve until the deadline for late readings.
 A correction takes missing energy from there first, and then from the unit's owner. Certificates that nobody has claimed
@@ -20,14 +27,22 @@ by then expire.
 
 from __future__ import annotations
 
+import hashlib
+from collections import Counter
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
 from typing import Annotated
 
-from coordinator.interval.chain.region import BILLED_EVENT, Billed, RegionIntervals
+from coordinator.economy import matching
+from coordinator.escrow.protocol.netting import WATT_SECONDS_PER_WH
+from coordinator.escrow.protocol.types import REGION_BYTES_MAX
+from coordinator.interval.chain.region import BILLED_EVENT, DELIVERED_EVENT, Billed, RegionIntervals
+from coordinator.interval.chain.region_records import Position
+from coordinator.interval.statements.shipments import Batch, Cargo, Shipment
 from coordinator.interval.statements.topics import INTERVAL_BYTES, Interval
 from coordinator.ledger.errors import BooksBroken, GenesisError, Rejected
 from coordinator.ledger.formats.codec import Int64, Int128, Record, Size, Uint32
+from coordinator.ledger.formats.records import checked_name
 from coordinator.ledger.machine.genesis_section import number_of
 from coordinator.ledger.machine.readings import reading_rules
 from coordinator.ledger.machine.registry import participant_of
@@ -35,27 +50,42 @@ from coordinator.ledger.machine.state import Module
 from coordinator.ledger.machine.view import Context, Records, View
 
 NAME = "origin"
-TRANSFER, CLAIM = "transfer_origin", "claim_origin"
+TRANSFER, CLAIM, REISSUE = "transfer_origin", "claim_origin", "reissue_origin"
+STORAGE = ("battery", "storage")
+"""The kinds of resources that store energy instead of using it."""
 PPM = 1_000_000
-_RULES, _TOTALS, _LOT, _HELD, _USED = b"rules", b"totals", b"lot/", b"held/", b"used/"
+_RULES, _TOTALS, _LOT, _HELD, _USED = b"rules", b"totals/", b"lot/", b"held/", b"used/"
+_SPENT, _ESCROW = b"spent/", b"escrow/"
+_DAY_S = 86_400
+_WAITING_MAX = 1024
+"""Claims are refused while so many shipments wait, so that they cannot delay the money of contracts for long."""
 
 
 @dataclass(frozen=True, slots=True)
 class Rules(Record):
-    """Rules from genesis: the kinds of units whose energy is renewable, and the part of each lot in reserve."""
+    """Rules from genesis: the kinds of units whose energy is renewable, and the part of each lot in reserve.
+
+    Storage loses `loss_ppm` of the certificates between charging and discharging.
+    """
 
     kinds: Annotated[tuple[str, ...], Size(0, 64)]
     reserve_ppm: Uint32
+    loss_ppm: Uint32
 
 
 @dataclass(frozen=True, slots=True)
 class Totals(Record):
-    """Energy of certificates in Wh. issued = in reserve + held + claimed + withdrawn + expired."""
+    """The certificates of an interval. issued = in reserve + held + escrowed + claimed + withdrawn + expired.
+
+    Meters of this region have claimed `imported_wh` of other regions. `import_wh` is the scheduled net import.
+    """
 
     issued_wh: Int128 = 0
     claimed_wh: Int128 = 0
     withdrawn_wh: Int128 = 0
     expired_wh: Int128 = 0
+    imported_wh: Int128 = 0
+    import_wh: Int128 = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -81,11 +111,25 @@ class Transfer(Record):
 
 @dataclass(frozen=True, slots=True)
 class Claim(Record):
-    """The content of `claim_origin`: the signer uses certificates of `resource` for what its `meter` withdrew."""
+    """The content of `claim_origin`: the signer uses certificates of `resource` for what its `meter` withdrew.
+
+    `region` is that of the meter, if it is another one.
+    """
 
     interval: Interval
     resource: str
     meter: str
+    energy_wh: Int64
+    region: Annotated[str, Size(0, REGION_BYTES_MAX)] = ""
+
+
+@dataclass(frozen=True, slots=True)
+class Reissue(Record):
+    """The content of `reissue_origin`: a store injected energy in `interval` that it had claimed in `charged`."""
+
+    interval: Interval
+    resource: str
+    charged: Interval
     energy_wh: Int64
 
 
@@ -101,15 +145,17 @@ class Certificates:
         return Certificates(Records(view, ORIGIN.prefix))
 
     @property
-    def kinds(self) -> tuple[str, ...]:
-        """The kinds of renewable units."""
-        rules = self.records.find(_RULES, Rules)
-        return () if rules is None else rules.kinds
+    def rules(self) -> Rules:
+        """The rules from genesis. A chain without this module has no renewable kinds."""
+        return self.records.find(_RULES, Rules) or Rules((), 0, 0)
 
-    @property
-    def totals(self) -> Totals:
-        """The sums over all intervals."""
-        return self.records.find(_TOTALS, Totals) or Totals()
+    def totals(self, interval: Interval) -> Totals:
+        """Return the sums of an interval."""
+        return self.records.find(_TOTALS + interval.encode(), Totals) or Totals()
+
+    def escrowed_wh(self, interval: Interval) -> int:
+        """Return the certificates of an interval that wait for the reply of another region."""
+        return sum(_number(value) for _, value in self.records.items(_ESCROW + interval.encode()))
 
     def lots(self) -> dict[tuple[Interval, str], Lot]:
         """Return all lots by interval and unit."""
@@ -150,30 +196,54 @@ def _set(records: Records, key: bytes, amount: int) -> None:
         records.delete(key)
 
 
-def _add_to_totals(records: Records, **amounts: int) -> None:
-    """Add to the sums over all intervals."""
-    before = records.find(_TOTALS, Totals) or Totals()
-    changed = {name: getattr(before, name) + amount for name, amount in amounts.items()}
-    records.put(_TOTALS, replace(before, **changed).encode())
+def _add(records: Records, key: bytes, amount: int) -> None:
+    _set(records, key, _number(records.get(key)) + amount)
+
+
+def _add_to_totals(records: Records, interval: Interval, **amounts: int) -> None:
+    if any(amounts.values()):
+        before = Certificates(records).totals(interval)
+        changed = {name: getattr(before, name) + amount for name, amount in amounts.items()}
+        records.put(_TOTALS + interval.encode(), replace(before, **changed).encode())
+
+
+def _kind(books: RegionIntervals, resource: str) -> str:
+    found = books.resource(resource)
+    return "" if found is None else found.kind
+
+
+def _measured_wh(position: Position) -> int:
+    """Return the injection that readings show. An estimate earns no certificates, and cannot use any."""
+    return 0 if position.substituted else position.metered_wh
 
 
 # Bills.
 
 
 def _on_billed(context: Context, payload: bytes) -> None:
-    """Issue certificates for what the renewable units injected, or correct them."""
-    rules, billed, books = context.records.find(_RULES, Rules), Billed.decode(payload), RegionIntervals(context)
-    if rules is None or not rules.kinds:
+    """Issue certificates for what the renewable units injected, or correct them. Count the use of each owner."""
+    records, billed, books = context.records, Billed.decode(payload), RegionIntervals(context)
+    rules, interval, used_wh = Certificates(records).rules, billed.interval, Counter[str]()
+    if not rules.kinds or books.is_settled(interval):
         return
-    for name, position in books.positions(billed.interval).items():
-        resource = books.resource(name)
-        if position.version == billed.version and resource is not None and resource.kind in rules.kinds:
-            key = billed.interval.encode() + name.encode()
-            lot = context.records.find(_LOT + key, Lot) or Lot(position.owner, resource.kind)
-            metered_wh = 0 if position.substituted else max(0, position.metered_wh)
-            _correct(context.records, key, lot, metered_wh, rules)
+    positions = books.positions(interval)
+    for name, position in positions.items():
+        kind, key = _kind(books, name), interval.encode() + name.encode()
+        injected_wh = max(0, _measured_wh(position))
+        if kind not in STORAGE:
+            used_wh[position.owner] += max(0, -position.metered_wh)
+        if position.version != billed.version:
+            continue
+        if kind in rules.kinds:
+            _correct(records, key, records.find(_LOT + key, Lot) or Lot(position.owner, kind), injected_wh, rules)
+        elif billed.version > 1 and (lot := records.find(_LOT + key, Lot)):
+            _correct(records, key, lot, min(lot.issued_wh, injected_wh), rules)
+    for owner, energy_wh in used_wh.items():
+        matching.count(records, owner, interval, used_wh=energy_wh)
+    import_wh = max(0, -sum(one.power_w for one in positions.values())) * interval.duration_s // WATT_SECONDS_PER_WH
+    _add_to_totals(records, interval, import_wh=import_wh - Certificates(records).totals(interval).import_wh)
     if billed.version == 1:
-        _expire(context, billed.interval)
+        _expire(records, interval.start_s - reading_rules(context.view).late_limit_s)
 
 
 def _correct(records: Records, key: bytes, lot: Lot, energy_wh: int, rules: Rules) -> None:
@@ -186,34 +256,32 @@ def _correct(records: Records, key: bytes, lot: Lot, energy_wh: int, rules: Rule
         reserve = (more - paid_back) * rules.reserve_ppm // PPM
         _set(records, holder, held_wh + more - paid_back - reserve)
         changed = replace(lot, reserve_wh=lot.reserve_wh + reserve, short_wh=lot.short_wh - paid_back)
-        _add_to_totals(records, issued_wh=more - paid_back)
+        _add_to_totals(records, Interval.of_key(key), issued_wh=more - paid_back)
     else:
         reserve = min(-more, lot.reserve_wh)
         taken = min(-more - reserve, held_wh)
         _set(records, holder, held_wh - taken)
         short = -more - reserve - taken
         changed = replace(lot, reserve_wh=lot.reserve_wh - reserve, short_wh=lot.short_wh + short)
-        _add_to_totals(records, withdrawn_wh=reserve + taken)
+        _add_to_totals(records, Interval.of_key(key), withdrawn_wh=reserve + taken)
     records.put(_LOT + key, replace(changed, issued_wh=energy_wh).encode())
 
 
-def _expire(context: Context, now: Interval) -> None:
-    """Forget the intervals whose readings are too late to count."""
-    records, late_s = context.records, reading_rules(context.view).late_limit_s
-    for key, value in records.items(_LOT):
-        if Interval.of_key(key[len(_LOT) :]).end_s + late_s >= now.start_s:
-            break
-        _add_to_totals(records, expired_wh=Lot.decode(value).reserve_wh)
-        records.delete(key)
-    for key, value in records.items(_HELD):
-        if Interval.of_key(key[len(_HELD) :]).end_s + late_s >= now.start_s:
-            break
-        _add_to_totals(records, expired_wh=_number(value))
-        records.delete(key)
-    for key, _ in records.items(_USED):
-        if Interval.of_key(key[len(_USED) :]).end_s + late_s >= now.start_s:
-            break
-        records.delete(key)
+def _unclaimed_wh(prefix: bytes, value: bytes) -> int:
+    """Return the certificates that an entry has in reserve, for a holder, or in escrow."""
+    return Lot.decode(value).reserve_wh if prefix == _LOT else _number(value) if prefix in (_HELD, _ESCROW) else 0
+
+
+def _expire(records: Records, final_s: int) -> None:
+    """Forget the intervals that ended before this time, because their readings are too late to count."""
+    for prefix in (_LOT, _HELD, _ESCROW, _USED, _SPENT, matching.MATCHED, _TOTALS):
+        for key, value in records.items(prefix):
+            interval = Interval.of_key(key[len(prefix) :])
+            if interval.end_s + (_DAY_S if prefix == _TOTALS else 0) >= final_s:
+                break
+            _add_to_totals(records, interval, expired_wh=_unclaimed_wh(prefix, value))
+            records.delete(key)
+    matching.forget(records, final_s)
 
 
 # Transactions.
@@ -225,23 +293,60 @@ def _on_transfer(context: Context, content: bytes) -> None:
         raise Rejected("unknown_participant", f"{wanted.to[:60]!r} is not registered")
     lot = wanted.interval.encode() + wanted.resource.encode()
     _take(context, lot, wanted.energy_wh)
-    receiver = _held(wanted.to, lot)
-    _set(context.records, receiver, _number(context.records.get(receiver)) + wanted.energy_wh)
+    _add(context.records, _held(wanted.to, lot), wanted.energy_wh)
 
 
 def _on_claim(context: Context, content: bytes) -> None:
-    claim = Claim.decode(content)
-    position = RegionIntervals(context).position(claim.interval, claim.meter)
-    if position is None or position.owner != context.signer:
-        raise Rejected("not_owner", f"{context.signer} had no meter {claim.meter[:60]!r} in this interval")
-    used = _USED + claim.interval.encode() + claim.meter.encode()
-    used_wh = _number(context.records.get(used)) + claim.energy_wh
-    if used_wh > max(0, -position.metered_wh):
-        withdrawn = f"{claim.meter} withdrew {max(0, -position.metered_wh)} Wh"
-        raise Rejected("claimed", f"{withdrawn}, and claims would cover {used_wh} Wh")
-    _take(context, claim.interval.encode() + claim.resource.encode(), claim.energy_wh)
-    _set(context.records, used, used_wh)
-    _add_to_totals(context.records, claimed_wh=claim.energy_wh)
+    claim, books = Claim.decode(content), RegionIntervals(context)
+    lot = claim.interval.encode() + claim.resource.encode()
+    if claim.region in ("", books.escrow.region):
+        _cover(context, context.signer, claim.interval, claim.meter, claim.energy_wh)
+        _take(context, lot, claim.energy_wh)
+        _add_to_totals(context.records, claim.interval, claimed_wh=claim.energy_wh)
+        return
+    if books.shipments.waiting >= _WAITING_MAX:
+        raise Rejected("too_many", f"{_WAITING_MAX} shipments wait for the hub; claim again later")
+    _take(context, lot, claim.energy_wh)
+    about = (claim.energy_wh, claim.interval, claim.resource, checked_name(claim.meter))
+    shipment = Shipment(Cargo.CLAIM, claim.region, context.signer, *about)
+    _add(context.records, _escrow(shipment), claim.energy_wh)
+    books.shipments.send(shipment)
+
+
+def _own_position(context: Context, owner: str, interval: Interval, meter: str) -> Position:
+    books = RegionIntervals(context)
+    position = books.position(interval, meter)
+    if position is None or position.owner != owner or books.is_settled(interval):
+        raise Rejected("not_owner", f"{owner} had no meter {meter[:60]!r} in this interval, or it is too long ago")
+    return position
+
+
+def _cover(context: Context, owner: str, interval: Interval, meter: str, energy_wh: int) -> None:
+    """Count a claim for a meter. Raises Rejected before it writes anything."""
+    withdrawn_wh = max(0, -_measured_wh(_own_position(context, owner, interval, meter)))
+    left_wh = withdrawn_wh - Certificates(context.records).used_wh(interval, meter)
+    if not 0 < energy_wh <= left_wh:
+        raise Rejected("claimed", f"the readings of {meter} leave {max(0, left_wh)} Wh to claim, not {energy_wh} Wh")
+    _add(context.records, _USED + interval.encode() + meter.encode(), energy_wh)
+    if _kind(RegionIntervals(context), meter) not in STORAGE:
+        matching.count(context.records, owner, interval, more_wh=energy_wh)
+
+
+def _on_reissue(context: Context, content: bytes) -> None:
+    wanted, records, books = Reissue.decode(content), context.records, Certificates(context.records)
+    name, rules = wanted.resource, books.rules
+    then, now = (_own_position(context, context.signer, at, name) for at in (wanted.charged, wanted.interval))
+    kind, key = _kind(RegionIntervals(context), name), wanted.interval.encode() + name.encode()
+    if kind not in STORAGE or wanted.charged >= wanted.interval:
+        raise Rejected("not_stored", f"{name} must be a battery or other storage, and `charged` an earlier interval")
+    lot = records.find(_LOT + key, Lot) or Lot(now.owner, kind)
+    spent, kept_ppm = _SPENT + wanted.charged.encode() + name.encode(), PPM - rules.loss_ppm
+    stored_wh = min(books.used_wh(wanted.charged, name), -_measured_wh(then)) - _number(records.get(spent))
+    most_wh = min(stored_wh * kept_ppm // PPM, _measured_wh(now) - lot.issued_wh)
+    if not 0 < wanted.energy_wh <= most_wh:
+        raise Rejected("not_stored", f"the claims, losses and injection of {name} allow {max(0, most_wh)} Wh at most")
+    _add(records, spent, -(-wanted.energy_wh * PPM // kept_ppm))
+    _correct(records, key, lot, lot.issued_wh + wanted.energy_wh, rules)
 
 
 def _take(context: Context, lot: bytes, energy_wh: int) -> None:
@@ -253,29 +358,82 @@ def _take(context: Context, lot: bytes, energy_wh: int) -> None:
     _set(context.records, holder, held_wh - energy_wh)
 
 
+# Claims across regions.
+
+
+def _escrow(shipment: Shipment) -> bytes:
+    """Return the key of an escrow. A claim and its reply have the same one, and no third region can name it."""
+    claim = replace(shipment, cargo=Cargo.CLAIM)
+    return _ESCROW + claim.interval.encode() + hashlib.sha256(claim.encode()).digest()
+
+
+def _on_delivered(context: Context, payload: bytes) -> None:
+    """Reply to the claims from other regions, and end the escrows that they have replied to."""
+    records = context.records
+    for one in Batch.decode(payload).shipments:
+        if one.cargo is Cargo.CLAIM:
+            RegionIntervals(context).shipments.send(replace(one, cargo=_import(context, one)))
+        elif one.cargo is Cargo.CLAIMED and records.get(_escrow(one)):
+            _add(records, _escrow(one), -one.amount)
+            _add_to_totals(records, one.interval, claimed_wh=one.amount)
+        elif one.cargo is Cargo.REFUSED and records.get(_escrow(one)):
+            _add(records, _escrow(one), -one.amount)
+            _return(records, one)
+
+
+def _import(context: Context, claim: Shipment) -> Cargo:
+    """Count a claim from another region if the import and the meter allow it. Return the reply."""
+    totals = Certificates(context.records).totals(claim.interval)
+    if totals.imported_wh + claim.amount > totals.import_wh:
+        return Cargo.REFUSED
+    try:
+        _cover(context, claim.party, claim.interval, claim.meter, claim.amount)
+    except Rejected:
+        return Cargo.REFUSED
+    _add_to_totals(context.records, claim.interval, imported_wh=claim.amount)
+    return Cargo.CLAIMED
+
+
+def _return(records: Records, refused: Shipment) -> None:
+    """Give certificates back. The unit's owner loses those that a correction has shown missing meanwhile."""
+    key = refused.interval.encode() + refused.resource.encode()
+    lot = records.find(_LOT + key, Lot)
+    assert lot is not None, "a lot and its escrows expire together"
+    missing_wh = min(lot.short_wh, refused.amount) if lot.owner == refused.party else 0
+    records.put(_LOT + key, replace(lot, short_wh=lot.short_wh - missing_wh).encode())
+    _add_to_totals(records, refused.interval, withdrawn_wh=missing_wh)
+    _add(records, _held(refused.party, key), refused.amount - missing_wh)
+
+
 def _genesis(context: Context, section: Mapping[str, object]) -> None:
     kinds = section.get("kinds")
     if not isinstance(kinds, list) or not all(isinstance(kind, str) for kind in kinds):
         raise GenesisError(f"{NAME}: `kinds` must be a list of kinds of resources, such as wind")
-    reserve_ppm = number_of(section, "reserve_ppm", NAME, least=0, most=PPM)
-    context.records.put(_RULES, Rules(tuple(kinds), reserve_ppm).encode())
+    reserve_ppm, loss_ppm = (number_of(section, key, NAME, least=0, most=PPM) for key in ("reserve_ppm", "loss_ppm"))
+    context.records.put(_RULES, Rules(tuple(kinds), reserve_ppm, loss_ppm).encode())
 
 
 def _check(view: View) -> None:
-    """Raise BooksBroken unless all certificates that were issued are accounted for."""
+    """Raise BooksBroken unless all certificates of each interval are accounted for."""
     books = Certificates.of(view)
-    held = sum(_number(value) for _, value in books.records.items(_HELD))
-    reserve = sum(lot.reserve_wh for lot in books.lots().values())
-    totals = books.totals
-    left = totals.issued_wh - totals.claimed_wh - totals.withdrawn_wh - totals.expired_wh
-    if left != held + reserve:
-        raise BooksBroken(f"{NAME}: {left} Wh of certificates should be left, but {held + reserve} Wh are")
+    found_wh = Counter[bytes]()
+    for prefix in (_LOT, _HELD, _ESCROW, _TOTALS):
+        for key, value in books.records.items(prefix):
+            found_wh[key[len(prefix) :][:INTERVAL_BYTES]] += _unclaimed_wh(prefix, value)
+    for key, energy_wh in found_wh.items():
+        interval = Interval.decode(key)
+        totals, where = books.totals(interval), f"{NAME}, interval at {interval.start_s} s"
+        left_wh = totals.issued_wh - totals.claimed_wh - totals.withdrawn_wh - totals.expired_wh
+        if left_wh != energy_wh:
+            raise BooksBroken(f"{where}: {left_wh} Wh should be in reserve, held or escrowed, but {energy_wh} Wh are")
+        if totals.imported_wh > totals.import_wh:
+            raise BooksBroken(f"{where}: claims from other regions exceed the import of {totals.import_wh} Wh")
 
 
 ORIGIN = Module(
     name=NAME,
-    handlers={TRANSFER: _on_transfer, CLAIM: _on_claim},
-    listeners={BILLED_EVENT: _on_billed},
+    handlers={TRANSFER: _on_transfer, CLAIM: _on_claim, REISSUE: _on_reissue},
+    listeners={BILLED_EVENT: _on_billed, DELIVERED_EVENT: _on_delivered},
     genesis=_genesis,
     check=_check,
 )

@@ -9,10 +9,15 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
+from coordinator.economy.terms import RENT, RIGHT
+
 
 @dataclass(frozen=True, slots=True)
 class Template:
-    """A common contract: what it is for, who pays, its formula, and the values with examples."""
+    """A common contract: what it is for, who pays, its formula, and the values with examples.
+
+    `keys` are examples of further terms, as a file has them.
+    """
 
     purpose: str
     payer: str
@@ -21,6 +26,7 @@ class Template:
     values: Mapping[str, int] = field(default_factory=dict)
     covers_ppm: int = 0
     baseline_days: int = 0
+    keys: Mapping[str, str] = field(default_factory=dict)
 
 
 TEMPLATES: Mapping[str, Template] = {
@@ -63,16 +69,45 @@ TEMPLATES: Mapping[str, Template] = {
         "A buyer takes what a unit produces at a fixed price: power purchase agreement, as produced.",
         "the buyer",
         "the producer",
-        "injected_wh * (strike - price) / 1000000",
+        "injected_wh * (strike - bus_price) / 1000000",
         {"strike": 45_000_000},
         covers_ppm=1_000_000,
     ),
     "purchase_baseload": Template(
-        "A buyer takes the same power in every interval at a fixed price: baseload, forward, trade between neighbours.",
+        "A buyer takes the same power in every interval at a fixed price: power purchase agreement, baseload.",
         "the buyer",
         "the seller",
-        "power_w * duration_s / 3600 * (strike - price) / 1000000",
+        "power_w * duration_s / 3600 * (strike - bus_price) / 1000000",
         {"power_w": 1_000_000, "strike": 45_000_000},
+    ),
+    "forward": Template(
+        "A buyer takes the same power during the last `delivery_s` at a fixed price. Each day, the side that has lost"
+        " pays the change in value as margin.",
+        "the buyer",
+        "the seller",
+        "(remaining_s < delivery_s ? power_w * duration_s * (strike - mean_price) / 3600000000 : 0)"
+        " + power_w * (remaining_s < delivery_s ? remaining_s : delivery_s) * (strike - mark_price) / 3600000000"
+        " - power_w * (earlier_remaining_s < delivery_s ? earlier_remaining_s : delivery_s)"
+        " * (strike - earlier_mark_price) / 3600000000",
+        {"delivery_s": 31 * 86_400, "power_w": 1_000_000, "strike": 45_000_000},
+        keys={"notice_days": "365  # no side can leave before the end"},
+    ),
+    "peer_to_peer": Template(
+        "A neighbour buys the surplus of a prosumer, as far as it uses energy in the same interval.",
+        "the buyer",
+        "the seller",
+        "(injected_wh < group_withdrawn_wh ? injected_wh : group_withdrawn_wh) * (strike - bus_price) / 1000000",
+        {"strike": 70_000_000},
+        covers_ppm=1_000_000,
+        keys={"resources": "[roof-7, load-101]  # the meters of the seller and of the buyer"},
+    ),
+    "transmission_right": Template(
+        "The congestion rent pays the price difference between two buses. The grid's operator must agree.",
+        "the region's congestion rent",
+        "the holder",
+        RIGHT,
+        {"power_w": 1_000_000},
+        keys={"payer": f"{RENT}  # the account with the congestion rent", "from_bus": '"102"', "bus": '"101"'},
     ),
     "difference": Template(
         "A two-way contract for difference. It counts available energy, and is suspended at negative prices, so that"
@@ -103,6 +138,27 @@ TEMPLATES: Mapping[str, Template] = {
         {"shared_price": 70_000_000},
         covers_ppm=1_000_000,
     ),
+    "community_fixed": Template(
+        "A member gets a fixed share of a common plant's generation, as far as it uses energy in the same interval.",
+        "the member",
+        "the owner of the plant",
+        "(withdrawn_wh < group_injected_wh * share_ppm / 1000000 ? withdrawn_wh"
+        " : group_injected_wh * share_ppm / 1000000) * (shared_price - bus_price) / 1000000",
+        {"share_ppm": 250_000, "shared_price": 70_000_000},
+        covers_ppm=1_000_000,
+        keys={"resources": "[load-101, roof-7]  # the meters of the member and of the plant"},
+    ),
+    "community_ranked": Template(
+        "Members share a common plant by preference. Each gets the generation that those before it leave over.",
+        "the member",
+        "the owner of the plant",
+        "(group_injected_wh >= group_withdrawn_wh ? withdrawn_wh"
+        " : group_withdrawn_wh - group_injected_wh >= withdrawn_wh ? 0"
+        " : withdrawn_wh + group_injected_wh - group_withdrawn_wh) * (shared_price - bus_price) / 1000000",
+        {"shared_price": 70_000_000},
+        covers_ppm=1_000_000,
+        keys={"resources": "[load-101, roof-7, load-102]  # the member, the plant, and the members that come first"},
+    ),
     "demand_response": Template(
         "An event: a premium for each unit of energy that a customer uses less than on earlier days, up to the wanted"
         " power. Who uses less already saves the market's price.",
@@ -112,5 +168,9 @@ TEMPLATES: Mapping[str, Template] = {
         " ? baseline_wh - withdrawn_wh : wanted_w * duration_s / 3600) * premium / 1000000",
         {"premium": 100_000_000, "wanted_w": 2_000},
         baseline_days=5,
+        keys={
+            "ends": "2030-01-01T03:00:00+00:00",
+            "noticed": "2030-01-01T00:00:00+00:00  # when the customer hears of the event",
+        },
     ),
 }

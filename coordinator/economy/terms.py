@@ -10,6 +10,9 @@ injected_wh, withdrawn_wh     energy that the first resource injected or withdre
 scheduled_wh, available_wh    energy that it should inject (negative: withdraw), and the most that it offered to inject
 billed                        what the market paid to its owner, in micro-units; negative if the owner paid
 price, mean_price             the price at its bus, and the region's mean by demand, in micro-units per MWh
+bus_price, from_bus_price     the prices at the buses that the terms name; `price` if they name none
+mark_price, remaining_s       the region's mean price of the day before, and the contract's time after this interval
+earlier_mark_price, earlier_remaining_s   the same in the contract's interval before this one; 0 in its first
 group_injected_wh, group_withdrawn_wh     the first two facts, added up over all resources of the terms
 month_injected_wh, month_withdrawn_wh     energy of the resource in earlier intervals of the same month
 baseline_wh                   energy that it withdrew at this time on earlier days, if the contract is an event
@@ -38,10 +41,13 @@ from typing import Annotated
 
 from coordinator.consensus.errors import DecodeError
 from coordinator.economy.formula import FormulaError, check_formula, evaluate, is_name
+from coordinator.economy.prices import Prices
 from coordinator.escrow.protocol.netting import WATT_SECONDS_PER_WH
+from coordinator.escrow.protocol.types import NEUTRAL, REGION_BYTES_MAX
 from coordinator.interval.chain.region_records import Position
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.formats.codec import Height, Int64, Record, Size, Uint32, check_ascending
+from coordinator.ledger.formats.transaction import NAME_MAX
 from coordinator.market.fixed_point import PRICE_BITS
 
 PPM = 1_000_000
@@ -54,8 +60,17 @@ BASELINE_DAYS_MAX = 30
 FACTS = (
     "injected_wh", "withdrawn_wh", "scheduled_wh", "available_wh", "billed", "price", "mean_price",
     "group_injected_wh", "group_withdrawn_wh", "month_injected_wh", "month_withdrawn_wh", "baseline_wh", "duration_s",
-    "year", "month", "day", "weekday", "hour", "minute",
+    "year", "month", "day", "weekday", "hour", "minute", "bus_price", "from_bus_price",
+    "mark_price", "remaining_s", "earlier_mark_price", "earlier_remaining_s",
 )  # fmt: skip
+RENT = NEUTRAL.decode()
+"""The account with the region's congestion rent. It is the payer of transmission rights."""
+RIGHT = "power_w * duration_s / 3600 * (bus_price - from_bus_price) / 1000000"
+"""The only formula that the congestion rent pays."""
+
+
+class MissingPrice(FormulaError):
+    """The chain has no price at a bus that the terms name."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,6 +89,9 @@ class Terms(Record):
     the other way. Either side can end the contract `notice_s` ahead. Both can leave a collateral.
 
     An event has a baseline, the mean of `baseline_days` earlier days before the customer heard of it at `noticed_s`.
+
+    A side that keeps its money in another region names this region. If the terms name a `currency`, only a chain with
+    this currency accepts them.
     """
 
     name: Annotated[str, Size(1, 400)]
@@ -91,6 +109,16 @@ class Terms(Record):
     notice_s: Uint32 = 0
     baseline_days: Uint32 = 0
     noticed_s: Height = 0
+    bus: Annotated[str, Size(0, NAME_MAX)] = ""
+    from_bus: Annotated[str, Size(0, NAME_MAX)] = ""
+    payer_region: Annotated[str, Size(0, REGION_BYTES_MAX)] = ""
+    payee_region: Annotated[str, Size(0, REGION_BYTES_MAX)] = ""
+    currency: str = ""
+
+    @property
+    def buses(self) -> tuple[str, ...]:
+        """The buses that the terms name."""
+        return tuple(filter(None, (self.bus, self.from_bus)))
 
     @property
     def needs_volumes(self) -> bool:
@@ -114,6 +142,14 @@ class Terms(Record):
             raise DecodeError("offsets: local time differs from UTC by at most a day")
         _check_formula(self.formula, tuple([name for name, _ in self.values]))
         self._check_baseline()
+        if RENT in (self.payer, self.payee):
+            self._check_right()
+
+    def _check_right(self) -> None:
+        if self.payee == RENT or self.formula != RIGHT or not (self.bus and self.from_bus):
+            raise DecodeError(f"payer: {RENT} pays only the template transmission_right; name `bus` and `from_bus`")
+        if self.payer_collateral or self.payer_region:
+            raise DecodeError(f"payer: {RENT} pays from the rent; remove payer_collateral and payer_region")
 
     def _check_baseline(self) -> None:
         if not self.baseline_days:
@@ -158,29 +194,36 @@ def payment(
     terms: Terms,
     interval: Interval,
     positions: Mapping[str, Position],
-    mean_price: int,
+    prices: Prices,
+    at_buses: Mapping[str, int],
     baseline_wh: int = 0,
     month_wh: tuple[int, int] = (0, 0),
 ) -> int:
     """Return what the payer owes the payee for an interval, in micro-units. Raises FormulaError.
 
-    `positions` are the schedules and bills of the contract's resources. `mean_price` is in micro-units per MWh.
+    `positions` are the schedules and bills of the contract's resources. `at_buses` has prices by bus.
     `month_wh` is what the first resource injected and withdrew earlier in the month.
     """
-    known = facts(terms, interval, positions, mean_price, baseline_wh, month_wh)
-    return evaluate(terms.formula, {**dict(terms.values), **known})
+    known = facts(terms, interval, positions, prices, at_buses, baseline_wh, month_wh)
+    amount = evaluate(terms.formula, {**dict(terms.values), **known})
+    return prices.funded(amount) if terms.payer == RENT else amount
 
 
 def facts(
     terms: Terms,
     interval: Interval,
     positions: Mapping[str, Position],
-    mean_price: int,
+    prices: Prices,
+    at_buses: Mapping[str, int],
     baseline_wh: int = 0,
     month_wh: tuple[int, int] = (0, 0),
 ) -> dict[str, int]:
     """Return the facts that a formula can use. Without an offer for the interval, a resource has no energy."""
-    own = positions.get(terms.resources[0], Position(0, mean_price << PRICE_BITS, ""))
+    own = positions.get(terms.resources[0], Position(0, prices.mean << PRICE_BITS, ""))
+    for bus in terms.buses:
+        if bus not in at_buses:
+            raise MissingPrice(f"bus {bus} has no price; name a bus where a resource always makes offers")
+    earlier = prices.earlier if prices.earlier and prices.earlier.start_s >= terms.from_s else None
     part = terms.covers_ppm or PPM
     energies = [position.metered_wh for position in positions.values()]
     return {
@@ -190,7 +233,13 @@ def facts(
         "available_wh": own.available_w * interval.duration_s // WATT_SECONDS_PER_WH * part // PPM,
         "billed": _share(own.credited, part),
         "price": own.price >> PRICE_BITS,
-        "mean_price": mean_price,
+        "mean_price": prices.mean,
+        "bus_price": at_buses[terms.bus] if terms.bus else own.price >> PRICE_BITS,
+        "from_bus_price": at_buses[terms.from_bus] if terms.from_bus else own.price >> PRICE_BITS,
+        "mark_price": prices.mark,
+        "remaining_s": max(0, terms.until_s - interval.end_s),
+        "earlier_mark_price": earlier.price if earlier else 0,
+        "earlier_remaining_s": terms.until_s - earlier.start_s - interval.duration_s if earlier else 0,
         "group_injected_wh": sum(energy for energy in energies if energy > 0),
         "group_withdrawn_wh": -sum(energy for energy in energies if energy < 0),
         "month_injected_wh": month_wh[0] * part // PPM,

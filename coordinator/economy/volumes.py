@@ -27,17 +27,14 @@ _TWO_DAYS_S = 2 * 86_400
 
 @dataclass(frozen=True, slots=True)
 class Volume(Record):
-    """Energy of an interval (positive if injected), sums of the month up to its end, and the region's mean price."""
+    """Energy of an interval (positive if injected), and the sums of the month up to its end."""
 
     energy_wh: Int64 = 0
     injected_wh: Int128 = 0
     withdrawn_wh: Int128 = 0
-    mean_price: Int64 = 0
 
 
-def count(
-    records: Records, contract: bytes, terms: Terms, interval: Interval, energy_wh: int, mean_price: int
-) -> tuple[int, int]:
+def count(records: Records, contract: bytes, terms: Terms, interval: Interval, energy_wh: int) -> tuple[int, int]:
     """Add the energy of an interval. Return what was injected and withdrawn before it in the same month.
 
     If the sums have changed, the payment of the next interval must be repeated.
@@ -48,7 +45,7 @@ def count(
     before = Volume.decode(earlier) if earlier else Volume()
     later, stored = _next(records, prefix, interval), records.get(prefix + own)
     injected_wh, withdrawn_wh = before.injected_wh + max(0, energy_wh), before.withdrawn_wh + max(0, -energy_wh)
-    after = Volume(energy_wh, injected_wh, withdrawn_wh, mean_price).encode()
+    after = Volume(energy_wh, injected_wh, withdrawn_wh).encode()
     records.put(prefix + own, after)
     waiting = records.get(again)
     if later and (waiting == now or (after != stored and (waiting is None or waiting > now))):

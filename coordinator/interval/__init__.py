@@ -37,6 +37,7 @@ Steps
     region         SUSPECTS  once a day: meters that show too little
     At any time:
     region to hub  OUTAGE    an end of a tie-line is open, or closed again, from an interval on
+    region, hub    SHIPMENTS money of contracts and certificates of origin, to and from other regions
 
 Begin and end
     An interval begins when two regions have committed to it. The validators of one region alone cannot begin it.

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import json
 from dataclasses import replace
+from pathlib import Path
 from types import SimpleNamespace
+from xml.etree import ElementTree
 
 import pytest
 import yaml
@@ -64,3 +66,13 @@ def test_each_template_is_a_contract(template: str) -> None:
     written = CliRunner().invoke(contract.commands, ["new", template]).output
     (one,) = ContractFile.model_validate(yaml.safe_load(written)).contracts
     assert one.terms().baseline_days == TEMPLATES[template].baseline_days
+
+
+@pytest.mark.parametrize("template", ["forward", "transmission_right"])
+def test_a_trial_plots_each_payment(small_run: Path, tmp_path: Path, template: str) -> None:
+    terms, plot = tmp_path / "terms.yaml", tmp_path / "plot.svg"
+    terms.write_text(CliRunner().invoke(contract.commands, ["new", template]).output)
+    arguments = ["try", str(terms), "--run", str(small_run), "--plot", str(plot), "--json"]
+    (tried,) = json.loads(CliRunner().invoke(contract.commands, arguments, catch_exceptions=False).output)
+    bars = [one.text for one in ElementTree.parse(plot).findall(".//{*}rect/{*}title")]
+    assert bars == [f"{time}: {amount:,.2f}" for time, amount in tried["payments"].items()]

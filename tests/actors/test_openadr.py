@@ -32,6 +32,7 @@ SECRET = "a secret of more than 16 characters"
 CLIENTS = f"""clients:
   heat-pumps: {{secret: {SECRET}}}
   school: {{secret: {SECRET}, bus: "101"}}
+  mill: {{secret: {SECRET}, resources: [load-301]}}
 """
 
 
@@ -304,3 +305,17 @@ def test_https_uses_the_certificate_of_the_node(home: Path, tmp_path: Path) -> N
             connection.sendall(b"GET /auth/server HTTP/1.0\r\nHost: node.gridaccord:1\r\n\r\n")
             assert connection.makefile().read().endswith('{"tokenURL": "https://node.gridaccord:1/auth/token"}')
         silent.close()
+
+
+def test_only_the_client_of_a_resource_sees_the_call_to_use_less(address: tuple[str, int]) -> None:
+    with pytest.importorskip("openadr3.api").OpenADRClient(f"http://{address[0]}:{address[1]}") as client:
+        client.fetch_token("mill", SECRET)
+        (event,) = client.events(active="true")
+        assert client.event(event.id) == event
+    assert (event.event_name, event.interval_period.duration.total_seconds()) == ("load-301: evening", 7200)
+    payloads = {one.type: float(one.values[0]) for one in event.intervals[0].payloads}
+    assert payloads == {"SIMPLE": 1, "DISPATCH_SETPOINT_RELATIVE": -2, "PREMIUM": 0.1}
+    _, document = call(address, "GET", f"/events/{event.id}", token=token_of(address, "mill"))
+    assert pytest.importorskip("toadr3.models").Event.model_validate(document).id == event.id
+    assert call(address, "GET", f"/events/{event.id}", token=token_of(address))[0] == 404
+    assert call(address, "GET", "/events?active=true", token=token_of(address)) == (200, [])

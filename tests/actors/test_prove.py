@@ -54,6 +54,9 @@ def proofs(
         "resource_score": (node, LOAD),
         "contract": (node, contract[:12]),
         "payment": (node, contract[:12], TIME),
+        "defaults": (node, "carol"),
+        "matching": (node, "alice", TIME, "--chain", "1"),
+        "matching_score": (node, "alice", "2020-01", "--chain", "1"),
     }
     folder = tmp_path_factory.mktemp("proofs")
     for kind, (place, *subject) in subjects.items():
@@ -71,6 +74,9 @@ SENTENCES = {
     "resource_score": f"the resource {LOAD} had a score of 992 out of 1000, on chain 1 (id ",
     "contract": "this contract was agreed: tariff: alice pays bob; billed + (withdrawn_wh * ",
     "payment": f"bob paid alice 792.333878 EUR under the contract 'tariff' {HOUR}",
+    "defaults": "carol had defaulted on 1 of its contracts, on chain 3 (id ",
+    "matching": f" MWh (0.0 %) with certificates of the same interval {HOUR}",
+    "matching_score": " MWh (0.0 %) with certificates of the same interval in the month 2020-01 (UTC), on chain 1",
 }
 
 

@@ -9,6 +9,7 @@ contract_rules  the payment of a contract, as the documentation defines it
 transfer_rules  the money between regions, as the documentation defines it
 registers       meter readings at the ends of intervals
 energy          does the energy in bills follow from the readings?
+economy         do contracts, certificates and shipments follow from the transactions?
 money           is everything paid for, and do payments sum to zero?
 verification    all checks
 """

@@ -148,12 +148,18 @@ def due_micro(
         "baseline_wh": _baseline_wh(terms, history, interval, events) if is_event else 0,
         **_month_wh(terms, history, interval),
     }
+    at_buses = {region.resources[one].bus: row.price for one, row in now.scheduled.items()} if terms.buses else {}
+    if any(bus not in at_buses for bus in terms.buses):
+        return 0
     part, local = terms.covers_ppm or _PPM, _local(terms, interval.start_s)
     values = {
         **{name: _quotient(amount * part, _PPM) for name, amount in whole.items()},
         **dict(terms.values),
         "price": price // PRICES_PER_MICRO,
         "mean_price": now.mean_price,
+        "bus_price": at_buses.get(terms.bus, price) // PRICES_PER_MICRO,
+        "from_bus_price": at_buses.get(terms.from_bus, price) // PRICES_PER_MICRO,
+        **_marks(terms, history, interval),
         "group_injected_wh": sum(energy for energy in group if energy > 0),
         "group_withdrawn_wh": -sum(energy for energy in group if energy < 0),
         "duration_s": hours_s,
@@ -165,6 +171,34 @@ def due_micro(
     except ZeroDivisionError:
         return 0
     return amount if -(2**63) <= amount < 2**63 else 0
+
+
+def funded_micro(rights: Mapping[bytes, int], region: RegionHistory, interval: Interval) -> dict[bytes, int]:
+    """Return the payments of transmission rights. Together they get at most the surplus of the schedule."""
+    plan, wanted = region.schedules[interval].schedule, sum(amount for amount in rights.values() if amount > 0)
+    charged = sum(-row.power_w * interval.duration_s * row.price for row in plan.rows)
+    rent = min(wanted, max(0, plan.transfer + charged // (3600 * 10**6 * PRICES_PER_MICRO)))
+    return {number: amount * rent // wanted if amount > 0 else amount for number, amount in rights.items()}
+
+
+def _marks(terms: Terms, history: Mapping[Interval, Settled], interval: Interval) -> dict[str, int]:
+    """Return the facts for the margin of a forward, if the formula uses them."""
+    if "mark_price" not in terms.formula and "remaining_s" not in terms.formula:
+        return {}
+    means = {one: settled.mean_price for one, settled in history.items() if settled.scheduled}
+
+    def mark(at: Interval) -> int:
+        day = max((one.start_s // 86_400 for one in means if one.start_s // 86_400 < at.start_s // 86_400), default=-1)
+        prices = [price for one, price in means.items() if one.start_s // 86_400 == day] or [means[min(means)]]
+        return sum(prices) // len(prices)
+
+    earlier = max((one for one in means if terms.from_s <= one.start_s < interval.start_s), default=None)
+    return {
+        "mark_price": mark(interval),
+        "remaining_s": max(terms.until_s - interval.end_s, 0),
+        "earlier_mark_price": 0 if earlier is None else mark(earlier),
+        "earlier_remaining_s": 0 if earlier is None else terms.until_s - earlier.end_s,
+    }
 
 
 def _local(terms: Terms, at_s: int) -> datetime:

@@ -1,16 +1,16 @@
 """Checks of the money: is everything paid for, and do payments sum to zero?
 
-The amounts are computed again from the schedules, readings and agreements on the chains. The checks use `bill_rules`
-and `transfer_rules`, never the functions that computed the amounts during the run.
+The amounts are computed again from the schedules, readings and agreements on the chains. The rules are those of
+`bill_rules` and `transfer_rules`, never the functions that made the run.
 """
 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Mapping
 
 from actors.results.checks.bill_rules import credit_micro
-from actors.results.checks.contract_rules import Settled, due_micro, settled_intervals
+from actors.results.checks.contract_rules import settled_intervals
+from actors.results.checks.economy import check_certificates, check_contracts, check_deliveries
 from actors.results.checks.energy import check_energy
 from actors.results.checks.transfer_rules import exchange_micro, tie_schedules, transfers_micro
 from actors.results.checks.verdict import Check
@@ -18,8 +18,6 @@ from actors.results.collect import RunRecord
 from actors.results.hub_history import Agreement, EndedInterval, Netting, Purpose
 from actors.results.region_history import Bill, RegionHistory
 from actors.results.run_ledgers import ChainFile
-from coordinator.economy.contracts import RegionContracts
-from coordinator.economy.origin import Certificates
 from coordinator.escrow.protocol.types import NEUTRAL, Leg, Outcome
 from coordinator.interval.chain.hub_exchange import AmountsDue
 from coordinator.interval.chain.region import RegionIntervals
@@ -66,42 +64,9 @@ class MoneyChecks:
         for chain, region in zip(self._record.folder.regions, self._record.regions, strict=True):
             self._region(chain, region)
             history = settled_intervals(region)
-            self._contracts(region, history)
-            self._certificates(region, history)
-
-    def _contracts(self, region: RegionHistory, history: Mapping[Interval, Settled]) -> None:
-        """Check that each contract has paid the amount that follows from its terms, the bills and the schedules."""
-        contracts, books = RegionContracts.of(region.view), RegionIntervals.of(region.view)
-        known = contracts.all()
-        for interval in history:
-            # The chain forgets old payments, and may not have made the latest ones yet.
-            if not history[interval].billed or contracts.is_due(interval) or books.is_settled(interval):
-                continue
-            paid = contracts.paid(interval)
-            for number, contract in known.items():
-                if contract.is_in_force(interval):
-                    events = contracts.events(contract.terms)
-                    due = due_micro(contract.terms, region, history, interval, events)
-                    miss = abs(due - paid.get(number, 0))
-                    self.contracts.add_deviation(miss, interval, region.name, contract.terms.name)
-
-    def _certificates(self, region: RegionHistory, history: Mapping[Interval, Settled]) -> None:
-        """Check that renewable units have certificates for their metered injection, and that no others exist.
-
-        The chain forgets certificates once late readings can no longer correct them.
-        """
-        certificates, books = Certificates.of(region.view), RegionIntervals.of(region.view)
-        issued_wh = {place: lot.issued_wh for place, lot in certificates.lots().items()}
-        due_wh = {
-            (interval, name): 0 if row.substituted else max(0, row.energy_wh)
-            for interval, settled in history.items()
-            for name, row in settled.billed.items()
-            if region.resources[name].kind in certificates.kinds
-        }
-        for interval, name in due_wh.keys() | issued_wh.keys():
-            if not books.is_settled(interval):
-                miss = abs(due_wh.get((interval, name), 0) - issued_wh.get((interval, name), 0))
-                self.certificates.add_deviation(miss, interval, region.name, name)
+            check_contracts(self.contracts, region, history)
+            check_certificates(self.certificates, region, history, self._record.hub.shipped)
+            check_deliveries(self.transfers, region, self._record.hub.shipped)
 
     # Between regions.
 

@@ -9,6 +9,7 @@ hub_outages     tie-lines that are out of service on the hub
 hub_books       the hub's records of intervals
 hub_claims      repayments between a region and the hub after a netting that excluded the region
 hub_exchange    the settlement of metered exchange
+hub_shipments   forwards money and certificates between regions
 hub_genesis     the section of the hub's genesis document
 hub             the hub's transactions, and the end of its blocks
 region_records  a region's records: resources, schedules, bills

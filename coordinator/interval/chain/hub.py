@@ -4,7 +4,7 @@ Transaction                               Events
 statement   signed by the validators      interval_end   Ended: the interval, and whether it was coupled
             of a region or of the hub     tie_outage     BreakerChanged: a region's number, and its breaker's new state
 
-`hub_books`, `hub_exchange`, `hub_claims` and `hub_outages` list the module's entries in the state.
+`hub_books`, `hub_exchange`, `hub_claims`, `hub_shipments` and `hub_outages` list the module's entries in the state.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from coordinator.escrow.protocol.hub_record import open_netting
 from coordinator.escrow.protocol.records import HubTransition
 from coordinator.escrow.protocol.renetting import without
 from coordinator.escrow.protocol.types import AMOUNT_MAX, HUB, NEUTRAL, ROUNDING, Kind, Leg, Open, seal
-from coordinator.interval.chain import hub_claims, hub_exchange
+from coordinator.interval.chain import hub_claims, hub_exchange, hub_shipments
 from coordinator.interval.chain.exchange import max_amount
 from coordinator.interval.chain.hub_books import NAME, HubIntervals, Ready
 from coordinator.interval.chain.hub_exchange import Exchanges
@@ -79,6 +79,9 @@ def _on_statement(context: Context, content: bytes) -> None:
 def _on_region_message(books: HubIntervals, topic: Topic, number: int, message: bytes) -> None:
     if topic.step is Step.OUTAGE:
         _on_outage(books, topic, number, message)
+        return
+    if topic.step is Step.SHIPMENTS:
+        hub_shipments.forward(books, number, message)
         return
     if topic.step in SETTLEMENT_STEPS:
         handler = hub_claims.on_repayment if topic.step is Step.REPAY else hub_exchange.on_statement
@@ -382,6 +385,7 @@ def _end_interval(books: HubIntervals, running: Running, *, coupled: bool, relea
         hub_exchange.release_collateral(books, running.interval)
         books.delete_held_injections(books.held_injections())
     _age_session(books, coupled)
+    hub_shipments.net(books, running.interval)
     books.context.emit(END_EVENT, ended.encode())
 
 

@@ -6,7 +6,7 @@ even if the other regions pay later.
 
 A deficit above `threshold` is shared among the resources of the interval, in proportion to the energy that they
 injected or withdrew. A surplus stays on the account. It is the congestion rent of the region's lines and covers later
-deficits.
+deficits. Transmission rights are paid from it, and the event `rent_paid` reports their sum.
 
 Key                  entry
 threshold            the largest deficit that is not recovered, in micro-units, from genesis
@@ -36,11 +36,12 @@ from coordinator.interval.statements.schedules import Dispatch
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.machine import accounts
 from coordinator.ledger.machine.genesis_section import number_of
+from coordinator.ledger.machine.registry import present_name
 from coordinator.ledger.machine.state import Module
 from coordinator.ledger.machine.view import Context
 
 NAME = "recovery"
-RECOVERED_EVENT = "recovered"
+RECOVERED_EVENT, RENT_EVENT = "recovered", "rent_paid"
 _THRESHOLD, _RECEIVED, _POSITION = b"threshold", b"received/", b"position"
 
 
@@ -51,7 +52,7 @@ def _on_dispatch(context: Context, payload: bytes) -> None:
     set_sum(context.records, _RECEIVED + interval.encode(), amount or 0)
 
 
-def _on_exchanged(context: Context, payload: bytes) -> None:
+def _on_paid(context: Context, payload: bytes) -> None:
     _add_to_position(context, Paid.decode(payload).amount)
 
 
@@ -74,7 +75,7 @@ def _recover(context: Context, interval: Interval, deficit: int) -> None:
         return
     shares = Counter[str]()
     for position, share in zip(rows.values(), recovery_shares(deficit, weights)[0], strict=True):
-        shares[position.owner] += share
+        shares[present_name(context.view, position.owner)] += share
     paying = {o: due for o, due in sorted(shares.items()) if 0 < due <= accounts.available(context.view, o, asset)}
     for owner, due in paying.items():
         accounts.transfer(context.view, asset, owner, NEUTRAL.decode(), due)
@@ -94,6 +95,6 @@ RECOVERY = Module(
     name=NAME,
     handlers={},
     genesis=_genesis,
-    listeners={DISPATCH_EVENT: _on_dispatch, EXCHANGED_EVENT: _on_exchanged, BILLED_EVENT: _on_billed},
+    listeners={DISPATCH_EVENT: _on_dispatch, EXCHANGED_EVENT: _on_paid, RENT_EVENT: _on_paid, BILLED_EVENT: _on_billed},
 )
 """The ledger module. It needs the module `interval_region`."""

@@ -8,7 +8,7 @@ interval_target  interval whose gate the stepper       billed     interval, vers
                  wants to close                        exchanged  interval, sum for metered exchange over tie-lines
 mandate          lets somebody make offers for the signer's resource, until the signer withdraws this right
 statement        signed by the region's validators      new_owner  name of a resource whose owner has changed
-tie_outage       opens or closes the signer's breaker
+tie_outage       opens or closes the signer's breaker  delivered  a `Batch` of shipments from other regions
 
 Changes (they need a quorum of the validators)
 interval_rules  `Rules`, such as the time of gate closure
@@ -72,6 +72,7 @@ from coordinator.interval.statements.schedules import (
     credit,
     setpoints,
 )
+from coordinator.interval.statements.shipments import Channel
 from coordinator.interval.statements.signed import STATEMENT, Statement, check_quorum
 from coordinator.interval.statements.topics import (
     INTERVAL_BYTES,
@@ -91,7 +92,7 @@ from coordinator.ledger.machine import accounts
 from coordinator.ledger.machine.misconduct import EVENT as MISCONDUCT_EVENT
 from coordinator.ledger.machine.misconduct import Conviction
 from coordinator.ledger.machine.readings import reading_rules
-from coordinator.ledger.machine.registry import CURRENT, participant_of, validator_set
+from coordinator.ledger.machine.registry import CURRENT, is_pseudonym, participant_of, present_name, validator_set
 from coordinator.ledger.machine.state import Module
 from coordinator.ledger.machine.view import Context, Records, View, reading_context
 from coordinator.market.errors import OfferError
@@ -101,6 +102,7 @@ NAME = "interval_region"
 OFFERS, TARGET, OUTAGE, MANDATE = "interval_offers", "interval_target", "tie_outage", "mandate"
 RULES, RESOURCE, CONNECTION = "interval_rules", "resource", "connection"
 DISPATCH_EVENT, BILLED_EVENT, EXCHANGED_EVENT, NEW_OWNER_EVENT = "dispatch", "billed", "exchanged", "new_owner"
+DELIVERED_EVENT = "delivered"
 HORIZON_MAX = 10_000
 _PARAMETERS, _RESOURCE, _GATE, _TARGET = b"parameters", b"resource/", b"gate", b"target"
 _OFFER, _SCHEDULED, _SCHEDULE, _OWED, _STATED = b"offer/", b"scheduled", b"schedule/", b"owed/", b"stated/"
@@ -219,7 +221,9 @@ class RegionIntervals:
 
     def owed(self, owner: str) -> int:
         """Return what bills could not transfer, in micro-units. It is positive if the region owes it to the owner."""
-        return money(self.records, money_key(_OWED, owner.encode(), self.parameters.asset))
+        return money(
+            self.records, money_key(_OWED, present_name(self.context.view, owner).encode(), self.parameters.asset)
+        )
 
     def nonce(self, interval: Interval) -> bytes:
         """Return the nonce of the interval's netting."""
@@ -240,6 +244,11 @@ class RegionIntervals:
     def outages(self) -> RegionOutages:
         """Changes of the breakers at the region's ends of tie-lines."""
         return RegionOutages(self.records)
+
+    @property
+    def shipments(self) -> Channel:
+        """The region's end of its channel to the hub."""
+        return Channel(self.records)
 
     @property
     def ties(self) -> RegionTies:
@@ -380,6 +389,9 @@ def _on_statement(context: Context, content: bytes) -> None:
         _bill(books, topic, statement.message)
     elif topic.step is Step.SUSPECTS:
         _suspect(books, topic, statement.message)
+    elif topic.step is Step.SHIPMENTS:
+        books.shipments.receive(statement.message)
+        context.emit(DELIVERED_EVENT, statement.message)
     elif topic.step in SETTLEMENT_STEPS:
         _check_settlement_step(books, topic)
         if topic.step is Step.TIES:
@@ -530,6 +542,7 @@ def pay(books: RegionIntervals, owner: str, amount: int) -> None:
     If the payer cannot pay the whole sum, all of it stays owed.
     """
     view, asset, neutral = books.context.view, books.parameters.asset, NEUTRAL.decode()
+    owner = present_name(view, owner)
     due = amount + books.owed(owner)
     payer, payee = (neutral, owner) if due > 0 else (owner, neutral)
     still_owed = 0
@@ -539,6 +552,13 @@ def pay(books: RegionIntervals, owner: str, amount: int) -> None:
         except Rejected:
             still_owed = due
     set_sum(books.records, money_key(_OWED, owner.encode(), asset), still_owed)
+
+
+def release_owed(books: RegionIntervals, owner: str) -> int:
+    """Delete and return the sum that bills could not transfer, because somebody else takes it over."""
+    owed = books.owed(owner)
+    set_sum(books.records, money_key(_OWED, owner.encode(), books.parameters.asset), 0)
+    return owed
 
 
 def _on_conviction(context: Context, payload: bytes) -> None:
@@ -579,7 +599,21 @@ def _connect(context: Context, content: bytes) -> None:
     if missing:
         problem = f"{missing[0]} must agree as well" if missing[0] else "it needs a grid operator, and there is none"
         raise Rejected("not_party", f"connection {named.name[:60]}: {problem}")
+    if before is not None and is_pseudonym(before.owner) and _is_sold(books, before, named.resource):
+        _check_standing(books, before.owner)
     _put_resource(books, checked_name(named.name), named.resource)
+
+
+def _is_sold(books: RegionIntervals, before: Resource, after: Resource) -> bool:
+    """Return whether a resource gets another owner, and not only another pseudonym of its owner."""
+    return present_name(books.context.view, before.owner) != present_name(books.context.view, after.owner)
+
+
+def _check_standing(books: RegionIntervals, owner: str) -> None:
+    """Raise Rejected if a pseudonym would escape unpaid bills or a ban by selling a resource to another key."""
+    if books.owed(owner) < 0 or books.scores.score(owner) < books.scores.least:
+        remedy = "agree on `new_pseudonym` first, or let the validators change the resource"
+        raise Rejected("bad_standing", f"{owner} has unpaid bills or too low a score; {remedy}")
 
 
 def _put_resource(books: RegionIntervals, name: str, resource: Resource) -> None:
@@ -593,7 +627,7 @@ def _put_resource(books: RegionIntervals, name: str, resource: Resource) -> None
     books.records.put(_RESOURCE + name.encode(), resource.encode())
     if before is not None and before != resource:
         _withdraw_offers(books, name)
-    if before is not None and before.owner != resource.owner:
+    if before is not None and _is_sold(books, before, resource):
         books.context.emit(NEW_OWNER_EVENT, name.encode())
 
 

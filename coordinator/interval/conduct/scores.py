@@ -19,6 +19,7 @@ from dataclasses import dataclass
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.formats.codec import Height, Int64, Record, Uint32
 from coordinator.ledger.machine.genesis_section import number_of
+from coordinator.ledger.machine.registry import is_pseudonym, present_name
 from coordinator.ledger.machine.view import Records
 
 BEST = 1000
@@ -93,6 +94,11 @@ class RegionScores:
         """Lower the score of an owner whose validator broke the rules of consensus."""
         self._put(owner, max(self._lost_ppm(owner), CONVICTED_PPM))
 
+    def hand_over(self, old: str, new: str) -> None:
+        """Give a new pseudonym the lower one of both scores. The old one has the score of the new one from now on."""
+        self._put(new, max(self._lost_ppm(old), self._lost_ppm(new)))
+        self.records.delete(_LOST + old.encode())
+
     def initialize(self, section: Mapping[str, object], module: str) -> None:
         """Store `least_score`, an optional number in genesis. Raises GenesisError."""
         if "least_score" in section:
@@ -102,9 +108,15 @@ class RegionScores:
     def _day(self) -> int:
         return self.now_s // _DAY_S
 
+    def _key(self, owner: str) -> bytes:
+        """Return the key of a score. An existing entry is read first, because a proof cannot show a missing one."""
+        own = _LOST + owner.encode()
+        is_own = not is_pseudonym(owner) or self.records.get(own) is not None
+        return own if is_own else _LOST + present_name(self.records.view, owner).encode()
+
     def _lost_ppm(self, owner: str) -> int:
-        lost = self.records.find(_LOST + owner.encode(), Lost)
+        lost = self.records.find(self._key(owner), Lost)
         return 0 if lost is None else lost.on(self._day)
 
     def _put(self, owner: str, share_ppm: int) -> None:
-        self.records.put(_LOST + owner.encode(), Lost(max(share_ppm, 0), self._day).encode())
+        self.records.put(self._key(owner), Lost(max(share_ppm, 0), self._day).encode())

@@ -9,6 +9,7 @@ from coordinator.escrow.protocol.types import NEUTRAL
 from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.chain.hub_claims import amount_to_repay, due_repayment
 from coordinator.interval.chain.hub_exchange import Exchanges
+from coordinator.interval.chain.hub_shipments import channel
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.chain.sealing import are_offers_final
 from coordinator.interval.party.following import follow_attempt, has_passed
@@ -121,6 +122,7 @@ class RegionDuty:
         on_hub, here = HubIntervals.of(hub), RegionIntervals.of(region)
         amounts = self._amounts_to_accept(on_hub).items()
         drafts = {topic: Amount(amount).encode() for topic, amount in amounts if _can_accept(here, topic, amount)}
+        drafts |= channel(on_hub, self._number).due(here.shipments)
         for interval, is_urgent in self._without_readings(on_hub, recent).items():
             rows = None if here.ties.stated(interval) else tie_rows(interval, is_urgent)
             if rows is not None:
@@ -172,6 +174,7 @@ class RegionDuty:
             rows = here.ties.stated(interval)
             if rows is not None:
                 drafts[Topic(interval, Step.TIES)] = rows
+        drafts |= here.shipments.due(channel(on_hub, self._number))
         numbered = here.outages.after(on_hub.outages.last_statement(self._number))
         if numbered is not None:
             number, outage = numbered

@@ -6,4 +6,5 @@ schedules  statements of a region on its own chain: offers, schedules and metere
 sealed     offers that stay secret until the gate is closed
 decisions  statements of the hub's validators
 outages    statements about tie-lines that are out of service
+shipments  money and certificates on their way to another region
 """

@@ -47,6 +47,8 @@ class Step(IntEnum):
     """Region: its end of a tie-line is open or closed from this interval on. The topic's round is a running number."""
     SUSPECTS = 15
     """Region, on its own chain: the meters that show too little, from the readings until the end of this interval."""
+    SHIPMENTS = 16
+    """Region, on either chain: the next shipments that wait on the other chain."""
 
 
 HUB_STEPS = (Step.RESULT, Step.STATE, Step.DECISION)

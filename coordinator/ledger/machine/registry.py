@@ -36,6 +36,7 @@ BYTES_AT_ONCE, BYTES_PER_BLOCK = 16 * 2**20, 64 * 2**10
 VALIDATORS = "validators"
 """Kind of the change that chooses other validators."""
 _SIGNALS = b"signal/"
+_SUCCESSOR, _FORMER, _FORMER_MAX = b"successor/", b"former/", 64
 _SIGNAL_MS = 30 * 86_400_000
 
 
@@ -57,6 +58,31 @@ def has_small_order(public_key: bytes) -> bool:
 def pseudonym(public_key: bytes) -> str:
     """Return the name that anybody may register for this key: it says nothing about its holder."""
     return f"key-{hashlib.sha256(public_key).hexdigest()[:40]}"
+
+
+def is_pseudonym(name: str) -> bool:
+    """Return whether a name has the form of a pseudonym."""
+    return name.startswith("key-")
+
+
+def present_name(view: View, name: str) -> str:
+    """Return the name that pays and is paid for a participant: its own, or its latest pseudonym."""
+    found = view.get(_SUCCESSOR + name.encode()) if is_pseudonym(name) else None
+    return name if found is None else found.decode()
+
+
+def set_successor(view: View, old: str, new: str) -> None:
+    """Let a new pseudonym stand for an old one, and for all pseudonyms before that one."""
+    former = [*(view.get(_FORMER + old.encode()) or b"").split(), old.encode()]
+    is_used = view.get(_FORMER + new.encode()) or any(present_name(view, name) != name for name in (old, new))
+    if old == new or is_used or not (is_pseudonym(old) and is_pseudonym(new)):
+        raise Rejected("bad_name", "name your present pseudonym, and a new one that has replaced no other")
+    if len(former) > _FORMER_MAX:
+        raise Rejected("too_many", f"{old} has had {_FORMER_MAX} other pseudonyms; keep it, and use rotate_key")
+    for name in former:
+        view.put(_SUCCESSOR + name, new.encode())
+    view.delete(_FORMER + old.encode())
+    view.put(_FORMER + new.encode(), b" ".join(former))
 
 
 def participant_of(view: View, name: str) -> Participant | None:

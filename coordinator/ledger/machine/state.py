@@ -217,10 +217,10 @@ class Machine:
         """Raise InvalidTransaction if the next block could not contain this transaction."""
         self._admit(View(state.tree), self._context(state, state.header.time_ms + 1), signed)
 
-    def check_modules(self, tree: StateTree) -> None:
-        """Raise BooksBroken if the entries of a module contradict each other."""
+    def check_modules(self, tree: StateTree, before: StateTree | None = None) -> None:
+        """Raise BooksBroken if the entries of a module contradict each other. The state `before` has passed this."""
         for module in self.modules:
-            if module.check is not None:
+            if module.check is not None and (before is None or not tree.shares(before, module.prefix)):
                 module.check(View(tree))
 
     def _context(self, state: LedgerState, time_ms: int) -> BlockContext:

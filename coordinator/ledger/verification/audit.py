@@ -229,7 +229,7 @@ class _Auditor:
         height = block.header.height
         try:
             applied = self._machine.apply(state, block)
-            self._machine.check_modules(applied.state.tree)
+            self._machine.check_modules(applied.state.tree, state.tree if height > 1 else None)
         except InvalidBlock as error:
             raise _Failure("blocks", height, error.field, error.reason) from None
         except BooksBroken as error:

@@ -17,6 +17,7 @@ contracts:
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from typing import Annotated
 
 from pydantic import AwareDatetime, Field
@@ -26,6 +27,7 @@ from coordinator.economy.baseline import DAY_S, SEARCHED_DAYS
 from coordinator.economy.terms import BASELINE_DAYS_MAX, PPM, Terms, offsets_of
 from coordinator.node.setup.errors import ConfigurationError
 from coordinator.node.setup.home import Strict
+from topology.errors import suggestion
 
 
 class ContractTerms(Strict):
@@ -61,6 +63,24 @@ class ContractTerms(Strict):
     """For events: `baseline_wh` is the mean of this number of earlier days."""
     noticed: AwareDatetime | None = None
     """For events: when the customer hears of it. Later days do not count for the baseline."""
+    bus: str = ""
+    """The bus whose price the formula uses as `bus_price`. Default: the bus of the first resource."""
+    from_bus: str = ""
+    """The same for `from_bus_price`. A transmission right goes from this bus to `bus`."""
+    payer_region: str = ""
+    """The region where the payer keeps its money, if the meter is in another one."""
+    payee_region: str = ""
+    """The same for the payee."""
+    currency: str = ""
+    """The currency of the values, such as EUR. A region with another currency refuses the contract."""
+
+    def check_places(self, buses: Collection[str], regions: Collection[str]) -> None:
+        """Raise ConfigurationError unless the named buses and regions are among these."""
+        for key, known in (("bus", buses), ("from_bus", buses), ("payer_region", regions), ("payee_region", regions)):
+            name = getattr(self, key)
+            if name and name not in known:
+                problem = "the meter's region has no resource at bus" if known is buses else "there is no region"
+                raise ConfigurationError(f"contract {self.name}: {key}: {problem} {name}{suggestion(name, known)}")
 
     def terms(self) -> Terms:
         """Return the terms as the chain stores them. Raises ConfigurationError."""
@@ -83,6 +103,11 @@ class ContractTerms(Strict):
                 self.notice_days * DAY_S,
                 self.baseline_days,
                 0 if self.noticed is None else int(self.noticed.timestamp()),
+                self.bus,
+                self.from_bus,
+                self.payer_region,
+                self.payee_region,
+                self.currency,
             )
             terms.check()
             return Terms.decode(terms.encode())

@@ -142,6 +142,8 @@ class IntervalSettings(Strict):
     resources: tuple[ExtraResource, ...] = ()
     renewable_kinds: tuple[str, ...] = RENEWABLE_KINDS
     """Kinds of units that get certificates of origin for their energy."""
+    storage_loss_percent: Annotated[int, Field(ge=0, le=100)] = 15
+    """The share of its certificates of origin that storage loses between charging and discharging."""
     contracts: tuple[ContractTerms, ...] = ()
     """Contracts that are in force from the beginning."""
     fallback: Literal["zero_exchange", "held"] = "zero_exchange"
@@ -223,7 +225,11 @@ class CutGrid:
             sealing.NAME: {"opening_s": settings.opening_s, "penalty": settings.unopened_penalty},
             recovery.NAME: {"threshold": settings.recovery_threshold},
             contracts.NAME: self._contracts(name),
-            origin.NAME: {"kinds": list(settings.renewable_kinds), "reserve_ppm": _RESERVE_PPM},
+            origin.NAME: {
+                "kinds": list(settings.renewable_kinds),
+                "reserve_ppm": _RESERVE_PPM,
+                "loss_ppm": settings.storage_loss_percent * 10_000,
+            },
         }
 
     def _contracts(self, name: str) -> dict[str, object]:
@@ -232,7 +238,17 @@ class CutGrid:
         here = {resource["name"] for resource in self.resources[name]}
         agreed = [one.terms() for one in self.settings.contracts if one.resources[0] in here]
         parts = [tuple(agreed[first : first + CONTRACTS_MAX]) for first in range(0, len(agreed), CONTRACTS_MAX)]
-        return {**section, "agreed": [Contracts(part).encode().hex() for part in parts]}
+        return {**section, "agreed": [Contracts(part).encode().hex() for part in parts], "debits": self._debits(name)}
+
+    def _debits(self, name: str) -> list[dict[str, object]]:
+        """Let the regions with the meters debit the parties that keep their money here, up to `collateral`."""
+        region_of = {one["name"]: other for other, own in self.resources.items() for one in own}
+        return [
+            {"party": party, "region": region_of[one.resources[0]], "amount": self.settings.collateral}
+            for one in self.settings.contracts
+            for party, home in ((one.payer, one.payer_region), (one.payee, one.payee_region))
+            if home == name
+        ]
 
     def _ties(self, name: str) -> list[dict[str, str]]:
         ends = zip(self.cut.interconnection.tie_names, *self._tie_ends(), strict=True)
@@ -292,6 +308,9 @@ def cut_grid(settings: IntervalSettings, base: Path, regions: Sequence[str], fir
     equivalents = [RegionAgent(own, MarketRules(), key, settings.asset).boundary_equivalent() for own, key in pairs]
     resources = _resources(case, case.grid.region_of_site(region_of_bus), settings, first)
     _check_meters(settings.contracts, {one["name"]: name for name, own in resources.items() for one in own})
+    for one in settings.contracts:
+        own = next(own for own in resources.values() if any(entry["name"] == one.resources[0] for entry in own))
+        one.check_places({entry["bus"] for entry in own}, resources)
     return CutGrid(settings, cut, resources, keys, tuple(equivalents), first)
 
 

@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from pathlib import Path
 
+from coordinator.economy.templates import TEMPLATES
 from coordinator.economy.terms import Terms
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.metering.energy import metered, meters
@@ -32,6 +33,11 @@ TIE_METERS = {"tolerance_wh": 1000, "disagreement": "mean", "patience_s": 8, "co
 TARIFF = Terms(
     "tariff", "alice", "bob", (LOAD,), 0, 2**32, "billed + (withdrawn_wh * (hour % 2 + 3) + month_withdrawn_wh) / 1000",
     covers_ppm=900_000,
+)  # fmt: skip
+UNPAID = Terms("unpaid fee", "carol", "bob", ("load-301",), 0, 2**32, "1")
+EVENT = Terms(
+    "evening", "bob", "alice", ("load-301",), 2**32, 2**32 + 7200, TEMPLATES["demand_response"].formula,
+    (("premium", 10**8), ("wanted_w", 2000)), baseline_days=1,
 )  # fmt: skip
 CARRIED_WH = 50_000_000
 """Energy that meters show for every tie-line in every interval, from its from-end."""
@@ -68,7 +74,7 @@ class RunMaker:
             fallback=fallback,
             tie_meters=TIE_METERS,
             kinds=_kinds(),
-            contracts=(TARIFF,),
+            contracts=(TARIFF, UNPAID, EVENT),
         )
         net.tie_rows = lambda number, _: _carried(net, number)
         return RunMaker(net, day, {})

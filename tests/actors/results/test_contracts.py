@@ -6,13 +6,10 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from actors.results.checks.contract_rules import due_micro, result, settled_intervals
-from actors.results.ledger_blocks import LedgerBlock
-from actors.results.region_history import RegionHistory
 from coordinator.economy.formula import FormulaError, evaluate
 from coordinator.economy.templates import TEMPLATES
 from coordinator.economy.terms import FACTS
-from coordinator.interval.chain.region import RegionIntervals
-from tests.coordinator.economy.economy_support import Region
+from tests.coordinator.economy.economy_support import history_of
 from tests.coordinator.economy.test_events import DAYS, event, noon, region_after, run_day
 from tests.coordinator.ledger.support import MILLION
 
@@ -35,16 +32,6 @@ def test_the_other_reader_knows_every_operator() -> None:
         assert result(formula, {}) == evaluate(formula, {})
 
 
-def history_of(region: Region) -> RegionHistory:
-    """Return the history of a region, as the verification reads it from the ledger."""
-    view = region.chain.state.view
-    books = RegionIntervals.of(view)
-    history = RegionHistory("A", view, books.parameters, books.resources())
-    for final in region.chain.blocks:
-        history.add_block(LedgerBlock(final.block, final.applied.receipts, None))
-    return history
-
-
 @settings(max_examples=10, deadline=None)
 @given(st.lists(st.integers(0, 9 * MILLION), min_size=DAYS + 4, max_size=DAYS + 4))
 def test_the_verification_computes_the_same_response(used_wh: list[int]) -> None:
@@ -54,7 +41,7 @@ def test_the_verification_computes_the_same_response(used_wh: list[int]) -> None
         run_day(region, day, used_wh[day - 1])
     region.bill(noon(2), used_wh[-1], used_wh[-1], version=2)
     region.chain.block()
-    history = history_of(region)
+    history = history_of(region.chain)
     settled = settled_intervals(history)
     for number, contract in region.contracts.all().items():
         at = next(interval for interval in settled if contract.is_in_force(interval))

@@ -5,14 +5,22 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
+from actors.results.checks.contract_rules import settled_intervals
+from actors.results.checks.economy import check_certificates, check_contracts, check_deliveries
+from actors.results.checks.verdict import Check
+from actors.results.ledger_blocks import LedgerBlock
+from actors.results.region_history import RegionHistory
 from coordinator.economy.contracts import CONTRACTS, RegionContracts
 from coordinator.economy.origin import ORIGIN
 from coordinator.economy.terms import Contracts, Terms
 from coordinator.escrow.ledger.handlers import ESCROW_REGION
 from coordinator.escrow.protocol.types import NEUTRAL
-from coordinator.interval.chain.region import INTERVAL_REGION, OFFERS
+from coordinator.interval.chain.recovery import RECOVERY
+from coordinator.interval.chain.region import INTERVAL_REGION, OFFERS, RegionIntervals
 from coordinator.interval.statements.schedules import Bill, Curve, Metered, Offers, Schedule, Scheduled
+from coordinator.interval.statements.shipments import Shipment
 from coordinator.interval.statements.topics import Interval, Step, Topic
+from coordinator.ledger.formats.codec import Record
 from coordinator.ledger.machine import accounts
 from coordinator.ledger.machine.agreements import Accepted, Agreement
 from coordinator.ledger.machine.handlers import CORE
@@ -24,7 +32,7 @@ from tests.coordinator.interval.test_interval_region import region
 from tests.coordinator.ledger.support import MILLION
 
 HOUR_S = 3600
-MODULES = (CORE, ESCROW_REGION, INTERVAL_REGION, CONTRACTS, ORIGIN)
+MODULES = (CORE, ESCROW_REGION, INTERVAL_REGION, RECOVERY, CONTRACTS, ORIGIN)
 PARTIES = ("alice", "bob", "carol")
 PRICE = 40 * MILLION
 
@@ -45,15 +53,20 @@ class Region:
 
     def __post_init__(self) -> None:
         rules = {"grace_s": self.grace_s, "payments_per_block": self.payments_per_block}
-        origin = {"kinds": ["wind"], "reserve_ppm": 50_000}
+        origin = {"kinds": ["wind"], "reserve_ppm": 50_000, "loss_ppm": 200_000}
         sections = {**region(operator="carol", horizon=1000).sections, "contracts": rules, "origin": origin}
+        sections["recovery"] = {"threshold": 2**62}
         limits = {"late_limit_s": str(self.late_limit_s)}
         self.chain = IntervalChain(modules=MODULES, name="A", sections=sections, parameters=limits)
 
     def agree(self, *terms: Terms, parties: Sequence[str] = PARTIES) -> list[str]:
         """Let all parties accept contracts. Return the codes of their transactions."""
+        return self.sign("contracts", Contracts(terms), parties)
+
+    def sign(self, kind: str, content: Record, parties: Sequence[str]) -> list[str]:
+        """Let all parties accept an agreement. Return the codes of their transactions."""
         until_ms = self.chain.state.header.time_ms + 10**6
-        wanted = Agreement(tuple(parties), until_ms, "contracts", Contracts(terms).encode())
+        wanted = Agreement(tuple(parties), until_ms, kind, content.encode())
         codes = self.chain.block((PROPOSE, wanted.encode()), signer=parties[0])
         for party in parties[1:]:
             if not codes[-1]:
@@ -65,12 +78,12 @@ class Region:
         gift = pb.Transfer(to=name, asset="EUR", amount=amount).SerializeToString()
         assert self.chain.block(("transfer", gift), signer="alice") == [""]
 
-    def clear(self, interval: Interval, price: int = PRICE, load_w: int = 8 * MILLION) -> None:
-        """Let the market of an interval clear: the unit serves the load."""
+    def clear(self, interval: Interval, price: int = PRICE, load_w: int = 8 * MILLION, congestion: int = 0) -> None:
+        """Let the market of an interval clear: the unit serves the load, whose price is higher by `congestion`."""
         curves = {"load": Curve(-load_w, ()), "unit": Curve(0, (OfferStep(10 * MILLION, 30 * MILLION),))}
         for name, owner in (("load", "bob"), ("unit", "alice")):
             assert self.chain.block((OFFERS, Offers(interval, ((name, curves[name]),)).encode()), signer=owner) == [""]
-        rows = (Scheduled("load", -load_w, price << 20), Scheduled("unit", load_w, price << 20))
+        rows = (Scheduled("load", -load_w, price + congestion << 20), Scheduled("unit", load_w, price << 20))
         assert self.state(Topic(interval, Step.GATE), b"") == ""
         assert self.state(Topic(interval, Step.SCHEDULE, 0, 1), Schedule(0, rows).encode()) == ""
 
@@ -89,3 +102,24 @@ class Region:
     @property
     def contracts(self) -> RegionContracts:
         return RegionContracts.of(self.chain.state.view)
+
+
+def history_of(chain: IntervalChain) -> RegionHistory:
+    """Return the history of a region, as the verification reads it from the ledger."""
+    books = RegionIntervals.of(chain.state.view)
+    history = RegionHistory(chain.name, chain.state.view, books.parameters, books.resources())
+    for final in chain.blocks:
+        history.add_block(LedgerBlock(final.block, final.applied.receipts, None))
+    return history
+
+
+def objections(history: RegionHistory, shipped: Sequence[tuple[str, Shipment]] = ()) -> list[str]:
+    """Run the checks of the audit, and return the elements that the independent verification objects to."""
+    for module in (CONTRACTS, ORIGIN):
+        assert module.check is not None
+        module.check(history.view)
+    check, settled = Check("economy", 0.0, ""), settled_intervals(history)
+    check_contracts(check, history, settled)
+    check_certificates(check, history, settled, shipped)
+    check_deliveries(check, history, shipped)
+    return [failure.element for failure in check.failures]

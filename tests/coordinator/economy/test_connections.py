@@ -2,14 +2,16 @@
 
 from __future__ import annotations
 
+from coordinator.economy.contracts import PAY_DEBT, Debt, id_of
+from coordinator.economy.pseudonyms import DEFAULTS, NEW_PSEUDONYM, NewPseudonym
+from coordinator.economy.terms import Terms
 from coordinator.interval.chain.region import CONNECTION, MANDATE, OFFERS, RegionIntervals
 from coordinator.interval.chain.region_records import Mandate, NamedResource, Resource
-from coordinator.interval.statements.schedules import Curve, Offers, Schedule, Scheduled
+from coordinator.interval.statements.schedules import Bill, Curve, Metered, Offers, Schedule, Scheduled
 from coordinator.interval.statements.topics import Step, Topic
 from coordinator.ledger.formats.envelope import ANY_CHAIN, Holder, KeyClaim, prove_possession
-from coordinator.ledger.machine.agreements import Accepted, Agreement
-from coordinator.ledger.machine.registry import pseudonym
-from coordinator.ledger.machine.state import ACCEPT, PROPOSE
+from coordinator.ledger.machine.accounts import balance
+from coordinator.ledger.machine.registry import pseudonym, reputation
 from protos.gridaccord.v1 import ledger_pb2 as pb
 from tests.coordinator.economy.economy_support import Region, hour
 from tests.coordinator.ledger.support import MILLION
@@ -17,13 +19,7 @@ from tests.coordinator.ledger.support import MILLION
 
 def connect(region: Region, name: str, resource: Resource, parties: tuple[str, ...]) -> list[str]:
     """Let these parties agree to a connection. Return the codes of their transactions."""
-    until_ms = region.chain.state.header.time_ms + 10**6
-    agreement = Agreement(parties, until_ms, CONNECTION, NamedResource(name, resource).encode())
-    codes = region.chain.block((PROPOSE, agreement.encode()), signer=parties[0])
-    for party in parties[1:]:
-        if not codes[-1]:
-            codes += region.chain.block((ACCEPT, Accepted(agreement.id).encode()), signer=party)
-    return codes
+    return region.sign(CONNECTION, NamedResource(name, resource), parties)
 
 
 def offer(region: Region, signer: str, name: str, power_w: int) -> str:
@@ -85,3 +81,34 @@ def test_the_former_owner_is_billed_for_its_own_offer() -> None:
     position = RegionIntervals.of(region.chain.state.view).position(hour(2), "load")
     assert position is not None
     assert position.owner == "bob"
+
+
+def test_a_new_pseudonym_takes_debts_defaults_and_score_along() -> None:
+    region, (old, new, stranger) = Region(grace_s=0), (f"key-{number}" for number in range(3))
+    for name in (old, new, stranger):
+        possession = prove_possession(region.chain.signer(name), ANY_CHAIN, KeyClaim(Holder.PARTICIPANT, name))
+        content = pb.NewParticipant(participant=name, public_key=region.chain.key(name), possession=possession)
+        assert region.chain.block(("register_participant", content.SerializeToString()), signer="v0") == [""]
+    fee = Terms("fee", old, "carol", ("home",), 3600, 2**31, "7")
+    assert not any(connect(region, "home", Resource("1", old, "load"), ("carol", old)))
+    assert not any(region.agree(fee, parties=("carol", old)))
+    for at in (hour(1), hour(2)):
+        region.chain.block((OFFERS, Offers(at, (("home", Curve(-MILLION, ())),)).encode()), signer=old)
+        region.state(Topic(at, Step.GATE), b"")
+        region.state(Topic(at, Step.SCHEDULE, 0, 1), Schedule(0, (Scheduled("home", -MILLION, 100 << 20),)).encode())
+        assert region.state(Topic(at, Step.METERED, 0, 1), Bill(1, (Metered("home", -MILLION),)).encode()) == ""
+    score = RegionIntervals.of(region.chain.state.view).scores.score(old)
+    assert connect(region, "home", Resource("1", new, "load"), ("carol", old, new)) == ["bad_standing"]
+    assert region.sign(NEW_PSEUDONYM, NewPseudonym(old, new), (old,)) == ["not_party"]
+    assert region.sign(NEW_PSEUDONYM, NewPseudonym(old, new), (old, new)) == ["", ""]
+    assert region.sign(NEW_PSEUDONYM, NewPseudonym(old, stranger), (old, stranger)) == ["bad_name"]
+    assert region.sign(NEW_PSEUDONYM, NewPseudonym(new, old), (old, new)) == ["bad_name"]
+    assert connect(region, "home", Resource("1", stranger, "load"), ("carol", old, stranger)) == ["bad_standing"]
+    assert not any(connect(region, "home", Resource("1", new, "load"), ("carol", old, new)))
+    books = RegionIntervals.of(region.chain.state.view)
+    assert books.scores.score(new) == books.scores.score(old) == score < 1000
+    assert (books.owed(new), reputation(books.context.view, new, DEFAULTS)) == (-200, 1)
+    region.give(new, 1000)
+    assert region.chain.block((PAY_DEBT, Debt(id_of(fee)).encode()), signer="carol") == [""]
+    assert region.state(Topic(hour(2), Step.METERED, 0, 2), Bill(1, (Metered("home", -2 * MILLION),)).encode()) == ""
+    assert balance(region.chain.state.view, new, "EUR") == 1000 - 2 * 7 - 300, "late bills find the new name too"

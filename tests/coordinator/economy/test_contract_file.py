@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from coordinator.node.setup.contract_file import ContractFile
+from coordinator.node.setup.contract_file import ContractFile, ContractTerms
 from coordinator.node.setup.errors import ConfigurationError
 from coordinator.node.setup.home import read_settings
 
@@ -31,7 +31,7 @@ TERMS = {
         ("formula", "(" * 400 + "1" + ")" * 400, "simplify it"),
         ("formula", "withdrawn_wh / 1.5", "use numbers"),
         ("payee", "alpha", "name another participant"),
-        ("currency", "USD", "currency"),
+        ("payer", "neutral", "only the template transmission_right"),
         ("zone", "Europe/Atlantis", "Europe/Atlantis"),
     ],
 )
@@ -45,3 +45,14 @@ def test_a_bad_term_is_named(tmp_path: Path, key: str, value: str, remedy: str) 
     assert remedy in message
     assert "\n" not in message
     assert len(message) < 400
+
+
+def test_a_formula_of_ten_megabytes_and_unknown_places_are_named() -> None:
+    given = {**TERMS, "resources": ("load-mill",), "formula": "1+" * 5_000_000 + "1", "bus": "mil", "payer_region": "x"}
+    terms = ContractTerms.model_validate(given)
+    with pytest.raises(ConfigurationError, match=r"formula: .* 10,000,001 characters; use at most 1,000$"):
+        terms.terms()
+    with pytest.raises(ConfigurationError, match=r"bus: .* no resource at bus mil.*mill"):
+        terms.check_places(["mill"], ["coast"])
+    with pytest.raises(ConfigurationError, match="payer_region: there is no region x"):
+        terms.check_places(["mil"], ["coast"])

@@ -2,13 +2,18 @@
 
 from __future__ import annotations
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from coordinator.economy.origin import CLAIM, ORIGIN, TRANSFER, Certificates, Claim, Transfer
+from coordinator.economy import matching
+from coordinator.economy.origin import CLAIM, REISSUE, TRANSFER, Certificates, Claim, Reissue, Transfer
+from coordinator.interval.chain.region_records import Resource
 from coordinator.interval.statements.schedules import Bill, Metered
 from coordinator.interval.statements.topics import Interval, Step, Topic
-from tests.coordinator.economy.economy_support import HOUR_S, Region, hour
+from coordinator.ledger.errors import BooksBroken
+from tests.coordinator.economy.economy_support import HOUR_S, Region, history_of, hour, objections
+from tests.coordinator.economy.test_connections import connect
 from tests.coordinator.ledger.support import MILLION
 
 FIRST = hour(1)
@@ -23,7 +28,7 @@ def market(**options: int) -> Region:
 
 
 def books(region: Region) -> Certificates:
-    ORIGIN.check(region.chain.state.view)  # type: ignore[misc]
+    assert not objections(history_of(region.chain))
     return Certificates.of(region.chain.state.view)
 
 
@@ -91,5 +96,48 @@ def test_unclaimed_certificates_expire_when_no_reading_can_change_them() -> None
         region.bill(hour(number), MILLION, MILLION)
     found = books(region)
     assert (FIRST, "unit") not in found.held("alice")
-    assert found.totals.expired_wh >= 8 * MILLION
-    assert found.totals.issued_wh == 11 * MILLION
+    assert found.totals(FIRST).expired_wh == found.totals(FIRST).issued_wh == 8 * MILLION
+
+
+def test_a_store_reissues_only_its_claims_less_losses() -> None:
+    def reissue(number: int, energy_wh: int, signer: str = "bob") -> str:
+        return region.chain.block((REISSUE, Reissue(hour(number), "load", FIRST, energy_wh).encode()), signer=signer)[0]
+
+    region = market()
+    for number in (2, 3):
+        region.clear(hour(number))
+        region.bill(hour(number), -3 * MILLION, 0)
+    assert not any(connect(region, "load", Resource("1", "bob", "battery"), ("bob", "carol")))
+    assert reissue(2, 1) == "not_stored"
+    assert transfer(region, "alice", "bob", 5 * MILLION) == claim(region, "bob", 5 * MILLION) == ""
+    assert reissue(2, 1, "alice") == "not_owner"
+    assert [reissue(2, 3 * MILLION + 1), reissue(2, 3 * MILLION)] == ["not_stored", ""], "it injected 3 MWh"
+    assert [reissue(3, MILLION + 1), reissue(3, MILLION), reissue(3, 1)] == ["not_stored", "", "not_stored"], (
+        "20 % lost"
+    )
+    region.bill(hour(2), -MILLION, 0, version=2)
+    assert books(region).held("bob") == {(hour(2), "load"): MILLION, (hour(3), "load"): 950_000}
+    assert not matching.in_month(books(region).records, "bob", 0).claimed_wh, "stored energy would count twice"
+
+
+def test_the_score_counts_no_surplus_of_one_hour_for_another() -> None:
+    region = market()
+    assert transfer(region, "alice", "bob", 6 * MILLION) == claim(region, "bob", 6 * MILLION) == ""
+    region.clear(hour(2))
+    region.bill(hour(2), 4 * MILLION, 0)
+    assert matching.in_month(books(region).records, "bob", 0) == matching.Matched(12 * MILLION, 6 * MILLION)
+    region.bill(FIRST, MILLION, 8 * MILLION, version=2)
+    assert matching.in_month(books(region).records, "bob", 0) == matching.Matched(5 * MILLION, MILLION)
+
+
+def test_certificates_cannot_move_to_another_owner_or_hour_unnoticed() -> None:
+    history = history_of(market().chain)
+    records = Certificates.of(history.view).records
+    ((key, value),) = records.items(b"held/")
+    records.delete(key)
+    records.put(key.replace(b"alice", b"bob"), value)
+    assert objections(history) == ["unit of alice", "unit of bob"]
+    records.delete(key.replace(b"alice", b"bob"))
+    records.put(key.replace(FIRST.encode(), hour(2).encode()), value)
+    with pytest.raises(BooksBroken, match="interval at 3600 s"):
+        objections(history)

@@ -6,6 +6,7 @@ from zoneinfo import ZoneInfo
 
 import pytest
 
+from coordinator.economy.prices import Prices
 from coordinator.economy.templates import TEMPLATES
 from coordinator.economy.terms import PPM, Terms, facts, offsets_of, payment
 from coordinator.interval.chain.region_records import Position
@@ -41,7 +42,9 @@ def pays(
         name, "payer", "payee", names, *times, template.formula, given, template.covers_ppm, baseline_days=days
     )
     terms.check()
-    return payment(terms, NOON, dict(zip(names, (own, *others), strict=True)), mean_price, baseline_wh, month_wh)
+    return payment(
+        terms, NOON, dict(zip(names, (own, *others), strict=True)), Prices(mean_price), {}, baseline_wh, month_wh
+    )
 
 
 def test_a_tariff_refunds_the_market_s_bill() -> None:
@@ -112,8 +115,21 @@ def test_local_time_is_right_when_clocks_change(zone: str) -> None:
     terms = Terms("x", "a", "b", ("own",), begins, ends, "hour", offsets=offsets_of(zone, begins, ends))
     assert len(terms.offsets) <= 3
     for start_s in range(begins, ends, 5 * 900):
-        found = facts(terms, Interval(start_s, 900), {}, 0)
+        found = facts(terms, Interval(start_s, 900), {}, Prices(0), {})
         local = datetime.fromtimestamp(start_s, ZoneInfo(zone))
         assert (found["month"], found["day"], found["hour"], found["minute"]) == (
             local.month, local.day, local.hour, local.minute)  # fmt: skip
     assert PPM
+
+
+def test_neighbours_trade_only_energy_that_one_injects_and_the_other_uses() -> None:
+    # The strike is 30/MWh above the market, which is 0.03 for each kWh.
+    for used_wh, paid in ((2_000, 60_000), (5_000, 90_000), (-1_000, 0)):
+        assert pays("peer_to_peer", position(3_000, 40 * MILLION), position(-used_wh, 40 * MILLION)) == paid
+
+
+def test_a_plant_is_shared_in_fixed_parts_or_by_preference() -> None:
+    # The plant injects 8 kWh, and each shared kWh costs 0.03 more than on the market.
+    plant, small, large = (position(energy_wh, 40 * MILLION) for energy_wh in (8_000, -1_000, -5_000))
+    assert [pays("community_fixed", member, plant) for member in (small, large)] == [30_000, 60_000]
+    assert [pays("community_ranked", large, plant, *[large] * ahead) for ahead in range(3)] == [150_000, 90_000, 0]

@@ -131,11 +131,11 @@ class IntervalNet:
         modules: tuple[Module, ...] = (CORE, ESCROW_REGION, INTERVAL_REGION)
         sections: dict[str, dict[str, object]] = {"escrow_region": escrow, "interval_region": own}
         agreed = tuple(terms for terms in self.contracts if terms.resources[0] in self.resources[number])
-        if agreed:
+        if self.contracts:
             modules += (CONTRACTS, ORIGIN)
             rules = {"grace_s": 3600, "payments_per_block": 100}
-            sections["contracts"] = {**rules, "agreed": [Contracts(agreed).encode().hex()]}
-            sections["origin"] = {"kinds": ["hydro", "wind"], "reserve_ppm": 0}
+            sections["contracts"] = {**rules, "agreed": [Contracts(agreed).encode().hex()] if agreed else []}
+            sections["origin"] = {"kinds": ["hydro", "wind"], "reserve_ppm": 0, "loss_ppm": 0}
         return IntervalChain(modules=modules, name=name, sections=sections, real=self.real, parameters=self.parameters)
 
     def tie_ends(self) -> list[tuple[str, int, int]]:

@@ -1,0 +1,121 @@
+"""Checks of contracts, certificates of origin and shipments.
+
+The amounts are computed again from the bills and transactions in the blocks, and compared with the chain's state.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
+
+from actors.results.checks.contract_rules import Settled, due_micro, funded_micro
+from actors.results.checks.verdict import Check
+from actors.results.region_history import RegionHistory
+from coordinator.economy.contracts import RegionContracts
+from coordinator.economy.origin import Certificates, Claim, Reissue, Transfer
+from coordinator.economy.terms import RENT
+from coordinator.interval.chain.region import RegionIntervals
+from coordinator.interval.statements.shipments import Cargo, Shipment
+from coordinator.interval.statements.topics import Interval
+
+_History = Mapping[Interval, Settled]
+_Shipped = Sequence[tuple[str, Shipment]]
+_Place = tuple[Interval, str]
+_Miss = tuple[_Place, int]
+_PPM = 10**6
+
+
+def check_contracts(check: Check, region: RegionHistory, history: _History) -> None:
+    """Check that each contract has paid the amount that follows from its terms, the bills and the schedules."""
+    contracts, books = RegionContracts.of(region.view), RegionIntervals.of(region.view)
+    known = contracts.all()
+    for interval in history:
+        # The chain forgets old payments, and may not have made the latest ones yet.
+        if not history[interval].billed or contracts.is_due(interval) or books.is_settled(interval):
+            continue
+        terms = {number: one.terms for number, one in known.items() if one.is_in_force(interval)}
+        due = {
+            number: due_micro(one, region, history, interval, contracts.events(one)) for number, one in terms.items()
+        }
+        due |= funded_micro({number: due[number] for number in due if terms[number].payer == RENT}, region, interval)
+        paid = contracts.paid(interval)
+        for number, amount in due.items():
+            check.add_deviation(abs(amount - paid.get(number, 0)), interval, region.name, terms[number].name)
+
+
+def check_deliveries(check: Check, region: RegionHistory, shipped: _Shipped) -> None:
+    """Check that a region has received only shipments that others sent to it, or its own ones back."""
+    known = Counter(replace(one, region=sender) for sender, one in shipped if one.region == region.name)
+    own = [one for sender, one in shipped if sender == region.name]
+    known.update(one for one in own if one.cargo is Cargo.MONEY)
+    known.update(replace(one, cargo=Cargo.REFUSED) for one in own if one.cargo is Cargo.CLAIM)
+    for one, count in Counter(region.delivered).items():
+        element = f"shipment for {one.party}"
+        check.add_condition(count <= known[one], one.interval, region.name, element, "the hub did not forward it")
+
+
+def check_certificates(check: Check, region: RegionHistory, history: _History, shipped: _Shipped) -> None:
+    """Check the issue, the holders and the claims of all certificates that have not expired."""
+    books = RegionIntervals.of(region.view)
+    imported = [one for sender, one in shipped if sender == region.name and one.cargo is Cargo.CLAIMED]
+    for (interval, name), miss_wh in (*_issued(region, history), *_held(region), *_claimed(region, imported)):
+        if not books.is_settled(interval):
+            check.add_deviation(abs(miss_wh), interval, region.name, name)
+
+
+def _issued(region: RegionHistory, history: _History) -> Iterator[_Miss]:
+    """Renewable units have certificates for their metered injection, and stores at most for their reissues."""
+    certificates, reissued_wh = Certificates.of(region.view), Counter[_Place]()
+    for _, use in region.certificate_uses:
+        reissued_wh[use.interval, use.resource] += use.energy_wh if isinstance(use, Reissue) else 0
+    issued_wh = {place: lot.issued_wh for place, lot in certificates.lots().items()}
+    kinds = certificates.rules.kinds
+    for interval, settled in history.items():
+        for name, row in settled.billed.items():
+            place, injected_wh = (interval, name), 0 if row.substituted else max(0, row.energy_wh)
+            if region.resources[name].kind in kinds:
+                yield place, issued_wh.pop(place, 0) - injected_wh
+            elif place in issued_wh:
+                yield place, max(0, issued_wh.pop(place) - min(injected_wh, reissued_wh[place]))
+    yield from issued_wh.items()
+
+
+def _held(region: RegionHistory) -> Iterator[_Miss]:
+    """Each owner holds the certificates that it got, less those that it has sold or claimed."""
+    certificates, left_wh = Certificates.of(region.view), Counter[tuple[Interval, str, str]]()
+    for (interval, unit), lot in certificates.lots().items():
+        left_wh[interval, unit, lot.owner] += lot.issued_wh + lot.short_wh - lot.reserve_wh
+    for signer, use in region.certificate_uses:
+        left_wh[use.interval, use.resource, signer] -= 0 if isinstance(use, Reissue) else use.energy_wh
+        if isinstance(use, Transfer):
+            left_wh[use.interval, use.resource, use.to] += use.energy_wh
+    for one in region.delivered:
+        if one.cargo is Cargo.REFUSED:
+            left_wh[one.interval, one.resource, one.party] += one.amount
+    for interval, unit, owner, energy_wh in certificates.holdings():
+        left_wh[interval, unit, owner] -= energy_wh
+    return (((interval, f"{unit} of {owner}"), miss_wh) for (interval, unit, owner), miss_wh in left_wh.items())
+
+
+def _claimed(region: RegionHistory, imported: Sequence[Shipment]) -> Iterator[_Miss]:
+    """Claims stay within the metered use and the scheduled import, and reissues within the claims less losses."""
+    claimed_wh, reissued_wh, imported_wh = Counter[_Place](), Counter[_Place](), Counter[Interval]()
+    for _, use in region.certificate_uses:
+        if isinstance(use, Claim) and use.region in ("", region.name):
+            claimed_wh[use.interval, use.meter] += use.energy_wh
+        elif isinstance(use, Reissue):
+            reissued_wh[use.charged, use.resource] += use.energy_wh
+    for one in imported:
+        claimed_wh[one.interval, one.meter] += one.amount
+        imported_wh[one.interval] += one.amount
+    for (interval, meter), energy_wh in claimed_wh.items():
+        rows = (row for bill in region.bills_of(interval) for row in bill.rows if row.resource == meter)
+        used_wh = max((-row.energy_wh for row in rows if not row.substituted), default=0)
+        yield (interval, f"claims for {meter}"), max(0, energy_wh - used_wh)
+    kept_ppm = _PPM - Certificates.of(region.view).rules.loss_ppm
+    for place, energy_wh in reissued_wh.items():
+        yield place, max(0, energy_wh - claimed_wh[place] * kept_ppm // _PPM)
+    for interval, energy_wh in imported_wh.items():
+        import_w = -sum(row.power_w for row in region.schedules[interval].schedule.rows)
+        yield (interval, "claims from other regions"), max(0, energy_wh - import_w * interval.duration_s // 3600)

@@ -1,0 +1,68 @@
+"""The matching score: the share of an owner's use that certificates of the same interval cover.
+
+Single entries have the whole score, so that `gridaccord prove` can show it without showing any meter.
+
+Key                         entry
+matched/<interval><owner>   Matched, as long as the interval's certificates exist
+month/<month><owner>        Matched: the sums of a month in UTC, for two years
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from itertools import islice, takewhile
+
+from coordinator.economy.terms import LAST_S, month_of
+from coordinator.interval.statements.topics import Interval
+from coordinator.ledger.formats.codec import Int128, Record
+from coordinator.ledger.machine.view import Records
+
+MATCHED, _MONTH = b"matched/", b"month/"
+_MONTHS_KEPT, _FORGOTTEN_MAX = 24, 1000
+
+
+@dataclass(frozen=True, slots=True)
+class Matched(Record):
+    """The energy that an owner withdrew, and the energy that it has claimed for this. Storage does not count."""
+
+    used_wh: Int128 = 0
+    claimed_wh: Int128 = 0
+
+    @property
+    def matched_wh(self) -> int:
+        """The claims that count. A corrected meter can show less than was claimed."""
+        return min(self.used_wh, self.claimed_wh)
+
+
+def in_interval(records: Records, owner: str, interval: Interval) -> Matched:
+    """Return an owner's energy in an interval."""
+    return records.find(MATCHED + interval.encode() + owner.encode(), Matched) or Matched()
+
+
+def in_month(records: Records, owner: str, at_s: int) -> Matched:
+    """Return an owner's energy in the month that contains a time."""
+    return records.find(_month(at_s) + owner.encode(), Matched) or Matched()
+
+
+def count(records: Records, owner: str, interval: Interval, *, used_wh: int | None = None, more_wh: int = 0) -> None:
+    """Replace an owner's use in an interval, or add to its claims."""
+    before = in_interval(records, owner, interval)
+    after = Matched(before.used_wh if used_wh is None else used_wh, before.claimed_wh + more_wh)
+    if after == before:
+        return
+    month = in_month(records, owner, interval.start_s)
+    total_wh, matched_wh = month.used_wh - before.used_wh, month.claimed_wh - before.matched_wh
+    month = Matched(total_wh + after.used_wh, matched_wh + after.matched_wh)
+    records.put(MATCHED + interval.encode() + owner.encode(), after.encode())
+    records.put(_month(interval.start_s) + owner.encode(), month.encode())
+
+
+def forget(records: Records, final_s: int) -> None:
+    """Delete some sums of old months. Bills can no longer change intervals before `final_s`."""
+    first, keys = _month(final_s, _MONTHS_KEPT), (key for key, _ in records.items(_MONTH))
+    for key in islice(takewhile(lambda key: key < first, keys), _FORGOTTEN_MAX):
+        records.delete(key)
+
+
+def _month(at_s: int, back: int = 0) -> bytes:
+    return _MONTH + (month_of((), min(at_s, LAST_S)) - back).to_bytes(4, "big")

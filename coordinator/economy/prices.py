@@ -1,0 +1,72 @@
+"""The prices and the congestion rent of an interval. They follow from its schedule, so no bill corrects them."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping
+from dataclasses import dataclass
+
+from coordinator.escrow.protocol.netting import WATT_SECONDS_PER_MWH
+from coordinator.interval.chain.region import RegionIntervals
+from coordinator.interval.chain.region_records import Position
+from coordinator.interval.statements.topics import Interval
+from coordinator.ledger.formats.codec import Height, Int64, Int128, Record, Uint32
+from coordinator.market.fixed_point import PRICE_BITS
+
+_DAY_S = 86_400
+
+
+@dataclass(frozen=True, slots=True)
+class Mark(Record):
+    """The price at which forwards are valued in the interval at `start_s`, in micro-units per MWh.
+
+    It is the mean of the region's mean prices on the last earlier day (UTC) with schedules. On the first day, it is the
+    first mean price. `total` adds up the mean prices of the `count` intervals of the present day.
+    """
+
+    start_s: Height = 0
+    price: Int64 = 0
+    total: Int128 = 0
+    count: Uint32 = 0
+
+    def following(self, start_s: int, mean: int) -> Mark:
+        """Return the mark of the next interval, which has this mean price."""
+        if self.count and start_s // _DAY_S == self.start_s // _DAY_S:
+            return Mark(start_s, self.price, self.total + mean, self.count + 1)
+        return Mark(start_s, self.total // self.count if self.count else mean, mean, 1)
+
+
+@dataclass(frozen=True, slots=True)
+class Prices(Record):
+    """The region's mean price in micro-units per MWh, and the marks of this interval and of the one before.
+
+    `rent` is the congestion rent, and `wanted` the sum that transmission rights would get in full, in micro-units.
+    """
+
+    mean: Int64
+    mark: Int64 = 0
+    earlier: Mark | None = None
+    rent: Int128 = 0
+    wanted: Int128 = 0
+
+    def funded(self, amount: int) -> int:
+        """Return the payment of a right. If the rent is too small, all rights lose the same share."""
+        return amount * self.rent // self.wanted if amount > 0 and self.wanted > self.rent else amount
+
+
+def mean_price(rows: Collection[Position]) -> int:
+    """Return the mean price of the region, weighted by scheduled demand, in micro-units per MWh."""
+    demand_w = [max(0, -row.power_w) for row in rows]
+    weights = demand_w if any(demand_w) else [1] * len(rows)
+    total = sum(weight * row.price for weight, row in zip(weights, rows, strict=True))
+    return total // (sum(weights) or 1) >> PRICE_BITS
+
+
+def bus_prices(books: RegionIntervals, positions: Mapping[str, Position]) -> dict[str, int]:
+    """Return the price at each bus where a resource has a schedule, in micro-units per MWh."""
+    return {found.bus: row.price >> PRICE_BITS for name, row in positions.items() if (found := books.resource(name))}
+
+
+def congestion_rent(interval: Interval, rows: Collection[Position], transfer: int) -> int:
+    """Return the surplus of a schedule in micro-units. The region receives `transfer` from the other regions."""
+    worth = sum(row.power_w * row.price for row in rows) * interval.duration_s
+    return max(0, transfer + -worth // (WATT_SECONDS_PER_MWH << PRICE_BITS))

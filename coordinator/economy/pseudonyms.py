@@ -1,0 +1,51 @@
+"""Changes a participant's pseudonym. Its money, credit, debts, defaults and score go to the new one.
+
+Both keys accept the agreement `new_pseudonym`. Bills and contracts that name the old pseudonym then use the account of
+the new one. Only those who read the region's chain see that the two belong together.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from coordinator.interval.chain.region import RegionIntervals, pay, release_owed
+from coordinator.ledger.errors import Rejected
+from coordinator.ledger.formats.codec import Record
+from coordinator.ledger.machine import accounts, registry
+from coordinator.ledger.machine.view import Context, View
+
+NEW_PSEUDONYM = "new_pseudonym"
+DEFAULTS = "defaults"
+"""The counter of the contracts that a participant has not paid in time."""
+
+
+@dataclass(frozen=True, slots=True)
+class NewPseudonym(Record):
+    """The content of the agreement `new_pseudonym`."""
+
+    old: str
+    new: str
+
+
+def change_pseudonym(context: Context, content: bytes) -> None:
+    """Carry out the agreement."""
+    wanted, books, view = NewPseudonym.decode(content), RegionIntervals(context), context.view
+    for name in (wanted.old, wanted.new):
+        found = registry.participant_of(view, name) if name in context.parties else None
+        if found is None or found.frozen:
+            raise Rejected("not_party", f"{name[:60]!r} must be a party of the agreement, and must not be frozen")
+    owed = release_owed(books, wanted.old)
+    books.scores.hand_over(wanted.old, wanted.new)
+    registry.set_successor(view, wanted.old, wanted.new)
+    registry.count(view, wanted.new, DEFAULTS, registry.reputation(view, wanted.old, DEFAULTS))
+    _move_account(view, books.parameters.asset, wanted.old, wanted.new)
+    pay(books, wanted.new, owed)
+
+
+def _move_account(view: View, asset: str, old: str, new: str) -> None:
+    before = accounts.account(view, old, asset)
+    accounts.set_credit_limit(view, asset, new, accounts.account(view, new, asset).credit_limit + before.credit_limit)
+    if before.balance:
+        payer, payee = (old, new) if before.balance > 0 else (new, old)
+        accounts.transfer(view, asset, payer, payee, abs(before.balance))
+    accounts.set_credit_limit(view, asset, old, 0)

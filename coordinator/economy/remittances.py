@@ -1,0 +1,115 @@
+"""Moves the money of contracts between the region of the meter and the region where a party keeps its money.
+
+A contract always pays on the chain of its meter. The chain adds up the payments of each party from another region.
+After the interval it ships a gain to that region, or asks that region for a loss. The party must allow such debits
+there. Shipped money passes through the neutral accounts, which the hub nets once per interval.
+
+Transaction   allow_debits   lets another region take money from the signer's account, up to a sum
+Event         remitted       the sum that the neutral account received for shipments
+
+Key                            entry
+abroad/<region> 0x00 <party>   the gain of a party since its last shipment, in micro-units
+allowed/<region> 0x00 <party>  the sum that this region may still debit
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+from itertools import islice
+
+from coordinator.escrow.ledger.money import money, money_key, set_sum
+from coordinator.escrow.protocol.types import NEUTRAL, RegionName
+from coordinator.interval.chain.region import RegionIntervals, pay
+from coordinator.interval.statements.shipments import Batch, Cargo, Shipment
+from coordinator.ledger.errors import Rejected
+from coordinator.ledger.formats.codec import INT64_MAX, Int64, Int128, Record
+from coordinator.ledger.machine import accounts
+from coordinator.ledger.machine.registry import participant_of
+from coordinator.ledger.machine.view import Context, Records
+
+ALLOW, REMITTED_EVENT = "allow_debits", "remitted"
+_ABROAD, _ALLOWED = b"abroad/", b"allowed/"
+
+
+@dataclass(frozen=True, slots=True)
+class Allowance(Record):
+    """The content of `allow_debits`: the sum of all further debits in micro-units. 0 withdraws the permission."""
+
+    region: RegionName
+    amount: Int64
+
+
+@dataclass(frozen=True, slots=True)
+class Remitted(Record):
+    """The event `remitted`, in micro-units. The amount is negative if the neutral account paid."""
+
+    amount: Int128
+
+
+def allow(records: Records, party: str, allowance: Allowance) -> None:
+    """Let a region debit a party's account."""
+    if allowance.amount < 0:
+        raise Rejected("bad_amount", f"the amount is {allowance.amount}; it must be 0 or more")
+    set_sum(records, money_key(_ALLOWED, allowance.region.encode(), party), allowance.amount)
+
+
+def on_allow(context: Context, content: bytes) -> None:
+    """Carry out `allow_debits`."""
+    allow(context.records, context.signer, Allowance.decode(content))
+
+
+def count(records: Records, region: str, party: str, gain: int) -> None:
+    """Add to the next shipment of a party, if it keeps its money in another region."""
+    if region:
+        key = money_key(_ABROAD, region.encode(), party)
+        set_sum(records, key, money(records, key) + gain)
+
+
+def ship(context: Context, most: int) -> None:
+    """Ship the gains and ask for the losses of at most this number of parties."""
+    books, received = RegionIntervals(context), 0
+    for key, _ in islice(context.records.items(_ABROAD), most):
+        region, _, party = key[len(_ABROAD) :].decode().rpartition("\0")
+        gain, gate = money(context.records, key), books.gate
+        assert gate is not None, "a contract has paid, so a gate has closed"
+        request = Shipment(Cargo.DEBIT, region, party, min(abs(gain), INT64_MAX), gate)
+        if gain > 0:
+            received += _send_money(books, request, gain)
+        else:
+            books.shipments.send(request)
+        context.records.delete(key)
+    _report(context, received)
+
+
+def on_delivered(context: Context, payload: bytes) -> None:
+    """Pay out the money that has arrived, and answer debits as far as they are allowed."""
+    books, received = RegionIntervals(context), 0
+    for shipment in Batch.decode(payload).shipments:
+        if shipment.cargo is Cargo.MONEY:
+            pay(books, shipment.party, shipment.amount)
+            received -= shipment.amount
+        elif shipment.cargo is Cargo.DEBIT:
+            key = money_key(_ALLOWED, shipment.region.encode(), shipment.party)
+            allowed = money(context.records, key)
+            sent = _send_money(books, shipment, allowed)
+            set_sum(context.records, key, allowed - sent)
+            received += sent
+    _report(context, received)
+
+
+def _send_money(books: RegionIntervals, request: Shipment, most: int) -> int:
+    """Ship as much as the party's account has left after its unpaid bills, and return this amount."""
+    view, asset, neutral = books.context.view, books.parameters.asset, NEUTRAL.decode()
+    free = accounts.available(view, request.party, asset) + min(0, books.owed(request.party))
+    amount = min(request.amount, most, free, INT64_MAX - accounts.balance(view, neutral, asset))
+    party = participant_of(view, request.party)
+    if amount <= 0 or party is None or party.frozen:
+        return 0
+    accounts.transfer(view, asset, request.party, neutral, amount)
+    books.shipments.send(replace(request, cargo=Cargo.MONEY, amount=amount))
+    return amount
+
+
+def _report(context: Context, received: int) -> None:
+    if received:
+        context.emit(REMITTED_EVENT, Remitted(received).encode())

@@ -1,0 +1,80 @@
+"""Forwards shipments between regions, and nets their money at the end of each interval.
+
+The hub forwards money only if the sender's collateral covers it. The netting books one amount for each region on its
+collateral account, and the region settles this balance as `hub_claims` describes.
+
+Key                      entry
+shipments/<number>/...   the channel to the region with this number
+shipped/<region>         the money that a region received less the money that it sent, since the last netting
+"""
+
+from __future__ import annotations
+
+import hashlib
+from dataclasses import replace
+
+from coordinator.escrow.ledger.money import money, set_sum
+from coordinator.escrow.protocol.admission import exposure
+from coordinator.escrow.protocol.errors import InvalidSettlement
+from coordinator.escrow.protocol.hub_record import open_netting
+from coordinator.escrow.protocol.records import HubTransition, Reservation
+from coordinator.escrow.protocol.renetting import collateral_account
+from coordinator.escrow.protocol.types import AMOUNT_MAX, HUB, LEGS_MAX, Leg
+from coordinator.interval.chain.hub_books import HubIntervals
+from coordinator.interval.statements.shipments import Cargo, Channel
+from coordinator.interval.statements.topics import Interval
+
+_SHIPPED = b"shipped/"
+_UNNETTED = hashlib.sha256(b"gridaccord/v1/escrow/shipments\x00").digest()
+"""Collateral is reserved under this nonce until the next netting."""
+_SENT_MAX = AMOUNT_MAX // (4 * LEGS_MAX)
+"""The most money that a region sends between two nettings, so that the sum of all regions fits int64."""
+_RETURNED = {Cargo.MONEY: Cargo.MONEY, Cargo.CLAIM: Cargo.REFUSED}
+
+
+def channel(books: HubIntervals, number: int) -> Channel:
+    """Return the hub's end of the channel to a region."""
+    return Channel(books.records, b"shipments/%d/" % number)
+
+
+def shipments_nonce(interval: Interval) -> bytes:
+    """Return the nonce of the netting at the end of an interval."""
+    return hashlib.sha256(_UNNETTED + interval.encode()).digest()
+
+
+def forward(books: HubIntervals, number: int, message: bytes) -> None:
+    """Forward a region's batch. Money and certificates go back if they cannot reach their destination."""
+    regions, asset, escrow = books.parameters.regions, books.parameters.asset, books.escrow
+    sender = regions[number]
+    sent = escrow.reserved(_UNNETTED, sender, asset)
+    most = min(_SENT_MAX, sent + max(0, escrow.limit(sender, asset) - exposure(escrow, sender, asset)))
+    for shipment in channel(books, number).receive(message):
+        amount = shipment.amount if shipment.cargo is Cargo.MONEY else 0
+        if shipment.region in regions and shipment.region != sender and sent + amount <= most:
+            channel(books, regions.index(shipment.region)).send(replace(shipment, region=sender))
+            _count(books, sender, -amount)
+            _count(books, shipment.region, amount)
+            sent += amount
+        elif shipment.cargo in _RETURNED:
+            channel(books, number).send(replace(shipment, cargo=_RETURNED[shipment.cargo]))
+    escrow.apply(HubTransition(reserved=(Reservation(_UNNETTED, sender, asset, sent),)))
+
+
+def _count(books: HubIntervals, region: str, amount: int) -> None:
+    key = _SHIPPED + region.encode()
+    set_sum(books.records, key, money(books.records, key) + amount)
+
+
+def net(books: HubIntervals, interval: Interval) -> None:
+    """Settle the money of all shipments. If too many settlements are not closed, it waits for the next interval."""
+    records, escrow, asset = books.records, books.escrow, books.parameters.asset
+    sums = {key[len(_SHIPPED) :].decode(): money(records, key) for key, _ in records.items(_SHIPPED)}
+    legs = tuple(Leg(HUB, collateral_account(region), asset, amount) for region, amount in sums.items())
+    if legs:
+        try:
+            escrow.apply(open_netting(escrow, shipments_nonce(interval), legs, books.now.height))
+        except InvalidSettlement:
+            return
+    for region, amount in sums.items():
+        _count(books, region, -amount)
+    escrow.apply(HubTransition(released=(_UNNETTED,)))

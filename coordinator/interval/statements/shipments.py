@@ -1,0 +1,139 @@
+"""Shipments: money of contracts and certificates of origin on their way from one region to another.
+
+A region and the hub each keep a queue of numbered shipments for the other. The region's validators read both chains,
+and copy each queue to the other chain with a SHIPMENTS statement. So each shipment arrives once, and in its order.
+
+Key                     entry
+<prefix>counts          Counts
+<prefix>queue/<number>  Shipment, until the other chain has confirmed it
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+from enum import IntEnum
+from itertools import islice
+from typing import Annotated
+
+from coordinator.consensus.errors import DecodeError
+from coordinator.escrow.protocol.types import RegionName
+from coordinator.interval.statements.topics import Interval, Step, Topic
+from coordinator.ledger.errors import Rejected
+from coordinator.ledger.formats.codec import Height, Int64, Record, Size
+from coordinator.ledger.formats.records import checked_name
+from coordinator.ledger.machine.view import Records
+
+BATCH_MAX = 128
+_COUNTS, _QUEUE = b"counts", b"queue/"
+
+
+class Cargo(IntEnum):
+    """The kinds of shipments."""
+
+    MONEY = 1
+    DEBIT = 2
+    """A request to send money from the party's account."""
+    CLAIM = 3
+    """Certificates for a meter of the party. They stay in escrow until the reply, CLAIMED or REFUSED."""
+    CLAIMED = 4
+    REFUSED = 5
+
+
+@dataclass(frozen=True, slots=True)
+class Shipment(Record):
+    """Micro-units or watt-hours of a participant that has the same name in both regions.
+
+    `region` is the destination on the way to the hub, and the sender after it. Certificates are those of the unit
+    `resource` in the `interval`, and cover the withdrawal of `meter`.
+    """
+
+    cargo: Cargo
+    region: RegionName
+    party: str
+    amount: Int64
+    interval: Interval
+    resource: str = ""
+    meter: str = ""
+
+    def check(self) -> None:
+        """Raise DecodeError for an amount or a name that the destination could not store."""
+        if self.amount <= 0:
+            raise DecodeError(f"a shipment has the amount {self.amount}; it must be positive")
+        try:
+            for name in (self.party, *filter(None, (self.resource, self.meter))):
+                checked_name(name)
+        except Rejected as error:
+            raise DecodeError(error.detail) from None
+
+
+@dataclass(frozen=True, slots=True)
+class Batch(Record):
+    """SHIPMENTS: a chain's shipments from the number `first` on, and how many it has `received` from the other one."""
+
+    first: Height
+    received: Height
+    shipments: Annotated[tuple[Shipment, ...], Size(0, BATCH_MAX)]
+
+    @property
+    def topic(self) -> Topic:
+        """The topic of its statement. A batch belongs to no market interval, so its numbers identify it."""
+        return Topic(Interval(self.first + len(self.shipments), 1), Step.SHIPMENTS, 0, self.received % 2**32)
+
+
+@dataclass(frozen=True, slots=True)
+class Counts(Record):
+    """Numbers of shipments since genesis. The other chain has `confirmed` some of those that were `sent`."""
+
+    sent: Height = 0
+    confirmed: Height = 0
+    received: Height = 0
+
+
+@dataclass(frozen=True, slots=True)
+class Channel:
+    """One chain's end of the connection between a region and the hub."""
+
+    records: Records
+    prefix: bytes = b"shipments/"
+
+    @property
+    def counts(self) -> Counts:
+        return self.records.find(self.prefix + _COUNTS, Counts) or Counts()
+
+    @property
+    def waiting(self) -> int:
+        """The number of shipments that the other chain has not confirmed."""
+        return self.counts.sent - self.counts.confirmed
+
+    def send(self, shipment: Shipment) -> None:
+        """Add a shipment to the queue. Raises DecodeError if the other chain could not read it."""
+        counts = self.counts
+        self.records.put(self._key(counts.sent), Shipment.decode(shipment.encode()).encode())
+        self.records.put(self.prefix + _COUNTS, replace(counts, sent=counts.sent + 1).encode())
+
+    def due(self, other: Channel) -> dict[Topic, bytes]:
+        """Return the statement that the other end needs, if it lacks shipments or confirmations."""
+        own, theirs = self.counts, other.counts
+        is_outdated = theirs.received < own.confirmed or own.sent < theirs.received or own.received < theirs.confirmed
+        if is_outdated or (own.sent, own.received) == (theirs.received, theirs.confirmed):
+            return {}
+        queue = self.records.items(self.prefix + _QUEUE, self._key(theirs.received - 1) if theirs.received else None)
+        shipments = tuple(Shipment.decode(value) for _, value in islice(queue, BATCH_MAX))
+        batch = Batch(theirs.received, min(own.received, theirs.confirmed + BATCH_MAX), shipments)
+        return {batch.topic: batch.encode()}
+
+    def receive(self, message: bytes) -> tuple[Shipment, ...]:
+        """Return the shipments of the next batch, and delete those that it confirms. Raises Rejected."""
+        batch, counts = Batch.decode(message), self.counts
+        if batch.first != counts.received or batch.received < counts.confirmed:
+            raise Rejected("again", f"shipment {counts.received} is next, and {counts.confirmed} are confirmed")
+        if batch.received > min(counts.sent, counts.confirmed + BATCH_MAX):
+            raise Rejected("malformed", f"confirm only shipments that were sent, at most {BATCH_MAX} at once")
+        for number in range(counts.confirmed, batch.received):
+            self.records.delete(self._key(number))
+        after = Counts(counts.sent, batch.received, counts.received + len(batch.shipments))
+        self.records.put(self.prefix + _COUNTS, after.encode())
+        return batch.shipments
+
+    def _key(self, number: int) -> bytes:
+        return self.prefix + _QUEUE + number.to_bytes(8, "big")

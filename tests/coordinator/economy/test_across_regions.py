@@ -1,0 +1,123 @@
+"""Money of contracts and certificates between regions, on a hub and three regions in memory."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+
+from coordinator.economy.origin import CLAIM, Certificates, Claim
+from coordinator.economy.remittances import ALLOW, Allowance
+from coordinator.economy.terms import Contracts, Terms
+from coordinator.interval.chain.hub_shipments import channel
+from coordinator.interval.chain.region import OFFERS, RegionIntervals
+from coordinator.interval.statements.schedules import Bill, Curve, Metered, Offers, Schedule, Scheduled
+from coordinator.interval.statements.shipments import BATCH_MAX, Batch, Cargo, Shipment
+from coordinator.interval.statements.topics import Amount, Step, Topic
+from coordinator.ledger.machine.accounts import balance
+from tests.coordinator.economy.economy_support import MODULES, Region, history_of, objections
+from tests.coordinator.interval.interval_chain import COLLATERAL, IntervalChain
+from tests.coordinator.interval.test_interval_hub import HOUR, NAMES, Net
+
+FEE = Terms("fee", "bob", "carol", ("unit-A",), 3600, 7200, "700", payer_region="B", payee_region="C")
+
+
+class Economy(Net):
+    """Alice's unit in A injects 1,000 Wh. Her meter in B withdraws 800 Wh, but only 600 Wh were scheduled."""
+
+    def __init__(self, terms: Terms = FEE) -> None:
+        self.terms, self.shipped = terms, list[tuple[str, Shipment]]()
+        super().__init__()
+        for name, power_w, energy_wh in (("A", 1000, 1000), ("B", -600, -800), ("C", -400, -100)):
+            unit = f"unit-{name}"
+            self.regions[name].block((OFFERS, Offers(HOUR, ((unit, Curve(power_w, ())),)).encode()), signer="alice")
+            self.state(name, Topic(HOUR, Step.GATE), b"")
+            self.state(name, Topic(HOUR, Step.SCHEDULE, 0, 1), Schedule(0, (Scheduled(unit, power_w, 0),)).encode())
+            self.state(name, Topic(HOUR, Step.METERED, 0, 1), Bill(1, (Metered(unit, energy_wh),)).encode())
+
+    def _region(self, name: str, section: dict[str, object]) -> IntervalChain:
+        agreed = [Contracts((self.terms,)).encode().hex()] if name == "A" else []
+        sections = {**Region().chain.sections, **super()._region(name, section).sections}
+        sections["contracts"] = {"grace_s": 3600, "payments_per_block": 9, "agreed": agreed}
+        return IntervalChain(modules=MODULES, name=name, sections=sections)
+
+    def ship(self) -> None:
+        """Make all statements about shipments. Somebody replays each of them."""
+        for number, name in [*enumerate(NAMES)] * 6:
+            region = self.regions[name]
+            own = RegionIntervals.of(region.state.view).shipments
+            for topic, message in own.due(channel(self.books, number)).items():
+                assert self.relay(name, topic, message) == ""
+                self.relay(name, topic, message)
+                self.shipped += [(name, one) for one in Batch.decode(message).shipments]
+            for topic, message in channel(self.books, number).due(own).items():
+                assert region.block(*[region.statement(topic, message)] * 2)[0] == ""
+        for number, region in enumerate(self.regions.values()):
+            assert RegionIntervals.of(region.state.view).shipments.waiting == channel(self.books, number).waiting == 0
+            assert not objections(history_of(region), self.shipped)
+
+    def balances(self, owner: str) -> list[int]:
+        return [balance(region.state.view, owner, "EUR") for region in self.regions.values()]
+
+    def claim(self, region: str, energy_wh: int, times: int = 1) -> set[str]:
+        content = Claim(HOUR, "unit-A", f"unit-{region}", energy_wh, region).encode()
+        return {*self.regions["A"].block(*[(CLAIM, content)] * times, signer="alice")}
+
+    def certificates(self) -> tuple[int, int, int]:
+        """Return the energy that is held, escrowed and claimed in A."""
+        books = Certificates.of(self.regions["A"].state.view)
+        assert not objections(history_of(self.regions["A"]), self.shipped)
+        return sum(books.held("alice").values()), books.escrowed_wh(HOUR), books.totals(HOUR).claimed_wh
+
+
+@pytest.mark.parametrize(("allowed", "debited"), [(1000, 700), (200, 200), (0, 0)])
+def test_the_money_of_a_contract_crosses_with_the_netting(allowed: int, debited: int) -> None:
+    net = Economy()
+    assert net.regions["B"].block((ALLOW, Allowance("A", allowed).encode()), signer="bob") == [""]
+    net.ship()
+    assert (net.balances("bob"), net.balances("carol")) == ([debited - 700, -debited, 0], [0, 0, 700])
+    net.say(Step.COMMIT)
+    net.to_decision()
+    net.agree(0, 0, 0)
+    net.say(Step.SCHEDULE, message=b"", number=1)
+    for name, amount in zip(NAMES, (debited - 700, -debited, 700), strict=True):
+        if amount:
+            net.state(name, Topic(HOUR, Step.REPAY), Amount(amount).encode())
+            assert net.relay(name, Topic(HOUR, Step.REPAY), Amount(amount).encode()) == ""
+            net.settle()
+    assert net.balances("neutral") == [net.books.escrow.coupling_exposure(name, "EUR") for name in NAMES] == [0, 0, 0]
+
+
+@pytest.mark.parametrize("terms", [replace(FEE, payee_region="X"), replace(FEE, formula=str(3 * COLLATERAL + 1))])
+def test_money_without_a_destination_or_collateral_comes_back(terms: Terms) -> None:
+    net = Economy(terms)
+    net.ship()
+    assert (net.balances("carol"), net.balances("neutral")) == ([int(terms.formula), 0, 0], [0, 0, 0])
+
+
+def test_claims_across_regions_stay_within_the_import_and_the_use() -> None:
+    net = Economy()
+    assert net.claim("B", 5, BATCH_MAX + 2) == net.claim("C", 101) == net.claim("X", 199) == {""}
+    assert (net.certificates(), net.claim("C", 1)) == ((0, 950, 0), {"not_held"})
+    net.ship()
+    assert net.certificates() == (350, 0, 600)
+    assert Certificates.of(net.regions["B"].state.view).used_wh(HOUR, "unit-B") == 600
+    assert "shipment for alice" in objections(history_of(net.regions["B"])), "without the hub's record it is forged"
+
+
+def test_a_third_region_cannot_release_an_escrow() -> None:
+    net = Economy()
+    net.claim("B", 500)
+    forged = Batch(0, 0, (Shipment(Cargo.REFUSED, "A", "alice", 500, HOUR, "unit-A", "unit-B"),))
+    assert net.relay("C", forged.topic, forged.encode()) == ""
+    ((topic, message),) = channel(net.books, 0).due(RegionIntervals.of(net.regions["A"].state.view).shipments).items()
+    net.state("A", topic, message)
+    assert Certificates.of(net.regions["A"].state.view).escrowed_wh(HOUR) == 500
+
+
+def test_an_escrow_hides_no_certificates_from_a_correction() -> None:
+    net = Economy()
+    net.claim("X", 950)
+    net.state("A", Topic(HOUR, Step.METERED, 0, 2), Bill(1, (Metered("unit-A", 300),)).encode())
+    net.ship()
+    assert net.certificates() == (300, 0, 0)
