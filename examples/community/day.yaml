@@ -1,4 +1,4 @@
-# Two hundred households of a village and a town: an energy community, a tariff, and an event. It takes a few minutes.
+# Two hundred households of a village and a town: an energy community, contracts, and an event. It takes a few minutes.
 name: Village and town
 case: grid
 seed: 1
@@ -23,6 +23,18 @@ contracts:
     covers_percent: 100
     formula: billed + withdrawn_wh * price_per_mwh / 1000000
     values: {price_per_mwh: 110000000}
+  # A company of the town buys the wind of the village. Its money crosses between the regions in each interval.
+  - name: wind for the town
+    payer: charlie
+    payer_region: town
+    payee: alpha
+    resources: [unit-mast]
+    begins: 2030-01-01T00:00:00+00:00
+    ends: 2031-01-01T00:00:00+00:00
+    covers_percent: 100
+    bus: bridge
+    formula: injected_wh * (strike - bus_price) / 1000000
+    values: {strike: 70000000}
 events:
   # On the second evening, the grid's operator pays the homes of the town to use less than on the first.
   - {caller: alpha, households: ash, interval: 10, premium_per_mwh: 100}

@@ -21,6 +21,7 @@ from coordinator.escrow.protocol.records import HubTransition, Reservation
 from coordinator.escrow.protocol.renetting import collateral_account
 from coordinator.escrow.protocol.types import AMOUNT_MAX, HUB, LEGS_MAX, Leg
 from coordinator.interval.chain.hub_books import HubIntervals
+from coordinator.interval.chain.hub_exchange import collateral
 from coordinator.interval.statements.shipments import Cargo, Channel
 from coordinator.interval.statements.topics import Interval
 
@@ -47,7 +48,9 @@ def forward(books: HubIntervals, number: int, message: bytes) -> None:
     regions, asset, escrow = books.parameters.regions, books.parameters.asset, books.escrow
     sender = regions[number]
     sent = escrow.reserved(_UNNETTED, sender, asset)
-    most = min(_SENT_MAX, sent + max(0, escrow.limit(sender, asset) - exposure(escrow, sender, asset)))
+    free = escrow.limit(sender, asset) - exposure(escrow, sender, asset)
+    # The next interval needs collateral too, and the region needs the amount once more to settle its balance.
+    most = min(_SENT_MAX, sent + max(0, free - sent - books.parameters.collateral - collateral(books)) // 2)
     for shipment in channel(books, number).receive(message):
         amount = shipment.amount if shipment.cargo is Cargo.MONEY else 0
         if shipment.region in regions and shipment.region != sender and sent + amount <= most:

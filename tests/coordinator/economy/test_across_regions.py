@@ -88,7 +88,7 @@ def test_the_money_of_a_contract_crosses_with_the_netting(allowed: int, debited:
     assert net.balances("neutral") == [net.books.escrow.coupling_exposure(name, "EUR") for name in NAMES] == [0, 0, 0]
 
 
-@pytest.mark.parametrize("terms", [replace(FEE, payee_region="X"), replace(FEE, formula=str(3 * COLLATERAL + 1))])
+@pytest.mark.parametrize("terms", [replace(FEE, payee_region="X"), replace(FEE, formula=str(COLLATERAL + 1))])
 def test_money_without_a_destination_or_collateral_comes_back(terms: Terms) -> None:
     net = Economy(terms)
     net.ship()

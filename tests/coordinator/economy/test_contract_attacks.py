@@ -247,6 +247,7 @@ def test_whatever_happens_the_chain_goes_on_and_no_money_is_lost(
         elif accounts.available(region.chain.state.view, "alice", "EUR") >= amount * MILLION:
             region.give("carol", amount * MILLION)
         check_books(region.chain.state.tree)
+        region.chain.machine.check_modules(region.chain.state.tree)
     for _ in range(8):
         hours += 1
         region.clear(hour(hours))
