@@ -51,7 +51,7 @@ def test_households_give_up_demand_at_lower_prices_in_an_event(market: ScenarioM
 def test_each_household_has_its_contracts(scenario: Scenario, market: ScenarioMarket) -> None:
     terms = agreed(scenario, market)
     sides = {(one.name, one.payer, one.payee) for one in terms}
-    assert len(terms) == len(sides) == 140 + 60 + 140
+    assert len(terms) == len(sides) == 140 + 1 + 60 + 140
     assert ("tariff of the town", "ash-007", "bravo") in sides
     member = next(one for one in terms if one.payer == "oak-036")
     assert member.payee == "village-green"
