@@ -15,12 +15,12 @@ chains:
     role: region
     assets: [{name: EUR, issuer: alpha}]
     accounts: [{owner: alpha, asset: EUR, credit_limit: 1000000000000}]
-    limits: {EUR: 1000000000000}
+    limits: {EUR: 10000000000000}
   - name: valley
     role: region
     assets: [{name: EUR, issuer: alpha}]
     accounts: [{owner: beta, asset: EUR, credit_limit: 1000000000000}]
-    limits: {EUR: 1000000000000}
+    limits: {EUR: 10000000000000}
 intervals:
   grid: ../five_buses/grid
   opens: 2030-01-01T00:00:00+00:00
