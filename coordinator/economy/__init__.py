@@ -9,6 +9,7 @@ volumes      the energy of a meter since the start of the month
 remittances  the money of parties from other regions
 pseudonyms   a participant's change to another pseudonym
 matching     the share of an owner's use that certificates of origin cover
+sites        the carriers at the buses and converters of a region
 origin       the ledger module for certificates of origin
 contracts    the ledger module that begins, pays and ends contracts
 """

@@ -15,6 +15,9 @@ held/<interval><owner> 0x00 <resource>    what an owner holds of a lot, in 8 byt
 used/<interval><resource>                 the withdrawal of a meter that is covered by claims, in 8 bytes
 spent/<interval><resource>                the part of a store's claims that it has reissued or lost, in 8 bytes
 escrow/<interval><digest>                 certificates that wait for the reply of another region, in 8 bytes
+import/<interval><carrier>                the scheduled net import of a carrier, in 8 bytes
+imported/<interval><carrier>              the claims from other regions for it, in 8 bytes
+site/<name>                               see `sites`
 matched/, month/                          see `matching`
 
 A claim for a meter in another region puts the certificates into escrow. That region accepts claims up to its scheduled
@@ -34,6 +37,7 @@ from dataclasses import dataclass, replace
 from typing import Annotated
 
 from coordinator.economy import matching
+from coordinator.economy.sites import Site, site_of, write_sites
 from coordinator.escrow.protocol.netting import WATT_SECONDS_PER_WH
 from coordinator.escrow.protocol.types import REGION_BYTES_MAX
 from coordinator.interval.chain.region import BILLED_EVENT, DELIVERED_EVENT, Billed, RegionIntervals
@@ -51,11 +55,12 @@ from coordinator.ledger.machine.view import Context, Records, View
 
 NAME = "origin"
 TRANSFER, CLAIM, REISSUE = "transfer_origin", "claim_origin", "reissue_origin"
-STORAGE = ("battery", "storage")
+STORAGE = ("battery", "tank", "storage")
 """The kinds of resources that store energy instead of using it."""
 PPM = 1_000_000
 _RULES, _TOTALS, _LOT, _HELD, _USED = b"rules", b"totals/", b"lot/", b"held/", b"used/"
 _SPENT, _ESCROW = b"spent/", b"escrow/"
+_IMPORT, _IMPORTED = b"import/", b"imported/"
 _DAY_S = 86_400
 _WAITING_MAX = 1024
 """Claims are refused while so many shipments wait, so that they cannot delay the money of contracts for long."""
@@ -212,6 +217,11 @@ def _kind(books: RegionIntervals, resource: str) -> str:
     return "" if found is None else found.kind
 
 
+def _site(context: Context, resource: str) -> Site:
+    found = RegionIntervals(context).resource(resource)
+    return Site() if found is None else site_of(context.records, found.bus)
+
+
 def _measured_wh(position: Position) -> int:
     """Return the injection that readings show. An estimate earns no certificates, and cannot use any."""
     return 0 if position.substituted else position.metered_wh
@@ -226,12 +236,14 @@ def _on_billed(context: Context, payload: bytes) -> None:
     rules, interval, used_wh = Certificates(records).rules, billed.interval, Counter[str]()
     if not rules.kinds or books.is_settled(interval):
         return
-    positions = books.positions(interval)
+    positions, import_w = books.positions(interval), Counter[str]()
     for name, position in positions.items():
         kind, key = _kind(books, name), interval.encode() + name.encode()
-        injected_wh = max(0, _measured_wh(position))
+        site = _site(context, name)
+        import_w.subtract(site.by_carrier(position.power_w))
+        injected_wh = max(0, site.injected(_measured_wh(position)))
         if kind not in STORAGE:
-            used_wh[position.owner] += max(0, -position.metered_wh)
+            used_wh[position.owner] += max(0, -site.injected(position.metered_wh))
         if position.version != billed.version:
             continue
         if kind in rules.kinds:
@@ -240,7 +252,11 @@ def _on_billed(context: Context, payload: bytes) -> None:
             _correct(records, key, lot, min(lot.issued_wh, injected_wh), rules)
     for owner, energy_wh in used_wh.items():
         matching.count(records, owner, interval, used_wh=energy_wh)
-    import_wh = max(0, -sum(one.power_w for one in positions.values())) * interval.duration_s // WATT_SECONDS_PER_WH
+    import_wh = 0
+    for carrier, power_w in import_w.items():
+        energy_wh = max(0, power_w) * interval.duration_s // WATT_SECONDS_PER_WH
+        _set(records, _IMPORT + interval.encode() + carrier.encode(), energy_wh)
+        import_wh += energy_wh
     _add_to_totals(records, interval, import_wh=import_wh - Certificates(records).totals(interval).import_wh)
     if billed.version == 1:
         _expire(records, interval.start_s - reading_rules(context.view).late_limit_s)
@@ -274,7 +290,7 @@ def _unclaimed_wh(prefix: bytes, value: bytes) -> int:
 
 def _expire(records: Records, final_s: int) -> None:
     """Forget the intervals that ended before this time, because their readings are too late to count."""
-    for prefix in (_LOT, _HELD, _ESCROW, _USED, _SPENT, matching.MATCHED, _TOTALS):
+    for prefix in (_LOT, _HELD, _ESCROW, _USED, _SPENT, _IMPORT, _IMPORTED, matching.MATCHED, _TOTALS):
         for key, value in records.items(prefix):
             interval = Interval.of_key(key[len(prefix) :])
             if interval.end_s + (_DAY_S if prefix == _TOTALS else 0) >= final_s:
@@ -299,8 +315,9 @@ def _on_transfer(context: Context, content: bytes) -> None:
 def _on_claim(context: Context, content: bytes) -> None:
     claim, books = Claim.decode(content), RegionIntervals(context)
     lot = claim.interval.encode() + claim.resource.encode()
+    carrier = _site(context, claim.resource).carrier
     if claim.region in ("", books.escrow.region):
-        _cover(context, context.signer, claim.interval, claim.meter, claim.energy_wh)
+        _cover(context, context.signer, claim.interval, claim.meter, claim.energy_wh, carrier)
         _take(context, lot, claim.energy_wh)
         _add_to_totals(context.records, claim.interval, claimed_wh=claim.energy_wh)
         return
@@ -308,7 +325,7 @@ def _on_claim(context: Context, content: bytes) -> None:
         raise Rejected("too_many", f"{_WAITING_MAX} shipments wait for the hub; claim again later")
     _take(context, lot, claim.energy_wh)
     about = (claim.energy_wh, claim.interval, claim.resource, checked_name(claim.meter))
-    shipment = Shipment(Cargo.CLAIM, claim.region, context.signer, *about)
+    shipment = Shipment(Cargo.CLAIM, claim.region, context.signer, *about, carrier=carrier)
     _add(context.records, _escrow(shipment), claim.energy_wh)
     books.shipments.send(shipment)
 
@@ -321,9 +338,12 @@ def _own_position(context: Context, owner: str, interval: Interval, meter: str) 
     return position
 
 
-def _cover(context: Context, owner: str, interval: Interval, meter: str, energy_wh: int) -> None:
+def _cover(context: Context, owner: str, interval: Interval, meter: str, energy_wh: int, carrier: str) -> None:
     """Count a claim for a meter. Raises Rejected before it writes anything."""
-    withdrawn_wh = max(0, -_measured_wh(_own_position(context, owner, interval, meter)))
+    position, site = _own_position(context, owner, interval, meter), _site(context, meter)
+    if site.carrier != carrier:
+        raise Rejected("other_carrier", f"{meter} withdraws {site.carrier}; claim certificates of that carrier")
+    withdrawn_wh = max(0, -site.injected(_measured_wh(position)))
     left_wh = withdrawn_wh - Certificates(context.records).used_wh(interval, meter)
     if not 0 < energy_wh <= left_wh:
         raise Rejected("claimed", f"the readings of {meter} leave {max(0, left_wh)} Wh to claim, not {energy_wh} Wh")
@@ -337,7 +357,7 @@ def _on_reissue(context: Context, content: bytes) -> None:
     name, rules = wanted.resource, books.rules
     then, now = (_own_position(context, context.signer, at, name) for at in (wanted.charged, wanted.interval))
     kind, key = _kind(RegionIntervals(context), name), wanted.interval.encode() + name.encode()
-    if kind not in STORAGE or wanted.charged >= wanted.interval:
+    if kind not in STORAGE or _site(context, name).converts or wanted.charged >= wanted.interval:
         raise Rejected("not_stored", f"{name} must be a battery or other storage, and `charged` an earlier interval")
     lot = records.find(_LOT + key, Lot) or Lot(now.owner, kind)
     spent, kept_ppm = _SPENT + wanted.charged.encode() + name.encode(), PPM - rules.loss_ppm
@@ -383,14 +403,15 @@ def _on_delivered(context: Context, payload: bytes) -> None:
 
 def _import(context: Context, claim: Shipment) -> Cargo:
     """Count a claim from another region if the import and the meter allow it. Return the reply."""
-    totals = Certificates(context.records).totals(claim.interval)
-    if totals.imported_wh + claim.amount > totals.import_wh:
+    records, key = context.records, claim.interval.encode() + _site(context, claim.meter).carrier.encode()
+    if _number(records.get(_IMPORTED + key)) + claim.amount > _number(records.get(_IMPORT + key)):
         return Cargo.REFUSED
     try:
-        _cover(context, claim.party, claim.interval, claim.meter, claim.amount)
+        _cover(context, claim.party, claim.interval, claim.meter, claim.amount, claim.carrier)
     except Rejected:
         return Cargo.REFUSED
     _add_to_totals(context.records, claim.interval, imported_wh=claim.amount)
+    _add(records, _IMPORTED + key, claim.amount)
     return Cargo.CLAIMED
 
 
@@ -410,6 +431,7 @@ def _genesis(context: Context, section: Mapping[str, object]) -> None:
     if not isinstance(kinds, list) or not all(isinstance(kind, str) for kind in kinds):
         raise GenesisError(f"{NAME}: `kinds` must be a list of kinds of resources, such as wind")
     reserve_ppm, loss_ppm = (number_of(section, key, NAME, least=0, most=PPM) for key in ("reserve_ppm", "loss_ppm"))
+    write_sites(context.records, section.get("sites", {}))
     context.records.put(_RULES, Rules(tuple(kinds), reserve_ppm, loss_ppm).encode())
 
 

@@ -22,6 +22,7 @@ from coordinator.ledger.errors import Rejected
 from coordinator.ledger.formats.codec import Height, Int64, Record, Size
 from coordinator.ledger.formats.records import checked_name
 from coordinator.ledger.machine.view import Records
+from topology.grid import ELECTRICITY
 
 BATCH_MAX = 128
 _COUNTS, _QUEUE = b"counts", b"queue/"
@@ -54,6 +55,7 @@ class Shipment(Record):
     interval: Interval
     resource: str = ""
     meter: str = ""
+    carrier: Annotated[str, Size(0, 256)] = ELECTRICITY
 
     def check(self) -> None:
         """Raise DecodeError for an amount or a name that the destination could not store."""

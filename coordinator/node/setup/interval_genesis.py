@@ -50,6 +50,7 @@ import numpy as np
 from pydantic import AwareDatetime, Field
 
 from coordinator.economy import contracts, origin
+from coordinator.economy.sites import sites_section
 from coordinator.economy.terms import CONTRACTS_MAX, Contracts
 from coordinator.interval.chain import hub_books, recovery, region, sealing
 from coordinator.interval.statements.schedules import RESOURCE_MAX_W
@@ -228,6 +229,7 @@ class CutGrid:
             origin.NAME: {
                 "kinds": list(settings.renewable_kinds),
                 "reserve_ppm": _RESERVE_PPM,
+                "sites": sites_section(self.cut.regions[self.names.index(name)].network),
                 "loss_ppm": settings.storage_loss_percent * 10_000,
             },
         }

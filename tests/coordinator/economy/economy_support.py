@@ -49,11 +49,12 @@ class Region:
     payments_per_block: int = 1000
     grace_s: int = 2 * HOUR_S
     late_limit_s: int = 45 * 86_400
+    sites: dict[str, str] = field(default_factory=dict)
     chain: IntervalChain = field(init=False)
 
     def __post_init__(self) -> None:
         rules = {"grace_s": self.grace_s, "payments_per_block": self.payments_per_block}
-        origin = {"kinds": ["wind"], "reserve_ppm": 50_000, "loss_ppm": 200_000}
+        origin = {"kinds": ["wind"], "reserve_ppm": 50_000, "loss_ppm": 200_000, "sites": self.sites}
         sections = {**region(operator="carol", horizon=1000).sections, "contracts": rules, "origin": origin}
         sections["recovery"] = {"threshold": 2**62}
         limits = {"late_limit_s": str(self.late_limit_s)}

@@ -1,0 +1,75 @@
+"""The carriers at the sites of a region. Certificates of origin count only for the carrier that a unit has injected.
+
+Genesis lists all converters, and all buses with another carrier than electricity.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from dataclasses import dataclass
+from typing import Annotated
+
+from coordinator.consensus.errors import DecodeError
+from coordinator.ledger.errors import GenesisError
+from coordinator.ledger.formats.codec import Int64, Record, Size
+from coordinator.ledger.machine.view import Records
+from topology.dc import DcNetwork
+from topology.grid import ELECTRICITY, INSIDE
+from topology.units import RATIO_BITS
+
+_SITE, _ONE = b"site/", 1 << RATIO_BITS
+
+
+@dataclass(frozen=True, slots=True)
+class Share(Record):
+    """The energy that a carrier gets for each Wh at a site, in 2**-24."""
+
+    carrier: str
+    ratio: Int64
+
+
+@dataclass(frozen=True, slots=True)
+class Site(Record):
+    """A bus with its carrier, or a converter with the carrier that it draws and its shares of all carriers."""
+
+    carrier: str = ELECTRICITY
+    converts: Annotated[tuple[Share, ...], Size(0, 64)] = ()
+
+    def by_carrier(self, amount: int) -> dict[str, int]:
+        """Return the injection into each carrier for the power or energy of a resource here."""
+        return {one.carrier: amount * one.ratio // _ONE for one in self.converts} or {self.carrier: amount}
+
+    def injected(self, amount: int) -> int:
+        """Return the injection into the site's own carrier. A converter only withdraws, whatever its meter shows."""
+        if not self.converts:
+            return amount
+        return 0 if self.carrier == INSIDE else min(0, self.by_carrier(amount).get(self.carrier, 0))
+
+
+def site_of(records: Records, name: str) -> Site:
+    """Return the entry of a bus or converter."""
+    return records.find(_SITE + name.encode(), Site) or Site()
+
+
+def sites_section(network: DcNetwork) -> dict[str, str]:
+    """Return the sites of a region's network as genesis lists them."""
+    sites, ends = dict(zip(network.bus_ids, map(Site, network.carriers), strict=True)), network.conversions
+    for number, name in enumerate(ends.ids):
+        own, ratios = ends.converter == number, Counter[str]()
+        for bus, ratio in zip(ends.bus[own].tolist(), ends.ratio[own].tolist(), strict=True):
+            ratios[network.carriers[bus]] += ratio
+        drawn = network.carriers[ends.bus[own & (ends.ratio < 0)][0]]
+        sites[name] = Site(drawn, tuple(Share(*one) for one in ratios.items()))
+    return {name: site.encode().hex() for name, site in sites.items() if site != Site()}
+
+
+def write_sites(records: Records, section: object) -> None:
+    """Store the sites that genesis lists. Raises GenesisError."""
+    problem = "`sites` must give an encoded site for each name; let `gridaccord init` write the document"
+    if not isinstance(section, dict):
+        raise GenesisError(problem)
+    try:
+        for name, text in sorted(section.items()):
+            records.put(_SITE + name.encode(), Site.decode(bytes.fromhex(text)).encode())
+    except (TypeError, ValueError, DecodeError):
+        raise GenesisError(problem) from None

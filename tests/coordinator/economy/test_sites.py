@@ -1,0 +1,49 @@
+"""Certificates of origin count only for their own carrier, also at converters and across regions."""
+
+from __future__ import annotations
+
+import pytest
+
+from coordinator.economy.sites import sites_section
+from coordinator.interval.statements.shipments import Batch, Cargo, Shipment
+from tests.coordinator.economy.economy_support import Region
+from tests.coordinator.economy.test_origin import FIRST, books, claim, transfer
+from tests.coordinator.ledger.support import MILLION
+from topology.dc import build_dc_network
+from topology.grid import Bus, Converter, Grid, Output
+
+HEAT = Bus("1", carrier="heat")
+
+
+def billed(buses: tuple[Bus, ...], converters: tuple[Converter, ...] = ()) -> Region:
+    """Return a region with Bob's load at the site 1, and Alice's unit at the site 2. Both meters show 8 MWh."""
+    region = Region(sites=sites_section(build_dc_network(Grid("A", 100.0, buses, (), converters=converters))))
+    region.clear(FIRST)
+    region.bill(FIRST, 8 * MILLION, 8 * MILLION)
+    return region
+
+
+@pytest.mark.parametrize(("carrier", "code"), [("heat", ""), ("electricity", "other_carrier")])
+def test_heat_is_covered_by_renewable_heat_only(carrier: str, code: str) -> None:
+    region = billed((HEAT, Bus("2", carrier=carrier)))
+    assert transfer(region, "alice", "bob", MILLION) == ""
+    assert claim(region, "bob", MILLION) == code
+
+
+def test_a_converter_earns_no_certificates_and_claims_those_of_its_input_up_to_the_import() -> None:
+    """A boiler turns 8 MWh of imported gas into 6 MWh of heat, and the region imports 2 MWh of heat."""
+    region = billed((HEAT, Bus("g", carrier="gas")), (Converter("2", "g", (Output("1", 0.75),)),))
+    assert books(region).held("alice") == {}
+    claims = [
+        ("bob", "load", "heat", 3, 0),
+        ("bob", "load", "gas", 1, 0),
+        ("bob", "load", "heat", 2, 2),
+        ("bob", "load", "heat", 1, 2),
+        ("alice", "unit", "heat", 1, 0),
+        ("alice", "unit", "gas", 8, 8),
+    ]
+    for number, (party, meter, carrier, claimed_mwh, covered_mwh) in enumerate(claims):
+        shipment = Shipment(Cargo.CLAIM, "B", party, claimed_mwh * MILLION, FIRST, "far", meter, carrier=carrier)
+        batch = Batch(number, 0, (shipment,))
+        assert region.state(batch.topic, batch.encode()) == ""
+        assert books(region).used_wh(FIRST, meter) == covered_mwh * MILLION
