@@ -36,8 +36,10 @@ from itertools import chain, groupby, islice, takewhile
 from coordinator.consensus.errors import DecodeError
 from coordinator.economy import baseline, remittances, volumes
 from coordinator.economy.formula import FormulaError
+from coordinator.economy.origin import Certificates
 from coordinator.economy.prices import Mark, Prices, bus_prices, congestion_rent, mean_price
 from coordinator.economy.pseudonyms import DEFAULTS, NEW_PSEUDONYM, change_pseudonym
+from coordinator.economy.sites import Site, has_sites
 from coordinator.economy.terms import PPM, RENT, Contracts, MissingPrice, Terms, payment
 from coordinator.escrow.protocol.types import NEUTRAL
 from coordinator.interval.chain.recovery import RENT_EVENT
@@ -385,7 +387,7 @@ def _on_dispatch(context: Context, payload: bytes) -> None:
     for bus, price in at_buses.items():
         if any(records.items(_BUS + bus.encode() + b"\0")):
             records.put(key + bus.encode(), price.to_bytes(8, "big", signed=True))
-    mean, wanted = mean_price(positions.values()), 0
+    mean, wanted = mean_price(_electric(context, positions) or positions.values()), 0
     for right, _ in records.items(_RIGHT):
         found = records.find(_CONTRACT + right[len(_RIGHT) :], Contract)
         if found is not None and found.is_in_force(interval):
@@ -396,6 +398,14 @@ def _on_dispatch(context: Context, payload: bytes) -> None:
     rent = congestion_rent(interval, positions.values(), transfer)
     records.put(_MARK, mark.encode())
     records.put(key, Prices(mean, mark.price, earlier, rent, wanted).encode())
+
+
+def _electric(context: Context, positions: Mapping[str, Position]) -> list[Position]:
+    """Return the positions at buses with electricity. A mean over the prices of several carriers would mean nothing."""
+    books, sites = RegionIntervals(context), Certificates.of(context.view)
+    if not has_sites(sites.records):
+        return list(positions.values())
+    return [row for name, row in positions.items() if (one := books.resource(name)) and sites.site(one.bus) == Site()]
 
 
 def _on_billed(context: Context, payload: bytes) -> None:

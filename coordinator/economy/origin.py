@@ -37,7 +37,7 @@ from dataclasses import dataclass, replace
 from typing import Annotated
 
 from coordinator.economy import matching
-from coordinator.economy.sites import Site, site_of, write_sites
+from coordinator.economy.sites import Site, has_sites, site_of, write_sites
 from coordinator.escrow.protocol.netting import WATT_SECONDS_PER_WH
 from coordinator.escrow.protocol.types import REGION_BYTES_MAX
 from coordinator.interval.chain.region import BILLED_EVENT, DELIVERED_EVENT, Billed, RegionIntervals
@@ -158,6 +158,10 @@ class Certificates:
         """Return the sums of an interval."""
         return self.records.find(_TOTALS + interval.encode(), Totals) or Totals()
 
+    def site(self, name: str) -> Site:
+        """Return the carriers of a bus or converter."""
+        return site_of(self.records, name)
+
     def escrowed_wh(self, interval: Interval) -> int:
         """Return the certificates of an interval that wait for the reply of another region."""
         return sum(_number(value) for _, value in self.records.items(_ESCROW + interval.encode()))
@@ -236,10 +240,10 @@ def _on_billed(context: Context, payload: bytes) -> None:
     rules, interval, used_wh = Certificates(records).rules, billed.interval, Counter[str]()
     if not rules.kinds or books.is_settled(interval):
         return
-    positions, import_w = books.positions(interval), Counter[str]()
+    positions, import_w, is_mixed = books.positions(interval), Counter[str](), has_sites(records)
     for name, position in positions.items():
         kind, key = _kind(books, name), interval.encode() + name.encode()
-        site = _site(context, name)
+        site = _site(context, name) if is_mixed else Site()
         import_w.subtract(site.by_carrier(position.power_w))
         injected_wh = max(0, site.injected(_measured_wh(position)))
         if kind not in STORAGE:

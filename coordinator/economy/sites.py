@@ -51,6 +51,11 @@ def site_of(records: Records, name: str) -> Site:
     return records.find(_SITE + name.encode(), Site) or Site()
 
 
+def has_sites(records: Records) -> bool:
+    """Return whether a region has converters, or other carriers than electricity."""
+    return any(records.items(_SITE))
+
+
 def sites_section(network: DcNetwork) -> dict[str, str]:
     """Return the sites of a region's network as genesis lists them."""
     sites, ends = dict(zip(network.bus_ids, map(Site, network.carriers), strict=True)), network.conversions

@@ -15,6 +15,8 @@ from operator import add, and_, eq, ge, gt, le, lt, mul, ne, or_, sub
 
 from actors.results.checks.bill_rules import PRICES_PER_MICRO, credit_micro
 from actors.results.region_history import RegionHistory
+from coordinator.economy.origin import Certificates
+from coordinator.economy.sites import Site
 from coordinator.economy.terms import Terms
 from coordinator.interval.statements.schedules import Metered, Scheduled
 from coordinator.interval.statements.topics import Interval
@@ -110,11 +112,13 @@ def settled_intervals(region: RegionHistory) -> dict[Interval, Settled]:
     billed: dict[Interval, dict[str, Metered]] = {}
     for bill in region.bills:
         billed.setdefault(bill.interval, {}).update((row.resource, row) for row in bill.rows)
-    found = {}
+    found, sites = {}, Certificates.of(region.view)
+    electric = {name for name, one in region.resources.items() if sites.site(one.bus) == Site()}
     for interval, plan in region.schedules.items():
         scheduled = {row.resource: row for row in plan.schedule.rows}
-        demand_w = {name: -row.power_w for name, row in scheduled.items() if row.power_w < 0}
-        weights = demand_w or dict.fromkeys(scheduled, 1)
+        counted = {name: row for name, row in scheduled.items() if name in electric} or scheduled
+        demand_w = {name: -row.power_w for name, row in counted.items() if row.power_w < 0}
+        weights = demand_w or dict.fromkeys(counted, 1)
         worth = sum(weight * scheduled[name].price for name, weight in weights.items())
         mean_price = worth // (sum(weights.values()) or 1) // PRICES_PER_MICRO
         found[interval] = Settled(interval, scheduled, billed.get(interval, {}), mean_price)

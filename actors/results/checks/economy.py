@@ -14,6 +14,7 @@ from actors.results.checks.verdict import Check
 from actors.results.region_history import RegionHistory
 from coordinator.economy.contracts import RegionContracts
 from coordinator.economy.origin import Certificates, Claim, Reissue, Transfer
+from coordinator.economy.sites import Site
 from coordinator.economy.terms import RENT
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.statements.shipments import Cargo, Shipment
@@ -64,6 +65,10 @@ def check_certificates(check: Check, region: RegionHistory, history: _History, s
             check.add_deviation(abs(miss_wh), interval, region.name, name)
 
 
+def _site(region: RegionHistory, resource: str) -> Site:
+    return Certificates.of(region.view).site(region.resources[resource].bus)
+
+
 def _issued(region: RegionHistory, history: _History) -> Iterator[_Miss]:
     """Renewable units have certificates for their metered injection, and stores at most for their reissues."""
     certificates, reissued_wh = Certificates.of(region.view), Counter[_Place]()
@@ -75,7 +80,7 @@ def _issued(region: RegionHistory, history: _History) -> Iterator[_Miss]:
         for name, row in settled.billed.items():
             place, injected_wh = (interval, name), 0 if row.substituted else max(0, row.energy_wh)
             if region.resources[name].kind in kinds:
-                yield place, issued_wh.pop(place, 0) - injected_wh
+                yield place, issued_wh.pop(place, 0) - (0 if _site(region, name).converts else injected_wh)
             elif place in issued_wh:
                 yield place, max(0, issued_wh.pop(place) - min(injected_wh, reissued_wh[place]))
     yield from issued_wh.items()
@@ -100,7 +105,7 @@ def _held(region: RegionHistory) -> Iterator[_Miss]:
 
 def _claimed(region: RegionHistory, imported: Sequence[Shipment]) -> Iterator[_Miss]:
     """Claims stay within the metered use and the scheduled import, and reissues within the claims less losses."""
-    claimed_wh, reissued_wh, imported_wh = Counter[_Place](), Counter[_Place](), Counter[Interval]()
+    claimed_wh, reissued_wh, imported_wh = Counter[_Place](), Counter[_Place](), Counter[_Place]()
     for _, use in region.certificate_uses:
         if isinstance(use, Claim) and use.region in ("", region.name):
             claimed_wh[use.interval, use.meter] += use.energy_wh
@@ -108,14 +113,15 @@ def _claimed(region: RegionHistory, imported: Sequence[Shipment]) -> Iterator[_M
             reissued_wh[use.charged, use.resource] += use.energy_wh
     for one in imported:
         claimed_wh[one.interval, one.meter] += one.amount
-        imported_wh[one.interval] += one.amount
+        imported_wh[one.interval, one.carrier] += one.amount
     for (interval, meter), energy_wh in claimed_wh.items():
         rows = (row for bill in region.bills_of(interval) for row in bill.rows if row.resource == meter)
-        used_wh = max((-row.energy_wh for row in rows if not row.substituted), default=0)
+        used_wh = max((-_site(region, meter).injected(row.energy_wh) for row in rows if not row.substituted), default=0)
         yield (interval, f"claims for {meter}"), max(0, energy_wh - used_wh)
     kept_ppm = _PPM - Certificates.of(region.view).rules.loss_ppm
     for place, energy_wh in reissued_wh.items():
         yield place, max(0, energy_wh - claimed_wh[place] * kept_ppm // _PPM)
-    for interval, energy_wh in imported_wh.items():
-        import_w = -sum(row.power_w for row in region.schedules[interval].schedule.rows)
+    for (interval, carrier), energy_wh in imported_wh.items():
+        plans = region.schedules[interval].schedule.rows
+        import_w = -sum(_site(region, row.resource).by_carrier(row.power_w).get(carrier, 0) for row in plans)
         yield (interval, "claims from other regions"), max(0, energy_wh - import_w * interval.duration_s // 3600)

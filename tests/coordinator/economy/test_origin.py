@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import Any
+
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
@@ -19,7 +21,7 @@ from tests.coordinator.ledger.support import MILLION
 FIRST = hour(1)
 
 
-def market(**options: int) -> Region:
+def market(**options: Any) -> Region:
     """Return a region in which the wind park of Alice injected 8 MWh in the first hour, and Bob used them."""
     region = Region(**options)
     region.clear(FIRST)

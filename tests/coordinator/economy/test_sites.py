@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import pytest
 
+from actors.results.checks.contract_rules import settled_intervals
+from coordinator.economy.origin import Certificates
 from coordinator.economy.sites import sites_section
 from coordinator.interval.statements.shipments import Batch, Cargo, Shipment
-from tests.coordinator.economy.economy_support import Region
+from tests.coordinator.economy.economy_support import Region, history_of
 from tests.coordinator.economy.test_origin import FIRST, books, claim, transfer
 from tests.coordinator.ledger.support import MILLION
 from topology.dc import build_dc_network
@@ -46,4 +48,12 @@ def test_a_converter_earns_no_certificates_and_claims_those_of_its_input_up_to_t
         shipment = Shipment(Cargo.CLAIM, "B", party, claimed_mwh * MILLION, FIRST, "far", meter, carrier=carrier)
         batch = Batch(number, 0, (shipment,))
         assert region.state(batch.topic, batch.encode()) == ""
-        assert books(region).used_wh(FIRST, meter) == covered_mwh * MILLION
+        assert Certificates.of(region.chain.state.view).used_wh(FIRST, meter) == covered_mwh * MILLION
+
+
+def test_the_mean_price_is_that_of_electricity() -> None:
+    region = Region(sites=sites_section(build_dc_network(Grid("A", 100.0, (HEAT, Bus("2")), ()))))
+    region.clear(FIRST, 40 * MILLION, congestion=25 * MILLION)
+    prices = region.contracts.prices(FIRST)
+    assert prices is not None
+    assert prices.mean == settled_intervals(history_of(region.chain))[FIRST].mean_price == 40 * MILLION
