@@ -7,15 +7,17 @@ from __future__ import annotations
 
 from collections import Counter
 from dataclasses import dataclass
-from typing import Annotated
+from typing import TYPE_CHECKING, Annotated
 
 from coordinator.consensus.errors import DecodeError
 from coordinator.ledger.errors import GenesisError
 from coordinator.ledger.formats.codec import Int64, Record, Size
 from coordinator.ledger.machine.view import Records
-from topology.dc import DcNetwork
 from topology.grid import ELECTRICITY, INSIDE
 from topology.units import RATIO_BITS
+
+if TYPE_CHECKING:
+    from topology.dc import DcNetwork
 
 _SITE, _ONE = b"site/", 1 << RATIO_BITS
 
