@@ -2,16 +2,17 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from functools import cache
 
 import pytest
 
 from actors.fleet.bidders import Store as Bidder
 from actors.fleet.errors import FleetError
-from actors.fleet.plan import STORES, FleetPlan
-from actors.fleet.production import stored_price, unlimited_prices
+from actors.fleet.plan import STORES, FleetPlan, PlannedStore
+from actors.fleet.production import stored_price
 from actors.fleet.storage import check_store
-from actors.scenario.market import market_of
+from actors.scenario.market import ScenarioMarket, market_of
 from actors.scenario.scenario import read_scenario
 from actors.scenario.stores import HeatPump, Store, Vehicle
 from coordinator.interval.statements.topics import Interval
@@ -26,29 +27,27 @@ PAGE = (ROOT / "docs" / "guides" / "flexibility.md").read_text(encoding="utf-8")
 
 
 @cache
-def week() -> tuple[FleetPlan, tuple[int, ...]]:
-    """Return a plan with the forecasts of the example, and the prices without forecast errors."""
-    plans = market_of(EXAMPLE, read_case(EXAMPLE.case)).plans.values()
-    return next(iter(plans)), unlimited_prices([one for plan in plans for one in plan.resources])
+def week() -> ScenarioMarket:
+    return market_of(EXAMPLE, read_case(EXAMPLE.case))
 
 
-def cost_of_week(device: Store) -> float:
-    """Return what a device pays in the week of the example, less the value of the energy that its store gained."""
-    plan, prices = week()
-    store, paid = device.planned(plan.intervals), 0
-    bidder = Bidder(plan, store)
+def cost_of_week(plan: FleetPlan, store: PlannedStore, prices: Sequence[int]) -> float:
+    """Return what a device pays at these prices, less the value of the energy that its store gained."""
+    bidder, paid = Bidder(plan, store), 0
     for number, price in enumerate(prices):
         curve = bidder.offer(number)
         power_w = curve.fixed_w + sum(step.width_w for step in curve.steps if step.price_micro_per_mwh <= price)
         bidder.operate(number, power_w, 0)
         assert store.limits_in(number).least_wh <= bidder.stored_wh <= store.capacity_wh
-        paid -= power_w * price
+        paid -= power_w * (price - (store.fuel_micro_per_mwh or 0))
     return (paid - (bidder.stored_wh - store.stored_wh) * stored_price(prices, store)) / MILLION**2
 
 
 @pytest.mark.parametrize("device", EXAMPLE.stores.values(), ids=lambda device: device.resource)
 def test_planning_saves_in_a_week_what_the_guide_says(device: Store) -> None:
-    careless, planned = (cost_of_week(device.model_copy(update={"plans_ahead": plans})) for plans in (False, True))
+    plan, prices = week().plans[week().region_of_site[device.bus]], week().expected_prices()[device.resource]
+    stores = (device.model_copy(update={"plans_ahead": plans}).planned(plan.intervals) for plans in (False, True))
+    careless, planned = (cost_of_week(plan, store, prices) for store in stores)
     assert planned < careless
     assert f"| `{device.resource}` | {careless:,.0f} | {planned:,.0f} |" in PAGE
     assert device.resource.startswith(STORES)
