@@ -172,7 +172,7 @@ def measured(config: Config, folder: Path) -> Row:
 
 def _observe(run: Run) -> Observed:
     # Workers have only the product's packages, so the benchmark sends them the code of its functions.
-    ray.cloudpickle.register_pickle_by_value(benchmarks)  # type: ignore[attr-defined]
+    ray.cloudpickle.register_pickle_by_value(benchmarks)  # type: ignore[no-untyped-call]
     backend = RayBackend(run.scenario.cluster, run.folder.logs)
     observer = _Observer(run)
     with Events(run.folder.events, observer.on_event) as events:
