@@ -153,7 +153,7 @@ def _prices(books: RegionIntervals, terms: Terms, interval: Interval) -> tuple[P
 
 @commands.command()
 def propose(home: HomePath, file: TermsFile, chain: ChainName = "", address: Address = "") -> None:
-    """Propose contracts to the other parties. They begin when all have accepted, within 30 days."""
+    """Propose contracts to the other parties. All parties must accept within 30 days."""
     given, opened = read_settings(file, ContractFile).contracts, Home(home)
     contracts = tuple(one.terms() for one in given)
     name = _region(opened, chain)
@@ -190,7 +190,7 @@ def connect(
 ) -> None:
     """Propose to connect a resource to the grid, or to change its owner or limits. The grid's operator must agree.
 
-    A resource that exists already keeps everything that you do not give. With limits of 0 it is out of service.
+    If the resource exists already, omitted options keep their values. With limits of 0 it is out of service.
     """
     from topology.region_files import read_region  # needs libraries that take a second to load
 

@@ -194,7 +194,7 @@ def _warnings(case: Case, model: DcNetwork) -> Iterator[str]:
     grid = case.grid
     unequal = [name for at, name in enumerate(model.branch_ids) if model.flow_max_w[at] != -model.flow_min_w[at]]
     if unequal:
-        yield counted("branches with another limit in each direction, of which the lower one counts", unequal)
+        yield counted("branches with a different limit in each direction (the lower one is used)", unequal)
     elements: tuple[Branch | ControllableLink | Resource, ...] = (*grid.branches, *grid.links, *grid.resources)
     idle = [one.id for one in elements if not one.in_service]
     if idle:

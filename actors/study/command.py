@@ -54,7 +54,10 @@ Commitment = Annotated[
     ),
 ]
 Window = Annotated[
-    float, typer.Option(min=0.0, max=1e6, help="At first publish only offers this close to the last price, per MWh.")
+    float,
+    typer.Option(
+        min=0.0, max=1e6, help="At first, publish only offers within this distance of the last price (per MWh)."
+    ),
 ]
 RoundLimit = Annotated[int, typer.Option(min=1, help="Give up after this number of rounds.")]
 Seed = Annotated[int, typer.Option(help="Chooses among equally good prices.")]

@@ -107,7 +107,7 @@ class _Parser:
         if self._next:
             self._fail(f"{self._next!r} is not expected here")
         if max(accumulate((character == "(") - (character == ")") for character in whole)) > _OPERATIONS_MAX:
-            self._fail(f"more than {_OPERATIONS_MAX} operations contain each other; simplify the formula")
+            self._fail(f"more than {_OPERATIONS_MAX} levels of operations; simplify the formula")
         return whole
 
     def _read(self, formula: str) -> list[str]:

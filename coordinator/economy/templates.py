@@ -160,8 +160,8 @@ TEMPLATES: Mapping[str, Template] = {
         keys={"resources": "[load-101, roof-7, load-102]  # the member, the plant, and the members that come first"},
     ),
     "demand_response": Template(
-        "An event: a premium for each unit of energy that a customer uses less than on earlier days, up to the wanted"
-        " power. Who uses less already saves the market's price.",
+        "An event: a premium for each unit of energy that a customer saves compared with earlier days, up to the"
+        " wanted power. The customer also saves the market's price.",
         "whoever calls the event",
         "the customer",
         "withdrawn_wh >= baseline_wh ? 0 : (baseline_wh - withdrawn_wh < wanted_w * duration_s / 3600"
