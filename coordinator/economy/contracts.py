@@ -567,8 +567,8 @@ def _move(context: Context, contract: bytes, found: Contract, amount: int) -> Co
     owed = missing if due > 0 else -missing
     # A side gains only the money that it has really received.
     payer_gain, payee_gain = min(0, owed) - min(0, found.owed) - amount, amount - max(0, owed) + max(0, found.owed)
-    remittances.count(context.records, terms.payer_region, present_name(context.view, terms.payer), payer_gain)
-    remittances.count(context.records, terms.payee_region, present_name(context.view, terms.payee), payee_gain)
+    remittances.count(context.records, terms.payer_region, terms.payer, payer_gain)
+    remittances.count(context.records, terms.payee_region, terms.payee, payee_gain)
     is_older = owed * found.owed > 0
     return replace(found, owed=owed, since_s=found.since_s if is_older else _gate_s(context) if owed else 0)
 

@@ -256,14 +256,19 @@ def _on_billed(context: Context, payload: bytes) -> None:
             _correct(records, key, lot, min(lot.issued_wh, injected_wh), rules)
     for owner, energy_wh in used_wh.items():
         matching.count(records, owner, interval, used_wh=energy_wh)
-    import_wh = 0
+    if billed.version == 1:
+        _set_import(records, interval, import_w)
+        _expire(records, interval.start_s - reading_rules(context.view).late_limit_s)
+
+
+def _set_import(records: Records, interval: Interval, import_w: Mapping[str, int]) -> None:
+    """Store the scheduled net import of each carrier only once, because resources can move to other buses later."""
+    if Certificates(records).totals(interval).import_wh:
+        return
     for carrier, power_w in import_w.items():
         energy_wh = max(0, power_w) * interval.duration_s // WATT_SECONDS_PER_WH
         _set(records, _IMPORT + interval.encode() + carrier.encode(), energy_wh)
-        import_wh += energy_wh
-    _add_to_totals(records, interval, import_wh=import_wh - Certificates(records).totals(interval).import_wh)
-    if billed.version == 1:
-        _expire(records, interval.start_s - reading_rules(context.view).late_limit_s)
+        _add_to_totals(records, interval, import_wh=energy_wh)
 
 
 def _correct(records: Records, key: bytes, lot: Lot, energy_wh: int, rules: Rules) -> None:

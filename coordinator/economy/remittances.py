@@ -3,6 +3,7 @@
 A contract always pays on the chain of its meter. The chain adds up the payments of each party from another region.
 After the interval it ships a gain to that region, or asks that region for a loss. The party must allow such debits
 there. Shipped money passes through the neutral accounts, which the hub nets once per interval.
+A shipment has the party's name from the terms, because a new pseudonym applies only in one region.
 
 Transaction   allow_debits   lets another region take money from the signer's account, up to a sum
 Event         remitted       the sum that the neutral account received for shipments
@@ -24,7 +25,7 @@ from coordinator.interval.statements.shipments import Batch, Cargo, Shipment
 from coordinator.ledger.errors import Rejected
 from coordinator.ledger.formats.codec import INT64_MAX, Int64, Int128, Record
 from coordinator.ledger.machine import accounts
-from coordinator.ledger.machine.registry import participant_of
+from coordinator.ledger.machine.registry import participant_of, present_name
 from coordinator.ledger.machine.view import Context, Records
 
 ALLOW, REMITTED_EVENT = "allow_debits", "remitted"
@@ -89,7 +90,7 @@ def on_delivered(context: Context, payload: bytes) -> None:
             pay(books, shipment.party, shipment.amount)
             received -= shipment.amount
         elif shipment.cargo is Cargo.DEBIT:
-            key = money_key(_ALLOWED, shipment.region.encode(), shipment.party)
+            key = money_key(_ALLOWED, shipment.region.encode(), present_name(context.view, shipment.party))
             allowed = money(context.records, key)
             sent = _send_money(books, shipment, allowed)
             set_sum(context.records, key, allowed - sent)
@@ -100,12 +101,13 @@ def on_delivered(context: Context, payload: bytes) -> None:
 def _send_money(books: RegionIntervals, request: Shipment, most: int) -> int:
     """Ship as much as the party's account has left after its unpaid bills, and return this amount."""
     view, asset, neutral = books.context.view, books.parameters.asset, NEUTRAL.decode()
-    free = accounts.available(view, request.party, asset) + min(0, books.owed(request.party))
+    owner = present_name(view, request.party)
+    free = accounts.available(view, owner, asset) + min(0, books.owed(owner))
     amount = min(request.amount, most, free, INT64_MAX - accounts.balance(view, neutral, asset))
-    party = participant_of(view, request.party)
+    party = participant_of(view, owner)
     if amount <= 0 or party is None or party.frozen:
         return 0
-    accounts.transfer(view, asset, request.party, neutral, amount)
+    accounts.transfer(view, asset, owner, neutral, amount)
     books.shipments.send(replace(request, cargo=Cargo.MONEY, amount=amount))
     return amount
 

@@ -52,13 +52,14 @@ def open_payment(books: HubBooks, encoded: bytes, height: int, signer: str = "")
 def open_netting(books: HubBooks, nonce: bytes, legs: tuple[Leg, ...], height: int) -> HubTransition:
     """H1: open the netting of an interval, without regions that are frozen or not active."""
     regions = sorted({leg.region for leg in legs if leg.region != HUB})
-    absent = [name for name in regions if not _takes_part(books.region(name))]
+    absent = [name for name in regions if not takes_part(books.region(name))]
     opening = _netting(books, nonce, without(legs, absent), height, None)
     check_netting(books, opening, height)
     return _opened(opening, next_sid(books, height), height)
 
 
-def _takes_part(entry: RegionEntry | None) -> bool:
+def takes_part(entry: RegionEntry | None) -> bool:
+    """Return whether a region is active and not frozen."""
     return entry is not None and entry.active and not entry.frozen
 
 
@@ -201,7 +202,7 @@ def _excluded(books: HubBooks, record: HubRecord, height: int) -> tuple[str, ...
     for name, vote in zip(record.participants, record.votes, strict=True):
         refused = vote is not None and vote.verdict is not Verdict.YES
         missing = late and (vote is None or not guards.in_time(vote.height, record.deadline_height))
-        if refused or missing or not _takes_part(books.region(name)):
+        if refused or missing or not takes_part(books.region(name)):
             excluded.append(name)
     return tuple(excluded)
 

@@ -16,7 +16,7 @@ from dataclasses import replace
 from coordinator.escrow.ledger.money import money, set_sum
 from coordinator.escrow.protocol.admission import exposure
 from coordinator.escrow.protocol.errors import InvalidSettlement
-from coordinator.escrow.protocol.hub_record import open_netting
+from coordinator.escrow.protocol.hub_record import open_netting, takes_part
 from coordinator.escrow.protocol.records import HubTransition, Reservation
 from coordinator.escrow.protocol.renetting import collateral_account
 from coordinator.escrow.protocol.types import AMOUNT_MAX, HUB, LEGS_MAX, Leg
@@ -47,13 +47,14 @@ def forward(books: HubIntervals, number: int, message: bytes) -> None:
     """Forward a region's batch. Money and certificates go back if they cannot reach their destination."""
     regions, asset, escrow = books.parameters.regions, books.parameters.asset, books.escrow
     sender = regions[number]
+    reachable = {name for name in regions if name != sender and takes_part(escrow.region(name))}
     sent = escrow.reserved(_UNNETTED, sender, asset)
     free = escrow.limit(sender, asset) - exposure(escrow, sender, asset)
     # The next interval needs collateral too, and the region needs the amount once more to settle its balance.
     most = min(_SENT_MAX, sent + max(0, free - sent - books.parameters.collateral - collateral(books)) // 2)
     for shipment in channel(books, number).receive(message):
         amount = shipment.amount if shipment.cargo is Cargo.MONEY else 0
-        if shipment.region in regions and shipment.region != sender and sent + amount <= most:
+        if shipment.region in reachable and sent + amount <= most:
             channel(books, regions.index(shipment.region)).send(replace(shipment, region=sender))
             _count(books, sender, -amount)
             _count(books, shipment.region, amount)

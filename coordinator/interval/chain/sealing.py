@@ -32,6 +32,7 @@ from coordinator.ledger.errors import Rejected
 from coordinator.ledger.formats.codec import INT64_MAX, Int64, Record, Uint32
 from coordinator.ledger.machine import accounts
 from coordinator.ledger.machine.genesis_section import SMALL, number_of
+from coordinator.ledger.machine.registry import present_name
 from coordinator.ledger.machine.state import Module
 from coordinator.ledger.machine.view import Context, Records, View
 
@@ -64,6 +65,8 @@ def are_offers_final(view: View, interval: Interval) -> bool:
 def _on_seal(context: Context, content: bytes) -> None:
     sealed, region = SealedOffers.decode(content), RegionIntervals(context)
     check_open(region, sealed.interval)
+    if present_name(context.view, context.signer) != context.signer:
+        raise Rejected("bad_name", f"{context.signer} has a new pseudonym, which pays its penalties; sign with that")
     check_can_sell(region, context.signer)
     rules = context.records.find(_RULES, Rules)
     assert rules is not None, "genesis writes the rules"

@@ -21,6 +21,7 @@ from coordinator.interval.statements.schedules import Bill, Curve, Metered, Offe
 from coordinator.interval.statements.shipments import Shipment
 from coordinator.interval.statements.topics import Interval, Step, Topic
 from coordinator.ledger.formats.codec import Record
+from coordinator.ledger.formats.envelope import ANY_CHAIN, Holder, KeyClaim, prove_possession
 from coordinator.ledger.machine import accounts
 from coordinator.ledger.machine.agreements import Accepted, Agreement
 from coordinator.ledger.machine.handlers import CORE
@@ -73,6 +74,13 @@ class Region:
             if not codes[-1]:
                 codes += self.chain.block((ACCEPT, Accepted(wanted.id).encode()), signer=party)
         return codes
+
+    def register(self, *names: str) -> None:
+        """Let a validator register participants."""
+        for name in names:
+            possession = prove_possession(self.chain.signer(name), ANY_CHAIN, KeyClaim(Holder.PARTICIPANT, name))
+            content = pb.NewParticipant(participant=name, public_key=self.chain.key(name), possession=possession)
+            assert self.chain.block(("register_participant", content.SerializeToString()), signer="v0") == [""]
 
     def give(self, name: str, amount: int) -> None:
         """Let Alice pay somebody."""

@@ -7,15 +7,17 @@ from dataclasses import replace
 import pytest
 
 from coordinator.economy.origin import CLAIM, Certificates, Claim
+from coordinator.economy.pseudonyms import NEW_PSEUDONYM, NewPseudonym
 from coordinator.economy.remittances import ALLOW, Allowance
 from coordinator.economy.terms import Contracts, Terms
-from coordinator.interval.chain.hub_shipments import channel
+from coordinator.escrow.protocol.records import HubTransition
+from coordinator.interval.chain.hub_shipments import channel, forward
 from coordinator.interval.chain.region import OFFERS, RegionIntervals
 from coordinator.interval.statements.schedules import Bill, Curve, Metered, Offers, Schedule, Scheduled
 from coordinator.interval.statements.shipments import BATCH_MAX, Batch, Cargo, Shipment
 from coordinator.interval.statements.topics import Amount, Step, Topic
 from coordinator.ledger.machine.accounts import balance
-from tests.coordinator.economy.economy_support import MODULES, Region, history_of, objections
+from tests.coordinator.economy.economy_support import MODULES, Region, history_of, hour, objections
 from tests.coordinator.interval.interval_chain import COLLATERAL, IntervalChain
 from tests.coordinator.interval.test_interval_hub import HOUR, NAMES, Net
 
@@ -121,3 +123,43 @@ def test_an_escrow_hides_no_certificates_from_a_correction() -> None:
     net.state("A", Topic(HOUR, Step.METERED, 0, 2), Bill(1, (Metered("unit-A", 300),)).encode())
     net.ship()
     assert net.certificates() == (300, 0, 0)
+
+
+def test_shipments_for_a_frozen_region_come_back() -> None:
+    books = Net().books
+    books.escrow.apply(HubTransition(frozen=("B",)))
+    money, claim = (Shipment(cargo, "B", "alice", 5, HOUR) for cargo in (Cargo.MONEY, Cargo.CLAIM))
+    forward(books, 0, Batch(0, 0, (money, claim)).encode())
+    assert (channel(books, 0).waiting, channel(books, 1).waiting) == (2, 0)
+
+
+def renamed(*terms: Terms) -> Region:
+    """Return a region in which key-old has agreed to these terms, and has then become key-new."""
+    region, names = Region(), ("key-old", "key-new")
+    region.register(*names)
+    region.give("key-old", 1000)
+    assert not any(code for one in terms for code in region.agree(one, parties=("alice", "key-old")))
+    assert not any(region.sign(NEW_PSEUDONYM, NewPseudonym(*names), sorted(names)))
+    return region
+
+
+def queued(region: Region) -> list[tuple[Cargo, str, int]]:
+    queue = RegionIntervals.of(region.chain.state.view).records.items(b"shipments/queue/")
+    return [(one.cargo, one.party, one.amount) for one in (Shipment.decode(value) for _, value in queue)]
+
+
+@pytest.mark.parametrize(("formula", "cargo"), [("700", Cargo.MONEY), ("-700", Cargo.DEBIT)])
+def test_shipments_keep_the_name_that_the_other_region_knows(formula: str, cargo: Cargo) -> None:
+    region = renamed(Terms("fee", "alice", "key-old", ("unit",), 3600, 7200, formula, payee_region="B"))
+    region.clear(hour(1))
+    region.bill(hour(1), 1, 1)
+    assert queued(region) == [(cargo, "key-old", 700)]
+
+
+def test_only_the_new_pseudonym_allows_debits_of_its_account() -> None:
+    region = renamed()
+    for number, signer in enumerate(("key-old", "key-new")):
+        assert region.chain.block((ALLOW, Allowance("B", 700).encode()), signer=signer) == [""]
+        batch = Batch(number, 0, (Shipment(Cargo.DEBIT, "B", "key-old", 700, HOUR),))
+        assert region.state(batch.topic, batch.encode()) == ""
+        assert queued(region) == [(Cargo.MONEY, "key-old", 700)] * number

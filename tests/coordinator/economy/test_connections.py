@@ -7,13 +7,16 @@ from coordinator.economy.pseudonyms import DEFAULTS, NEW_PSEUDONYM, NewPseudonym
 from coordinator.economy.terms import Terms
 from coordinator.interval.chain.region import CONNECTION, MANDATE, OFFERS, RegionIntervals
 from coordinator.interval.chain.region_records import Mandate, NamedResource, Resource
+from coordinator.interval.chain.sealing import SEALING
 from coordinator.interval.statements.schedules import Bill, Curve, Metered, Offers, Schedule, Scheduled
 from coordinator.interval.statements.topics import Step, Topic
 from coordinator.ledger.formats.envelope import ANY_CHAIN, Holder, KeyClaim, prove_possession
 from coordinator.ledger.machine.accounts import balance
 from coordinator.ledger.machine.registry import pseudonym, reputation
 from protos.gridaccord.v1 import ledger_pb2 as pb
-from tests.coordinator.economy.economy_support import Region, hour
+from tests.coordinator.economy.economy_support import MODULES, Region, hour
+from tests.coordinator.interval.interval_chain import IntervalChain
+from tests.coordinator.interval.test_sealing import opened, seal
 from tests.coordinator.ledger.support import MILLION
 
 
@@ -85,10 +88,7 @@ def test_the_former_owner_is_billed_for_its_own_offer() -> None:
 
 def test_a_new_pseudonym_takes_debts_defaults_and_score_along() -> None:
     region, (old, new, stranger) = Region(grace_s=0), (f"key-{number}" for number in range(3))
-    for name in (old, new, stranger):
-        possession = prove_possession(region.chain.signer(name), ANY_CHAIN, KeyClaim(Holder.PARTICIPANT, name))
-        content = pb.NewParticipant(participant=name, public_key=region.chain.key(name), possession=possession)
-        assert region.chain.block(("register_participant", content.SerializeToString()), signer="v0") == [""]
+    region.register(old, new, stranger)
     fee = Terms("fee", old, "carol", ("home",), 3600, 2**31, "7")
     assert not any(connect(region, "home", Resource("1", old, "load"), ("carol", old)))
     assert not any(region.agree(fee, parties=("carol", old)))
@@ -112,3 +112,14 @@ def test_a_new_pseudonym_takes_debts_defaults_and_score_along() -> None:
     assert region.chain.block((PAY_DEBT, Debt(id_of(fee)).encode()), signer="carol") == [""]
     assert region.state(Topic(hour(2), Step.METERED, 0, 2), Bill(1, (Metered("home", -2 * MILLION),)).encode()) == ""
     assert balance(region.chain.state.view, new, "EUR") == 1000 - 2 * 7 - 300, "late bills find the new name too"
+
+
+def test_an_old_pseudonym_cannot_cause_penalties_for_the_new_one() -> None:
+    region, names = Region(), ("key-old", "key-new")
+    sections = {**region.chain.sections, "sealing": {"opening_s": 5, "penalty": 7}}
+    chain = region.chain = IntervalChain(modules=(*MODULES, SEALING), name="A", sections=sections)
+    region.register(*names)
+    assert not any(region.sign(NEW_PSEUDONYM, NewPseudonym(*names), sorted(names)))
+    for name, code in zip(names, ("bad_name", ""), strict=True):
+        region.give(name, 7)
+        assert seal(chain, name, opened(chain, name, home=Curve(-1, ()))) == code

@@ -7,8 +7,10 @@ import pytest
 from actors.results.checks.contract_rules import settled_intervals
 from coordinator.economy.origin import Certificates
 from coordinator.economy.sites import sites_section
+from coordinator.interval.chain.region_records import Resource
 from coordinator.interval.statements.shipments import Batch, Cargo, Shipment
 from tests.coordinator.economy.economy_support import Region, history_of
+from tests.coordinator.economy.test_connections import connect
 from tests.coordinator.economy.test_origin import FIRST, books, claim, transfer
 from tests.coordinator.ledger.support import MILLION
 from topology.dc import build_dc_network
@@ -57,3 +59,13 @@ def test_the_mean_price_is_that_of_electricity() -> None:
     prices = region.contracts.prices(FIRST)
     assert prices is not None
     assert prices.mean == settled_intervals(history_of(region.chain))[FIRST].mean_price == 40 * MILLION
+
+
+def test_a_resource_that_moves_does_not_change_an_earlier_import() -> None:
+    region = billed((HEAT, Bus("2")))
+    batch = Batch(0, 0, (Shipment(Cargo.CLAIM, "B", "bob", MILLION, FIRST, "far", "load", carrier="heat"),))
+    assert region.state(batch.topic, batch.encode()) == ""
+    assert not any(connect(region, "load", Resource("2", "bob", "load"), ("bob", "carol")))
+    region.bill(FIRST, 7 * MILLION, 8 * MILLION, version=2)
+    totals = Certificates.of(region.chain.state.view).totals(FIRST)
+    assert (totals.imported_wh, totals.import_wh) == (MILLION, 8 * MILLION)
