@@ -85,6 +85,9 @@ def _register_participant(context: Context, content: bytes) -> None:
     if not is_validator and message.participant != registry.pseudonym(message.public_key):
         name = registry.pseudonym(message.public_key)
         raise Rejected("not_validator", f"only validators choose names; register this key as {name}")
+    # Money from other regions can wait for a pseudonym, so not even a validator may take its name.
+    if registry.is_pseudonym(message.participant) and message.participant != registry.pseudonym(message.public_key):
+        raise Rejected("bad_name", f"{message.participant[:60]} is the pseudonym of another key; choose another name")
     _check_participant_key(context, message.participant, message.public_key, message.possession)
     registry.add_participant(context.view, message.participant, message.public_key)
     if not is_validator:

@@ -77,7 +77,7 @@ class BatchChecks:
     """Stores and checks batches. One thread must call all methods except the constructor."""
 
     def __init__(self) -> None:
-        self._scheme = RememberedSignatures(Ed25519Scheme())
+        self._scheme = RememberedSignatures(Ed25519Scheme(), kept=2**18)
         self._decoded: LRUCache[bytes, _Copy] = LRUCache(BATCH_READINGS_MAX, lambda copy: copy.commitment.size)
 
     def open(self, source: Store, batches: Path) -> Mapping[bytes, int]:

@@ -58,10 +58,14 @@ class _Records(logging.Handler):
         self._log = log
 
     def emit(self, record: logging.LogRecord) -> None:
-        if record.exc_info and record.exc_info[1] is not None:
-            self._log.crashed(record.getMessage(), record.exc_info[1])
-        else:
-            self._log.warning(record.getMessage(), logger=record.name)
+        try:
+            if record.exc_info and record.exc_info[1] is not None:
+                self._log.crashed(record.getMessage(), record.exc_info[1])
+            else:
+                self._log.warning(record.getMessage(), logger=record.name)
+        except (OSError, ValueError):
+            # Libraries expect that logging never raises. A closed stream would otherwise end asyncio's event loop.
+            self.handleError(record)
 
 
 def log_all(log: Log) -> None:

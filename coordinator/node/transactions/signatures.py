@@ -9,15 +9,16 @@ from cachetools import LRUCache
 
 from coordinator.consensus.signing import Scheme
 
-_KEPT = 2**18
+_KEPT = 2**15
+"""More than a full queue has transactions. Votes fill the rest, so a larger cache would only waste memory."""
 
 
 class RememberedSignatures:
     """A signature scheme that verifies each signature once. Any thread may use it."""
 
-    def __init__(self, scheme: Scheme) -> None:
+    def __init__(self, scheme: Scheme, kept: int = _KEPT) -> None:
         self._scheme = scheme
-        self._valid: LRUCache[bytes, bool] = LRUCache(_KEPT)
+        self._valid: LRUCache[bytes, bool] = LRUCache(kept)
         self._lock = threading.Lock()
 
     def verify(self, public_key: bytes, message: bytes, signature: bytes) -> bool:

@@ -25,7 +25,7 @@ from coordinator.ledger.formats.envelope import ANY_CHAIN, Holder, KeyClaim, pro
 from coordinator.ledger.machine import accounts
 from coordinator.ledger.machine.agreements import Accepted, Agreement
 from coordinator.ledger.machine.handlers import CORE
-from coordinator.ledger.machine.state import ACCEPT, PROPOSE
+from coordinator.ledger.machine.state import ACCEPT, PROPOSE, SIGNAL, Change
 from coordinator.market.offers import Step as OfferStep
 from protos.gridaccord.v1 import ledger_pb2 as pb
 from tests.coordinator.interval.interval_chain import IntervalChain
@@ -76,11 +76,13 @@ class Region:
         return codes
 
     def register(self, *names: str) -> None:
-        """Let a validator register participants."""
+        """Let a quorum register participants. Only a quorum can give a pseudonym to another key."""
         for name in names:
             possession = prove_possession(self.chain.signer(name), ANY_CHAIN, KeyClaim(Holder.PARTICIPANT, name))
             content = pb.NewParticipant(participant=name, public_key=self.chain.key(name), possession=possession)
-            assert self.chain.block(("register_participant", content.SerializeToString()), signer="v0") == [""]
+            change = Change("participants", pb.Participants(participants=[content]).SerializeToString())
+            for validator in ("v0", "v1", "v2"):
+                assert self.chain.block((SIGNAL, change.encode()), signer=validator) == [""]
 
     def give(self, name: str, amount: int) -> None:
         """Let Alice pay somebody."""

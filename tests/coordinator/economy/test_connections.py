@@ -65,11 +65,16 @@ def test_the_bill_goes_to_the_owner_when_an_agent_makes_the_offer() -> None:
 def test_anybody_registers_a_key_under_its_pseudonym_and_under_no_other_name() -> None:
     region = Region()
     key = region.chain.key("household")
-    for name, code in (("household", "not_validator"), (pseudonym(key), ""), (pseudonym(key), "name_taken")):
+    for signer, name, code in (
+        ("alice", "household", "not_validator"),
+        ("v0", pseudonym(region.chain.key("victim")), "bad_name"),
+        ("alice", pseudonym(key), ""),
+        ("alice", pseudonym(key), "name_taken"),
+    ):
         claim = KeyClaim(Holder.PARTICIPANT, name)
         possession = prove_possession(region.chain.signer("household"), ANY_CHAIN, claim)
         new = pb.NewParticipant(participant=name, public_key=key, possession=possession)
-        assert region.chain.block(("register_participant", new.SerializeToString()), signer="alice") == [code]
+        assert region.chain.block(("register_participant", new.SerializeToString()), signer=signer) == [code]
 
 
 def test_the_former_owner_is_billed_for_its_own_offer() -> None:

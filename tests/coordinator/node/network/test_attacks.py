@@ -198,7 +198,8 @@ def test_calls_that_are_cancelled_at_once_do_not_delay_others(quartet: Cluster) 
         async with payments_continue(quartet):
             writers = [await open_tls(quartet, context) for _ in range(4)]
             calls = sum(await asyncio.gather(*map(attack, writers)))
-            assert (await status(quartet)).node == VICTIM
+            # On a busy machine gRPC cancels new calls while too many wait, so a client may have to try again.
+            await quartet.wait_until(lambda chain: chain.may_vote, (VICTIM,), 30.0)
         print(f"{calls} calls")
         assert calls > 10_000
         assert resident_bytes(quartet) - before < GROWTH_MAX

@@ -41,3 +41,15 @@ def test_a_program_continues_without_a_log_if_the_disk_is_full() -> None:
             raise OSError(errno.ENOSPC, "No space left on device")
 
     Log(FullDisk()).info("started")
+
+
+def test_a_library_can_log_to_a_closed_stream() -> None:
+    program = """
+import io, logging
+from coordinator.node.setup.log import Log, log_all
+
+with io.StringIO() as stream:
+    log_all(Log(stream))
+logging.getLogger("asyncio").error("a task failed")
+"""
+    assert subprocess.run([sys.executable, "-c", program], capture_output=True, check=False).returncode == 0
