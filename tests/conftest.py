@@ -6,6 +6,7 @@ Files run in parallel on all cores, and the tests of a file one after another. T
 
 from __future__ import annotations
 
+import signal
 from pathlib import Path
 from zlib import crc32
 
@@ -20,6 +21,8 @@ settings.register_profile(
     suppress_health_check=[HealthCheck.too_slow, HealthCheck.data_too_large],
 )
 settings.load_profile("gridaccord")
+# A background job of a shell ignores Ctrl-C, and its children inherit this. Some tests interrupt their children.
+signal.signal(signal.SIGINT, signal.default_int_handler)
 
 
 _ROOT = Path(__file__).parent

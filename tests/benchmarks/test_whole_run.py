@@ -13,5 +13,5 @@ from benchmarks.run import in_process
 def test_the_benchmark_measures_an_interval() -> None:
     row = in_process(Config(devices=300, regions=3, intervals=1))
     assert row["error"] is None
-    assert (row["readings"], row["alone"]) == (300, 0)
+    assert (row["readings"], row["alone"]) == (2 * 300, 0), "meters are read at both ends of the first interval"
     assert float(str(row["cpu_consensus"])) > 0
