@@ -34,3 +34,5 @@ def shorten_pauses() -> None:
     """Shorten the pauses of this process from now on."""
     if _FREEZER not in gc.callbacks:
         gc.callbacks.append(_FREEZER)
+        # Imported modules stay for ever. A visit of all their objects takes as long as several blocks.
+        gc.freeze()
