@@ -21,6 +21,7 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager
 from dataclasses import asdict, dataclass
+from itertools import pairwise
 from pathlib import Path
 from typing import Annotated, Any
 
@@ -77,7 +78,9 @@ def scenario_of(intervals: int, case: Path) -> dict[str, Any]:
     day = intervals // _DAYS
     victims = enumerate([*MEMBERS, *MEMBERS[1:], *MEMBERS[1:]], start=1)
     kills = [{"kind": "kill_validators", "interval": turn * day // 4, "validators": name} for turn, name in victims]
-    late = [{"kind": "late_readings", "interval": at * day, "intervals": day - 1, "share": 1} for at in range(_DAYS)]
+    # Readings arrive at noon, because a run ends with its last bill and does not wait for corrections of older ones.
+    noons = pairwise([0, *range(day // 2, intervals, day)])
+    late = [{"kind": "late_readings", "interval": at, "intervals": end - at - 1, "share": 1} for at, end in noons]
     factors = [round(0.8 - 0.3 * math.cos(2 * math.pi * at / day), 3) for at in range(intervals)]
     # All nodes share one machine. Long timeouts keep a busy machine from excluding a region.
     pace = {"delay_ms": 500, "heartbeat_ms": 1000}
@@ -212,7 +215,9 @@ def _started(log: Path, *arguments: str | Path) -> Iterator[subprocess.Popen[byt
 
 def criteria(soak: Soak, failure: BaseException | None, samples: list[Sample]) -> list[Criterion]:
     """Return whether nothing was lost or doubled, and whether the nodes grew only with their ledgers."""
-    code, received = soak.market.returncode, balance(soak.state(REGION).view, "bravo", "EUR")
+    # The process of the run still has the old release, which refuses the new blocks. The new release verifies them.
+    code = subprocess.run([_GRIDACCORD, "report", soak.run], stdout=sys.stderr, check=False).returncode
+    received = balance(soak.state(REGION).view, "bravo", "EUR")
     versions = {soak.state(chain).header.version for chain in CHAINS}
     bills = pq.read_table(soak.run / "tables" / "bills.parquet").sort_by("version").to_pylist()
     latest = {(bill["interval"], bill["resource"]): bill["substituted"] for bill in bills}
@@ -252,6 +257,7 @@ def main(
             samples.append(soak.sample(number * (intervals - 12) // _SAMPLES))
             rows.add(asdict(samples[-1]))
             progress(f"interval {samples[-1].interval} of {intervals}")
+        soak.wait_for_interval(intervals)
         market.wait()
     columns = (
         Column("interval", "interval", ",.0f"),
