@@ -5,6 +5,8 @@ from __future__ import annotations
 from dataclasses import replace
 
 import pytest
+from hypothesis import given, settings
+from hypothesis import strategies as st
 
 from coordinator.economy.contracts import RegionContracts, id_of
 from coordinator.economy.templates import TEMPLATES
@@ -74,3 +76,32 @@ def test_a_forward_pays_its_margin_each_day_and_the_strike_in_all() -> None:
     assert paid == [2 * 5, 0, 2 * 10, 0, -2 * 20 - 10, 15]
     assert sum(paid) == (45 - 60) + (45 - 35)
     assert not objections(history_of(region.chain))
+
+
+_MARGIN = replace(SALE, formula=TEMPLATES["forward"].formula, values=(("delivery_s", HOUR_S), *_VALUES))
+_FORWARD = replace(_MARGIN, until_s=26 * HOUR_S)
+_KINDS = (SALE, replace(SALE, bus="2"), HEDGE, replace(HEDGE, bus="2", from_bus="1"), _FORWARD)
+
+
+@settings(max_examples=25)
+@given(
+    kinds=st.lists(st.sampled_from(_KINDS), min_size=1, max_size=5),
+    prices=st.lists(st.tuples(st.integers(0, 90 * MILLION), st.integers(0, 20 * MILLION)), min_size=3, max_size=3),
+    wrong_wh=st.integers(0, 8 * MILLION),
+)
+def test_any_hedges_sum_to_zero_and_a_corrected_meter_leaves_no_trace(
+    kinds: list[Terms], prices: list[tuple[int, int]], wrong_wh: int
+) -> None:
+    def balances(first_wh: int) -> dict[str, int]:
+        region = Region()
+        total = sum(region.balances().values())
+        assert not any(region.agree(*(replace(one, name=str(number)) for number, one in enumerate(kinds))))
+        for number, (price, congestion) in zip((1, 24, 25), prices, strict=True):
+            region.clear(hour(number), price, congestion=congestion)
+            region.bill(hour(number), 8 * MILLION, first_wh if number == 1 else 8 * MILLION)
+        region.bill(hour(1), 8 * MILLION, 8 * MILLION, version=2)
+        assert sum(region.balances().values()) == total
+        assert not objections(history_of(region.chain))
+        return region.balances()
+
+    assert balances(wrong_wh) == balances(8 * MILLION)
