@@ -20,7 +20,7 @@ certificates  `gridaccord renew`, `request`, `certify`, `install`, `revoke`
 pay           `gridaccord pay`
 bills         `gridaccord bills`
 contract      `gridaccord contract`
-provable      everything that a proof can show, and the sentence that it proves
+provable      the kinds of proofs, and the sentence that each kind proves
 prove         `gridaccord prove`, `verify`
 trace         `gridaccord trace`
 origin        `gridaccord origin`

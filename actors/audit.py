@@ -1,6 +1,6 @@
 """`gridaccord audit`: verify a ledger file from its genesis alone, and name the first error.
 
-The exit code is 0 if the ledger is valid, and 1 if it is not valid or not there.
+The exit code is 0 if the ledger is valid, and 1 if it is invalid or missing.
 """
 
 from __future__ import annotations
@@ -44,9 +44,9 @@ def audit(
     quiet: Quiet = False,
     bills: Annotated[bool, typer.Option("--bills/--no-bills", help="Compare bills with meter readings.")] = True,
 ) -> None:
-    """Verify certificates, hashes, roots and invariants of a ledger, and whether bills follow from meter readings.
+    """Verify a ledger's certificates, hashes, roots and invariants, and check its bills against the readings.
 
-    An error message names the table, the height and the field with the error.
+    An error message names the table, the height and the field in which the error was found.
     """
     file = path / LEDGER_FILE if path.is_dir() else path
     started = time.monotonic()
@@ -67,7 +67,7 @@ def audit(
 
 
 def _wrong_bill(ledger: Path, report: AuditReport) -> Finding | None:
-    """Return the first bill of a region that does not follow from the readings in its ledger."""
+    """Return the first bill that does not follow from the readings in a region's ledger."""
     from actors.results.checks.energy import check_energy
     from actors.results.checks.verdict import Check
     from actors.results.region_history import read_region_history

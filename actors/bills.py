@@ -49,10 +49,10 @@ class Row:
 def bills(
     home: HomePath,
     owner: Annotated[str, typer.Option(help="The owner of the resources. Default: the node's organization.")] = "",
-    last: Annotated[int, typer.Option(min=1, help="Show only this number of latest intervals.")] = 24,
+    last: Annotated[int, typer.Option(min=1, help="Number of recent intervals to show.")] = 24,
     as_json: AsJson = False,
 ) -> None:
-    """Show the schedules, prices and bills of an organization's resources. The node may run at the same time."""
+    """Show the schedules, prices and bills of an organization's resources. This also works while the node runs."""
     opened = Home(home)
     owner = owner or opened.settings.organization
     rows = [row for file in region_ledgers(opened) for row in _rows(file, owner, last)]

@@ -15,7 +15,7 @@ from coordinator.node.setup.home import Home, read_settings
 from coordinator.node.setup.members import Member, certify_member
 
 ConsortiumFolder = Annotated[
-    Path, typer.Argument(metavar="DIR", help="The folder that `gridaccord init` created, with the folder `authority`.")
+    Path, typer.Argument(metavar="DIR", help="The folder that `gridaccord init` created. It contains `authority`.")
 ]
 Days = Annotated[int, typer.Option(min=1, max=3650, help="Days for which the new certificates are valid.")]
 Output = Annotated[Path, typer.Option("-o", "--output", metavar="FILE", help="The file to write.")]
@@ -26,7 +26,7 @@ def renew(
     organization: Annotated[str, typer.Argument(help="The organization that needs new certificates.")],
     days: Days = 398,
 ) -> None:
-    """Create new TLS keys and certificates for an organization. A running node starts to use them by itself."""
+    """Create new TLS keys and certificates for an organization. A running node loads them automatically."""
     certificates.renew(folder, organization, datetime.datetime.now(datetime.UTC), days)
     typer.echo(f"{folder / organization / 'tls'}: renewed for {days} days")
 
@@ -35,7 +35,7 @@ def revoke(
     folder: ConsortiumFolder,
     certificate: Annotated[Path, typer.Argument(metavar="PEM", help="The certificate to revoke.")],
 ) -> None:
-    """Revoke a certificate. Then copy `revoked.pem`, the list of revoked certificates, to the `tls` of every node."""
+    """Revoke a certificate. Then copy the revocation list, `revoked.pem`, to every node's `tls` folder."""
     revoked = certificates.revoke(folder, certificate, datetime.datetime.now(datetime.UTC))
     typer.echo(f"{revoked}: copy it to the folder tls of every node")
 
@@ -60,8 +60,8 @@ def certify(
 ) -> None:
     """Sign requests for certificates with the authority's key.
 
-    The file from `gridaccord request` also has the certificates that it renews. They must still be valid. Before you
-    certify a new member, make sure that member.yaml really comes from that organization.
+    The file from `gridaccord request` also contains the node's current certificates, which must still be valid. Before
+    you certify a new member, make sure that member.yaml really comes from that organization.
     """
     now = datetime.datetime.now(datetime.UTC)
     if requests.suffix == ".yaml":
@@ -79,6 +79,6 @@ def install(
     home: HomePath,
     file: Annotated[Path, typer.Argument(metavar="CERTIFICATES", help="The file that `gridaccord certify` wrote.")],
 ) -> None:
-    """Install new certificates in a node's folder. A running node starts to use them by itself."""
+    """Install new certificates in a node's folder. A running node loads them automatically."""
     holders = certificates.install(Home(home), file.read_bytes())
     typer.echo(f"{home / 'tls'}: new certificates for {', '.join(holders)}")

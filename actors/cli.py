@@ -102,7 +102,7 @@ COMMANDS = {
     "trace": (OPERATE, "actors.trace"),
     "audit": (OPERATE, "actors.audit"),
 }
-"""For each command: its group in the help, and the module that has a function with the command's name."""
+"""For each command: its group in the help, and the module that defines it as a function of the same name."""
 WELCOME = """GridAccord clears one electricity market among regions that do not trust each other.
 
 Three things to try:
@@ -129,7 +129,7 @@ def load(name: str) -> Any:
 
 
 class _Listed(TyperCommand):
-    """A command as the help lists it. Its module is imported only when the command runs, which saves seconds."""
+    """A command's entry in the help. The command's module is imported only when it runs, which saves seconds."""
 
     def __init__(self, name: str) -> None:
         group, module = COMMANDS[name]
@@ -149,7 +149,7 @@ class _Commands(TyperGroup):
 
 
 def _docstring(module: str, function: str) -> str | None:
-    """Return a function's docstring from the source, without an import."""
+    """Return a function's docstring from the source, without importing its module."""
     found = find_spec(module)
     assert found is not None
     assert found.origin is not None

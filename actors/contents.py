@@ -24,7 +24,7 @@ from coordinator.node.setup.setting_errors import explain
 from protos.gridaccord.v1 import ledger_pb2 as pb
 
 SEALED_KINDS = ("sealed_offers", "open_offers")
-"""`sealed_offers` publishes only hashes of offers, and `open_offers` the offers themselves, after gate closure."""
+"""`sealed_offers` publishes only hashes of offers, and `open_offers` reveals the offers after gate closure."""
 _OFFERS = ("interval_offers", *SEALED_KINDS)
 _TRANSACTIONS: Mapping[str, type[Message] | type[Record]] = {
     "transfer": pb.Transfer,

@@ -60,7 +60,7 @@ _OPTIONAL_TERMS = ("from_bus", "bus", "payer_region", "payee_region", "currency"
 def new(
     template: Annotated[str, typer.Argument(help=f"One of {', '.join(TEMPLATES)}.")] = "",
 ) -> None:
-    """Write the terms of a common contract to standard output, to be filled in."""
+    """Print a template for a common kind of contract, for you to fill in."""
     if not template:
         for name, one in TEMPLATES.items():
             typer.echo(f"{name:<22} {one.purpose}")
@@ -142,7 +142,10 @@ def _tried(one: ContractTerms, views: list[View]) -> tuple[Terms, list[tuple[Int
 
 
 def _prices(books: RegionIntervals, terms: Terms, interval: Interval) -> tuple[Prices, dict[str, int]]:
-    """Return the prices of a past interval. A further transmission right shares the rent with those that existed."""
+    """Return the prices of a past interval.
+
+    If the terms are a transmission right, it shares the congestion rent with the rights that existed at the time.
+    """
     prices = RegionContracts.of(books.context.view).prices(interval)
     if prices is None:
         raise RunError(f"contract {terms.name}: the chain has no prices for {_time(interval)}; use a newer run")
@@ -182,7 +185,7 @@ def connect(
     resource: Annotated[str, typer.Argument(help="Name of the unit, load or battery.")],
     bus: Annotated[str, typer.Option(help="Bus of the region's grid.")],
     kind: Annotated[str, typer.Option(help="load, battery, wind, ... Default: load.")] = "",
-    owner: Annotated[str, typer.Option(help="Who pays and is paid for its energy. Default: your organization.")] = "",
+    owner: Annotated[str, typer.Option(help="Participant that gets its bills. Default: your organization.")] = "",
     withdraws_mw: Annotated[float | None, typer.Option(min=0, help="The most power that it may withdraw.")] = None,
     injects_mw: Annotated[float | None, typer.Option(min=0, help="The most power that it may inject.")] = None,
     chain: ChainName = "",
@@ -190,7 +193,7 @@ def connect(
 ) -> None:
     """Propose to connect a resource to the grid, or to change its owner or limits. The grid's operator must agree.
 
-    If the resource exists already, omitted options keep their values. With limits of 0 it is out of service.
+    If the resource exists already, omitted options keep their values. Setting both limits to 0 takes it out of service.
     """
     from topology.region_files import read_region  # needs libraries that take a second to load
 
@@ -223,7 +226,7 @@ def accept(home: HomePath, wanted: ContractId, chain: ChainName = "", address: A
 
 @commands.command(name="list")
 def list_(home: HomePath, chain: ChainName = "", as_json: AsJson = False) -> None:
-    """List the contracts in force, and the proposals that somebody has not accepted yet."""
+    """List the contracts in force, and the proposals that are still waiting to be accepted."""
     opened = Home(home)
     view = view_of(opened, _region(opened, chain))
     now_s = RegionIntervals.of(view).first_open_s
@@ -270,7 +273,7 @@ def show(home: HomePath, wanted: ContractId, chain: ChainName = "", as_json: AsJ
         typer.echo(json.dumps({**_row(number, found, now_s), "payments": _values(rows)}, indent=2))
         return
     typer.echo(described(found.terms))
-    # The chain forgets payments that late readings can no longer correct.
+    # The chain deletes its record of a payment once late readings can no longer change the amount.
     since = f" since {_time(next(iter(paid)))}" if paid else ""
     total = sum(amount for _, amount in rows) / MICRO
     _show(f"{_row(number, found, now_s)['state']}; paid {total:,.2f}{since}", rows)
@@ -284,7 +287,7 @@ def end(
     chain: ChainName = "",
     address: Address = "",
 ) -> None:
-    """End a contract early, after the notice in its terms."""
+    """End a contract early, observing the notice period in its terms."""
     opened = Home(home)
     name = _region(opened, chain)
     number = _one(wanted, list(RegionContracts.of(view_of(opened, name)).all()))
@@ -299,7 +302,7 @@ def _all_regions(home: Home) -> list[str]:
 
 
 def _region(home: Home, chain: str) -> str:
-    """Return the name of a region's chain on the node, by default of the first one."""
+    """Return the name of a region's chain on the node. The default is the node's first region."""
     regions = [
         one.name for one in home.settings.chains if "interval_region" in str(home.genesis(one.name).content["modules"])
     ]
@@ -372,7 +375,7 @@ def _proposed(agreement: Agreement) -> str:
 
 
 def described(terms: Terms) -> str:
-    """Return all terms that bind the parties, so that nobody accepts a collateral or a notice unseen."""
+    """Return all terms that bind the parties, so that nobody overlooks the collateral or the notice period."""
     meter, *others = terms.resources
     period = " to ".join(datetime.fromtimestamp(at_s, UTC).isoformat() for at_s in (terms.from_s, terms.until_s))
     sides = ((terms.payer, terms.payer_collateral), (terms.payee, terms.payee_collateral))
@@ -409,7 +412,7 @@ def _time(interval: Interval) -> str:
 
 
 def _show(title: str, rows: list[tuple[Interval, int]]) -> None:
-    """Print payments with a bar each."""
+    """Print the payments as a bar chart."""
     typer.echo(title)
     largest = max((abs(amount) for _, amount in rows), default=0) or 1
     for interval, amount in rows:

@@ -1,6 +1,6 @@
 """`gridaccord keys`, `admit`, `dismiss` and `signal`: the commands for members, and for changes that need a quorum.
 
-An organization signals a change: it submits a transaction which says that it wants the change. The chain makes the
+An organization signals a change by submitting a transaction that requests the change. The chain makes the
 change when a quorum has signalled it.
 """
 
@@ -44,10 +44,10 @@ Chains = Annotated[
 def keys(
     home: Annotated[Path, typer.Argument(metavar="HOME", help="A new folder, named after the organization.")],
     address: Annotated[str, typer.Option(metavar="HOST:PORT", help="The address at which other nodes reach the node.")],
-    listen: Annotated[str, typer.Option(metavar="HOST:PORT", help="The node listens here, if not at --address.")] = "",
+    listen: Annotated[str, typer.Option(metavar="HOST:PORT", help="Address to listen on. Default: --address.")] = "",
     metrics: Annotated[str, typer.Option(metavar="HOST:PORT", help="Prometheus reads the node's metrics here.")] = "",
 ) -> None:
-    """Create the keys of an organization, and the file member.yaml with their public part.
+    """Create the keys of an organization, and the file member.yaml with the public keys.
 
     Send that file to the other organizations. It contains no secrets.
     """
@@ -72,8 +72,9 @@ def admit(
 ) -> None:
     """Accept a new organization, or new keys of a member.
 
-    This command connects your node to the new one, registers the organization's keys, and signals that the organization
-    should get a seat. It gets the seat after a quorum has run this command and one more full epoch has passed.
+    This command connects your node to the organization's node, registers the organization's keys, and signals that the
+    organization should get a seat. It gets the seat after a quorum has run this command and one more full epoch has
+    passed.
     """
     new, opened = read_settings(member, Member), Home(home)
     chains = _own_chains(opened, chain)
@@ -89,7 +90,7 @@ def admit(
             await _signal_seats(client, opened, name, seated if voter in seated else (*seated, voter), new)
 
     with_client(home, address, "gateway", work)
-    # The folder comes last, so that the operator can repeat a command that has failed.
+    # The folder is written last, so that the operator can repeat a command that has failed.
     if output is not None:
         write_first_files(opened, new, chains, output)
         typer.echo(f"{output}: send this folder to {new.name}")
@@ -150,13 +151,13 @@ def _next_seats(home: Home, chain: str) -> tuple[str, ...]:
 
 
 async def _register(client: Client, home: Home, chain: str, new: Member) -> None:
-    """Register a member's keys. If keys replace registered ones, only signal this, because it needs a quorum."""
+    """Register a member's keys. Replacing registered keys needs a quorum, so in that case signal the change."""
     view, replaced = view_of(home, chain), []
     for name, (public_key, proof) in new.keys.items():
         message = pb.NewParticipant(participant=name, public_key=public_key, possession=proof)
         known = registry.participant_of(view, name)
         if known is None:
-            # Another member may register it at the same time.
+            # Another member may register the same key at the same time.
             await carry_out(client, home, chain, "register_participant", message.SerializeToString(), "name_taken")
         elif known.public_key != public_key:
             replaced.append(message)
@@ -168,7 +169,7 @@ async def _register(client: Client, home: Home, chain: str, new: Member) -> None
 async def _signal_seats(
     client: Client, home: Home, chain: str, names: tuple[str, ...], new: Member | None = None
 ) -> None:
-    """Signal who votes on a chain, unless that is decided already.
+    """Signal a new set of validators for a chain, unless a quorum has already chosen this set.
 
     Then print whether a quorum agrees to these validators, and to the keys of a new member.
     """

@@ -1,4 +1,4 @@
-"""`gridaccord origin`: an organization's certificates of origin, and how much of its use they cover in each hour."""
+"""`gridaccord origin`: an organization's certificates of origin, and the consumption that they cover each hour."""
 
 from __future__ import annotations
 
@@ -36,10 +36,10 @@ class Row:
 def origin(
     home: HomePath,
     owner: Annotated[str, typer.Option(help="Whose certificates to show. Default: the node's organization.")] = "",
-    last: Annotated[int, typer.Option(min=1, help="Number of intervals to show, up to the latest one.")] = 24,
+    last: Annotated[int, typer.Option(min=1, help="Number of recent intervals to show.")] = 24,
     as_json: AsJson = False,
 ) -> None:
-    """Show certificates of origin: what an owner holds, and how much of its use they cover, hour by hour.
+    """Show an owner's certificates of origin, and how much of the owner's consumption they cover, hour by hour.
 
     `gridaccord submit HOME transfer_origin` sells certificates, and `claim_origin` uses them.
     """

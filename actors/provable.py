@@ -1,4 +1,4 @@
-"""Everything that `gridaccord prove` can prove. Each kind of proof derives one sentence from what the proof shows."""
+"""Everything that `gridaccord prove` can prove. Each kind of proof states what it proves in one sentence."""
 
 from __future__ import annotations
 
@@ -40,8 +40,8 @@ _PERIODS = {3600: "hour", 1800: "half hour", 900: "quarter of an hour", 86_400: 
 class Kind:
     """A kind of proof. `arguments` name its subject, and `say` returns its sentence.
 
-    `find` returns the receipt that the proof needs; without it, the proof is about the latest state. Only chains with
-    the ledger module `module` have such things.
+    `find` returns the receipt that the proof needs; if `find` is None, the proof is about the latest state. Only chains
+    with the ledger module `module` support this kind of proof.
     """
 
     arguments: tuple[str, ...]
@@ -51,7 +51,7 @@ class Kind:
 
 
 def prove_from(store: Store, kind: str, given: Sequence[str], scheme: Scheme) -> ProofFile:
-    """Return a proof from a ledger. Raises InvalidProof if the ledger does not have its subject."""
+    """Return a proof from a ledger. Raises InvalidProof if the ledger does not contain the proof's subject."""
     one = KINDS[kind]
     subject = tuple(_exact(store, name, text) for name, text in zip(one.arguments, given, strict=True))
     found = one.find(store, *subject) if one.find else None
@@ -73,7 +73,7 @@ def _sentence(kind: Kind, shown: Shown, subject: Sequence[str]) -> str:
 
 
 def _exact(store: Store, name: str, text: str) -> str:
-    """Return an argument as the proof has it: a time in UTC, and the whole id of a contract."""
+    """Normalize an argument for the proof: convert a time to UTC, and expand an abbreviated contract id."""
     if name == "TIME":
         return _time(seconds_of(text))
     if name == "ID":
@@ -97,7 +97,7 @@ def seconds_of(text: str) -> int:
 
 
 def _interval(length_s: int, time: str) -> Interval:
-    """Return the interval that starts at this time, which must be in the form of `_time`."""
+    """Return the interval that starts at this time, which must be in the format that `_time` returns."""
     start_s = seconds_of(time)
     if _time(start_s) != time:
         raise InvalidProof(f"subject: the time {time[:40]} must be {_time(start_s)}")
@@ -110,7 +110,7 @@ def during(interval: Interval) -> str:
 
 
 def decimal(millionths: int, places: int = 0) -> str:
-    """Return the size of a number exactly, with at least this number of decimal places."""
+    """Format the absolute value of a number exactly, with at least this number of decimal places."""
     whole, part = divmod(abs(millionths), MICRO)
     digits = f"{part:06}".rstrip("0").ljust(places, "0")
     return f"{whole:,}" + (f".{digits}" if digits else "")
@@ -141,7 +141,9 @@ def _bill(shown: Shown, resource: str, time: str) -> str:
     interval = _interval(books.parameters.duration_s, time)
     bill = books.position(interval, resource)
     if bill is None or not bill.version:
-        raise InvalidProof(f"{resource} has no bill for {time}; bills are kept until readings are too late to count")
+        raise InvalidProof(
+            f"{resource} has no bill for {time}; bills are kept only while late readings can change them"
+        )
     paid, verb = "paid" if bill.credited > 0 else "billed", "withdrawing" if bill.metered_wh < 0 else "injecting"
     estimated = " (estimated from its schedule, because readings are missing)" if bill.substituted else ""
     return (
@@ -195,7 +197,7 @@ def _matching_score(shown: Shown, owner: str, month: str) -> str:
 
 def _matched(owner: str, found: matching.Matched, period: str) -> str:
     if not found.used_wh:
-        raise InvalidProof(f"the chain knows no use of {owner} {period}")
+        raise InvalidProof(f"the chain records no consumption by {owner} {period}")
     percent = found.matched_wh * 1000 // found.used_wh / 10
     covered = f"{decimal(found.matched_wh)} of {decimal(found.used_wh)} MWh ({percent} %)"
     return f"{owner} covered {covered} with certificates of the same interval {period}"
@@ -218,7 +220,7 @@ def _contract_of(shown: Shown, contract: str) -> Contract:
 def _transaction(shown: Shown, digest: str) -> str:
     receipt, transaction = shown.receipt, shown.transaction
     if receipt.transaction.hex() != digest:
-        raise InvalidProof("subject: the receipt is of another transaction")
+        raise InvalidProof("subject: the receipt belongs to another transaction")
     about = f"the transaction {digest} of {transaction.signer}, {transaction.kind}"
     if receipt.code:
         return f"{about}, was refused: {receipt.code}"
@@ -241,7 +243,7 @@ def _instruction(shown: Shown, resource: str, time: str) -> str:
     event = _event(shown.receipt, DISPATCH_EVENT)
     setpoint = Setpoint.decode(shown.leaf(Dispatch.decode(event.payload).root))
     if setpoint.resource != resource or setpoint.interval != _interval(setpoint.interval.duration_s, time):
-        raise InvalidProof("subject: the instruction is another one")
+        raise InvalidProof("subject: the instruction is for a different resource or interval")
     verb = "withdraw" if setpoint.power_w < 0 else "inject"
     return f"{resource} was instructed to {verb} {decimal(setpoint.power_w)} MW {during(setpoint.interval)}"
 
@@ -262,7 +264,7 @@ def _find_instruction(store: Store, resource: str, time: str) -> Found:
 def _reading(shown: Shown, meter: str, time: str) -> str:
     reading = Reading.of_leaf(shown.leaf(_event(shown.receipt, READINGS_COMMITTED).payload))
     if reading.device != meter or reading.start_s != _interval(reading.duration_s, time).start_s:
-        raise InvalidProof("subject: the reading is another one")
+        raise InvalidProof("subject: the reading is for a different meter or interval")
     correction = f" (correction {reading.version})" if reading.version else ""
     return f"meter {meter} showed {decimal(reading.register_wh)} MWh at {_time(reading.end_s)}{correction}"
 

@@ -21,7 +21,7 @@ _FORMS = [f"{name} {' '.join(kind.arguments)}" for name, kind in KINDS.items()]
 
 
 def prove(
-    home: Annotated[Path, typer.Argument(metavar="HOME", help="The folder of a node, also of one in a run.")],
+    home: Annotated[Path, typer.Argument(metavar="HOME", help="A node's folder, which may be inside a run.")],
     kind: Annotated[str, typer.Argument(metavar="KIND", help=f"One of {', '.join(KINDS)}.")],
     subject: Annotated[list[str], typer.Argument(metavar="SUBJECT", help=f"{'; '.join(_FORMS)}.")],
     output: Annotated[Path | None, typer.Option("-o", "--output", metavar="FILE", help="Write the proof here.")] = None,
@@ -29,7 +29,7 @@ def prove(
 ) -> None:
     """Prove one thing from the node's ledgers: a payment, a bill, a reading. Anybody can check the file.
 
-    TIME is the start of the interval, such as 2030-01-31T06:00Z. The node may run at the same time.
+    TIME is the start of the interval, such as 2030-01-31T06:00Z. The command also works while the node runs.
     """
     if kind not in KINDS:
         raise ConfigurationError(f"there is no proof of the kind {kind}{suggestion(kind, KINDS)}")
@@ -42,7 +42,7 @@ def prove(
 
 
 def _prove(home: Path, kind: str, subject: list[str], chain: str) -> ProofFile:
-    """Return the proof from the only chain that has its subject."""
+    """Return the proof from the only chain that contains the subject."""
     ledgers = {name: file for name, file in chain_files(home, "").items() if chain in ("", name)}
     if not ledgers:
         problem = f"there is no ledger of chain {chain}" if chain else "there is no ledger"
@@ -58,7 +58,7 @@ def _prove(home: Path, kind: str, subject: list[str], chain: str) -> ProofFile:
         except InvalidProof as error:
             reasons.append(f"chain {name}: {error}")
     if len(found) > 1:
-        raise ConfigurationError(f"the chains {', '.join(found)} have this; choose one with --chain")
+        raise ConfigurationError(f"the chains {', '.join(found)} have this subject; choose one with --chain")
     if not found:
         raise InvalidProof("; ".join(reasons) or f"no chain in {home} has a {kind}")
     return next(iter(found.values()))

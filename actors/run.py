@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
 _INTERRUPTED = 130
 _SMALL_MW = 10
-"""The progress of a run shows kilowatts if the demand is smaller."""
+"""If the demand is below this value, progress lines show power to the nearest kilowatt."""
 
 
 def run(
@@ -128,7 +128,7 @@ class _Progress:
         self._columns = ""
 
     def say(self, line: str) -> None:
-        """Print a line, unless the user wants no progress."""
+        """Print a line, unless progress output is turned off."""
         if not self._quiet:
             typer.echo(line, err=True)
 
@@ -149,7 +149,7 @@ class _Progress:
         self.say(f"{len(prepared.intervals)} market intervals follow; starting the nodes")
 
     def event(self, kind: str, fields: Mapping[str, Value]) -> None:
-        """Print a line about an event. A warning is printed even if the user wants no progress."""
+        """Print a line about an event. A warning is printed even if progress output is turned off."""
         if kind == "validators_absent":
             text = f"warning: the node of {fields['organization']} does not answer; its log says why: {fields['log']}"
             typer.echo(text, err=True)

@@ -44,7 +44,7 @@ SubmitKey = Annotated[
     typer.Option(
         "--key",
         metavar="NAME",
-        help="A name of your choice. If you repeat a command with this name, it acts only once.",
+        help="A name of your choice. If you repeat a command with this name, it takes effect only once.",
     ),
 ]
 
@@ -67,7 +67,7 @@ def serve(
     home: HomePath,
     rejoin: Annotated[
         bool,
-        typer.Option("--rejoin", help="For one start after a lost disk or a restored backup. Prevents double votes."),
+        typer.Option("--rejoin", help="Use once after losing a disk or restoring a backup. Prevents double votes."),
     ] = False,
 ) -> None:
     """Run a node until it is stopped. Logs go to standard error, one JSON object a line."""
@@ -167,7 +167,8 @@ def submit(
 ) -> None:
     """Sign a transaction, such as a payment on one chain, submit it, and wait until it is final.
 
-    The command signs with the organization's key, or with its validator's key if only validators may submit the kind.
+    The command signs with the organization's key, or with its validator's key if only validators may submit this kind
+    of transaction.
     """
     from actors.contents import SEALED_KINDS, encode_content
 
@@ -217,9 +218,9 @@ async def submit_once(
     """Sign a transaction, print its digest, submit it, and return the reply once it is final.
 
     `key` is the name that the user gives with `--key`, or empty. With a name, the signed transaction is kept in the
-    node's folder. The next call with this name submits the same transaction again, which can be carried out only once.
-    If that transaction was refused or has expired, the call signs a new one. Calls with the same name must have the
-    same `purpose`, or the same content if `purpose` is empty.
+    node's folder. The next call with this name submits the same transaction again, and the chain carries it out only
+    once. If that transaction was refused or has expired, the call signs a new one. Calls with the same name must have
+    the same `purpose`, or the same content if `purpose` is empty.
     """
     from actors.runner.safe_files import replace_file
     from coordinator.ledger.formats.transaction import Transaction, sign_transaction
@@ -264,7 +265,7 @@ async def submit_once(
 
 
 async def carry_out(client: Client, home: Home, chain: str, kind: str, content: bytes, harmless: str = "") -> None:
-    """Submit a transaction, and wait until it is final. Raises CallFailed if it is refused, but for a harmless code."""
+    """Submit a transaction, and wait until it is final. Raises CallFailed for any refusal other than `harmless`."""
     from coordinator.node.setup.errors import CallFailed
 
     reply = await submit_once(client, home, home.genesis(chain), kind, content, "")
@@ -275,7 +276,7 @@ async def carry_out(client: Client, home: Home, chain: str, kind: str, content: 
 async def _kept(
     client: Client, chain_id: bytes, known: pb.ParticipantReply, path: Path, wanted: bytes
 ) -> tuple[SignedTransaction | None, pb.SubmitReply | None]:
-    """Return the transaction of an earlier call if it can still be carried out, or its outcome if it has been."""
+    """Return an earlier call's transaction if it can still be carried out, or its outcome if it already succeeded."""
     from coordinator.ledger.formats.transaction import decode_transaction
 
     data = path.read_bytes()
@@ -303,7 +304,7 @@ def _sealed(kind: str, offers: bytes, home: Home, genesis: Genesis) -> bytes:
 
 
 def with_client(path: Path, address: str, role: str, work: Callable[[Client, Home], Awaitable[None]]) -> None:
-    """Connect to a node with the certificate for a role from the folder `path`, and call `work` with the connection.
+    """Connect to a node and call `work` with the connection. The certificate for `role` comes from the folder `path`.
 
     If `address` is empty, connect to the node of this folder.
     """

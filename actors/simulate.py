@@ -27,7 +27,7 @@ Json = dict[str, object]
 
 @dataclass(frozen=True, slots=True)
 class Settings:
-    """The settings of a simulation. One region is a single chain without a hub.
+    """The settings of a simulation. With one region, there is a single chain and no hub.
 
     If `validators` is None, the seed determines the number of validators of a single chain. With several regions, each
     chain has 4.
@@ -50,7 +50,7 @@ class Settings:
         return run_interchain_seed(seed, self.regions, self.validators or 4, self.faults, sink=typer.echo)
 
     def json(self) -> Json:
-        """Return the settings as they are in the results, and in the first line of the file for `--resume`."""
+        """Return the settings as they appear in the results, and in the first line of the file for `--resume`."""
         faults = [fault.value for fault in self.faults]
         return {"regions": self.regions, "validators": self.validators, "faults": faults}
 
@@ -102,7 +102,7 @@ def fingerprint() -> str:
 class ResultFile:
     """A file of JSON lines: the settings, then the outcome of each seed.
 
-    A last line that a crash cut short is removed.
+    A truncated last line is removed.
     """
 
     def __init__(self, path: Path, settings: Settings) -> None:
@@ -155,7 +155,7 @@ def simulate(
     validators: Annotated[
         int | None,
         typer.Option(
-            min=4, max=100, help="Validators per chain. Default: 4 with several regions, else the seed chooses."
+            min=4, max=100, help="Validators per chain. Default: 4 with several regions, otherwise set by the seed."
         ),
     ] = None,
     seeds: Annotated[int, typer.Option(min=1, help="Number of seeds.")] = 100,
@@ -175,7 +175,7 @@ def simulate(
         typer.Option(metavar="FILE", help="Save outcomes to this file (JSON lines). Skip seeds that it already has."),
     ] = None,
     as_json: Annotated[bool, typer.Option("--json", help="Print one JSON object.")] = False,
-    quiet: Annotated[bool, typer.Option("--quiet", help="Show no progress, and only the seeds that fail.")] = False,
+    quiet: Annotated[bool, typer.Option("--quiet", help="Hide progress, and show only the seeds that fail.")] = False,
 ) -> None:
     """Run simulated chains under random faults, and report every violation of safety or liveness."""
     try:

@@ -1,6 +1,6 @@
 """`gridaccord trace`: the evidence for what a device did, from its reading back to the offers of the market.
 
-Each link of this chain is in a ledger and names those who signed it. `gridaccord prove` makes a proof of single links,
+Each link in this trail of evidence is in a ledger and names its signers. `gridaccord prove` proves a single link,
 and `gridaccord audit` verifies all of them.
 """
 
@@ -43,7 +43,7 @@ _STEPS_SHOWN = 4
 
 @dataclass(frozen=True, slots=True)
 class Link:
-    """A link of the evidence: what happened, the block with it, and those who signed it."""
+    """A link in the evidence: what happened, the block that records it, and the signers."""
 
     step: str
     text: str
@@ -79,11 +79,11 @@ def trace(
         else:
             _show(title, links)
         return
-    raise RunError(f"{place}: {device} has no schedule for {time}; check both, and whether its region is here")
+    raise RunError(f"{place}: {device} has no schedule for {time}; check the name, the time and the folder")
 
 
 def _hub(region: ChainFile) -> ChainFile | None:
-    """Return the hub's ledger of the same organization, if it has one."""
+    """Return the same organization's copy of the hub's ledger, if it has one."""
     chains = map(chain_file, sorted(region.path.parents[1].glob(f"*/{LEDGER}")))
     return next((chain for chain in chains if has_module(chain, HUB)), None)
 
@@ -195,7 +195,7 @@ def _certificate(region: _Ledger, height: int) -> Link:
 
 
 def _clearing(hub: _Ledger, interval: Interval, region: str) -> Link:
-    """Return the agreement of the regions, which the hub has stored until the interval ended."""
+    """Return the agreement of the regions, which the hub kept until the interval ended."""
     receipts = hub.store.receipts_with(END_EVENT.encode())
     found = [
         receipt.height

@@ -8,7 +8,7 @@ connection      the connection to a Ray cluster
 restarts        calls to actors that may be killed
 equivocator     validators that break the rules on purpose
 node_thread     a node in a thread with its own event loop
-node_calls      a gateway's calls to nodes, which try another node if one does not answer
+node_calls      a gateway's calls to nodes, with failover if a node does not answer
 reading_intake  the readings that a gateway passes on
 fleet_handle    the interface of a fleet in this process or another one
 region_gateway  takes one region through an interval: offers, schedule, dispatch, readings

@@ -32,7 +32,7 @@ class Part:
 
 
 class Backend(Protocol):
-    """Starts and stops the validators of all organizations and the parts of all regions."""
+    """Starts and stops the validators of all organizations and the gateways and fleets of all regions."""
 
     async def start(self, homes: Mapping[str, Path], parts: Sequence[Part]) -> Mapping[str, RegionGateway]:
         """Start everything, and return the gateways by region. `homes` has the validators' folders by organization."""
@@ -44,10 +44,10 @@ class Backend(Protocol):
         """Make an organization's validators sign contradicting votes (equivocate) from now on, on every chain."""
 
     async def collude(self, region: str, factor: float) -> None:
-        """Make all validators of a region state only a share of the withdrawn energy in bills from now on."""
+        """Make all validators of a region bill only a share of the withdrawn energy from now on."""
 
     async def kill_fleet(self, region: str) -> None:
-        """Kill the first process with a region's devices. The backend starts it again."""
+        """Kill the process of a region's first fleet. The backend starts it again."""
 
     async def stop(self) -> None:
         """Stop everything and close the ledgers."""

@@ -31,11 +31,11 @@ _ANSWER_S = 10.0
 
 
 def connect(address: str | None, own_cpus: int | None = None) -> None:
-    """Connect to the cluster at `address`. The default is RAY_ADDRESS, or without it a new cluster on this machine.
+    """Connect to the cluster at `address`. The default is RAY_ADDRESS or, if that is unset, a new local cluster.
 
     On a running cluster, workers get a copy of this source code, because other machines may have another version. On a
-    new cluster, they import the installed package, which is seconds faster. A new cluster has `own_cpus` logical CPUs,
-    by default one for each core, and ends with `ray.shutdown`. Raises ConnectionError if no cluster answers.
+    new cluster, workers import the installed package, which is seconds faster. A new cluster has `own_cpus` logical
+    CPUs, by default one for each core, and ends with `ray.shutdown`. Raises ConnectionError if no cluster answers.
     """
     os.environ.update({name: os.environ.get(name, value) for name, value in _ENVIRONMENT.items()})
     chosen = address or os.environ.get("RAY_ADDRESS") or OWN_CLUSTER
@@ -70,7 +70,7 @@ def _check_answers(address: str) -> None:
 
 
 def take_back_signals() -> None:
-    """Restore Python's signal handlers. Those of Ray end the process and print a stack trace."""
+    """Restore Python's signal handlers. Ray's handlers end the process and print a stack trace."""
     if threading.current_thread() is threading.main_thread():
         for number in (signal.SIGINT, signal.SIGTERM):
             signal.signal(number, signal.getsignal(number))

@@ -1,7 +1,7 @@
 """A fleet of devices as a Ray actor.
 
 Ray restarts a killed actor without its state. Each call therefore names the last snapshot that the caller has. If the
-fleet has not continued from that snapshot, it raises `Forgot`, and the caller restores the fleet with `begin`.
+actor's state is not based on that snapshot, the actor raises `Forgot`, and the caller restores the fleet with `begin`.
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ class DeviceFleet:
         return tuple(self._at(mark).instruct(order))
 
     def operate(self, mark: bytes, interval: Interval, ties_w: Mapping[str, int]) -> tuple[bytes, bytes]:
-        """Operate an interval. Return its encoded readings and a snapshot after it. Raises Forgot."""
+        """Operate an interval. Return its encoded readings and a new snapshot. Raises Forgot."""
         fleet = self._at(mark)
         batch, snapshot = encoded(fleet.operate(interval, ties_w)), fleet.snapshot()
         self._mark = mark_of(snapshot)

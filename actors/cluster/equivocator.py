@@ -3,7 +3,7 @@
 Whenever an equivocating validator votes for a block, it also signs a contradicting vote. As leader, it proposes two
 blocks. The other validators therefore soon have signed evidence against it.
 
-Colluding validators of a region all sign the same false bills, so its chain has no evidence against them.
+Colluding validators of a region all sign the same false bills, so the region's chain has no evidence against them.
 """
 
 from __future__ import annotations
@@ -59,7 +59,7 @@ class EquivocatingCore:
 
 
 class FalseBilling:
-    """Bills only a share of the withdrawn energy, if no reading is missing. It replaces `RegionSeat.billing`."""
+    """Bills only a share of the withdrawn energy, except in estimates. It replaces `RegionSeat.billing`."""
 
     def __init__(self, billing: Billing, factor: float) -> None:
         self._billing, self._factor = billing, factor
@@ -68,7 +68,7 @@ class FalseBilling:
         return getattr(self._billing, name)
 
     def due(self, view: View, time_ms: int) -> DueBill | None:
-        """Return the bill that is due, with false energy."""
+        """Return the bill that is due, with falsified amounts of energy."""
         due = self._billing.due(view, time_ms)
         return None if due is None else replace(due, rows=tuple(map(self._falsified, due.rows)))
 

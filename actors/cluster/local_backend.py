@@ -49,7 +49,7 @@ class LocalBackend:
         self._nodes[organization].equivocate()
 
     async def collude(self, region: str, factor: float) -> None:
-        """Make all validators of a region state only a share of the withdrawn energy in bills from now on."""
+        """Make all validators of a region bill only a share of the withdrawn energy from now on."""
         for node in self._nodes.values():
             node.collude(region, factor)
 

@@ -29,14 +29,14 @@ from protos.gridaccord.v1 import service_pb2 as pb
 _VALID_BLOCKS = 10_000
 _PAUSE_S = 0.2
 _PATIENCE_S = 180.0
-"""A failed call is repeated for this time, so that killed nodes can restart."""
+"""How long a failed call is retried, so that killed nodes have time to restart."""
 _GATHER_S = 20.0
-"""Longest wait for nodes that are not connected yet, if the chain already finalizes blocks."""
+"""How long to wait for the remaining nodes to connect if the chain is already finalizing blocks."""
 _T = TypeVar("_T")
 
 
 class NodeCalls:
-    """Calls nodes about one chain, with the TLS certificate of an organization's gateway."""
+    """Makes calls to the nodes of one chain, using the TLS certificate of an organization's gateway."""
 
     def __init__(self, home: Path, chain: str) -> None:
         """Raises ConfigurationError if the organization's folder `home` is not usable."""
@@ -59,8 +59,8 @@ class NodeCalls:
     async def again(self, call: Callable[[Client], Awaitable[_T]]) -> _T:
         """Repeat a call until a node answers, and return the reply.
 
-        A node may execute the call more than once. Raises CallFailed after `_PATIENCE_S` seconds, or at once if it is
-        no use to repeat the call.
+        A node may execute the call more than once. Raises CallFailed after `_PATIENCE_S` seconds, or at once if a retry
+        cannot help.
         """
         deadline = time.monotonic() + _PATIENCE_S
         while True:
@@ -75,7 +75,8 @@ class NodeCalls:
     async def ready(self) -> tuple[str, ...]:
         """Wait until the chain finalizes blocks and all nodes are connected.
 
-        After `_GATHER_S` seconds, do not wait for more nodes. Return the names of those that are not connected.
+        After `_GATHER_S` seconds, stop waiting for nodes to connect. Return the names of the nodes that are not
+        connected.
         """
 
         async def status(client: Client) -> pb.StatusReply:
@@ -98,8 +99,9 @@ class NodeCalls:
     async def send(self, kind: str, content: bytes) -> pb.SubmitReply:
         """Submit a transaction of this organization, and return the outcome once it is final. Raises CallFailed.
 
-        Transactions are sent one after another. If a node fails, another one gets the same signed transaction. This can
-        be carried out only once. It is signed again only if another transaction has used its sequence number.
+        Transactions are sent one after another. If a node fails, the same signed transaction goes to another node, and
+        the chain carries it out only once. A transaction is signed again only if another transaction has used its
+        sequence number.
         """
         chain_id, signed = self.genesis.chain_id, None
 
@@ -108,7 +110,7 @@ class NodeCalls:
             known: pb.ParticipantReply = await client.call(
                 "GetParticipant", pb.ParticipantRequest(chain_id=chain_id, participant=self.organization)
             )
-            # Only in this order: the transaction may become final between the two calls.
+            # Ask for the outcome after the sequence number: the transaction may become final between the two calls.
             if signed is not None and (done := await client.outcome(chain_id, signed.digest(chain_id))):
                 return done
             if signed is None or signed.transaction.sequence < known.next_sequence:
@@ -134,7 +136,7 @@ class NodeCalls:
         return await self.again(lambda client: _call(client, "GetTransaction", request))
 
     async def blocks(self, from_height: int) -> AsyncIterator[bytes]:
-        """Yield final blocks as they arrive. If a node fails, continue with the next one."""
+        """Yield final blocks as they arrive. If a node fails, continue with the next node."""
         height = from_height
         while True:
             client = self._connected()
@@ -148,7 +150,7 @@ class NodeCalls:
     async def statements(
         self, is_wanted: Callable[[Topic], bool], from_height: int
     ) -> AsyncIterator[tuple[Statement, pb.ReceiptProof, int]]:
-        """Yield the accepted statements on wanted topics, as they arrive.
+        """Yield the accepted statements on the requested topics, as they arrive.
 
         Each comes with the proof of its receipt and the height of its block.
         """

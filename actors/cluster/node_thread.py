@@ -42,7 +42,7 @@ class NodeThread:
             host.core = EquivocatingCore(host.core, signer, chain_id)  # type: ignore[assignment]
 
     def collude(self, region: str, factor: float) -> None:
-        """Make the node's validator of a region state only a share of the withdrawn energy in bills from now on."""
+        """Make this node's validator for a region bill only a share of the withdrawn energy from now on."""
         self._loop.call_soon_threadsafe(self._falsify, region, factor)
 
     def _falsify(self, region: str, factor: float) -> None:

@@ -26,17 +26,17 @@ from actors.scenario.scenario import Cluster
 from coordinator.node.setup.errors import ServiceError
 
 _STARTS = 1_000
-"""Maximum number of restarts of an actor. If its node can never start, the reason is in the node's log."""
+"""Maximum number of restarts of an actor. If a node fails at every start, its log gives the reason."""
 _PLACE_S = 60.0
 _TINY_AMOUNT = 0.001
 _VALIDATOR_CPUS, _GATEWAY_CPUS, _FLEET_CPUS = 0.3, 0.1, 0.1
-"""CPUs that each process reserves: slightly more than its average use in `make run`, which then fits on two cores."""
+"""CPUs that each process reserves. The values are just above the average use in `make run`, which fits on two cores."""
 Bundle = dict[str, float]
 """The resources that one actor reserves, by their names in Ray."""
 
 
 class RemoteRegion:
-    """Forwards every method to a `RegionGateway` in another process. If that process crashes, repeats the call."""
+    """Forwards every method to a `RegionGateway` in another process. A call is repeated if that process crashes."""
 
     def __init__(self, actor: Any, part: Part, fleets: Sequence[Any]) -> None:
         self._actor = actor
@@ -98,7 +98,7 @@ class RayBackend:
             raise ServiceError(f"cluster.hosts: no Ray node is at {', '.join(missing)}; use addresses from {known}")
 
     async def _reserve(self, bundles: Sequence[Bundle], strategy: str) -> PlacementGroup:
-        """Reserve the resources of one actor for each bundle. Raises ServiceError if the cluster has too few."""
+        """Reserve one bundle of resources for each actor. Raises ServiceError if the cluster has too few resources."""
         group: PlacementGroup = placement_group(list(bundles), strategy=strategy)
         self._groups.append(group)
         if await asyncio.to_thread(group.wait, _PLACE_S):
@@ -138,11 +138,11 @@ class RayBackend:
         await self._validators[organization].equivocate.remote()
 
     async def collude(self, region: str, factor: float) -> None:
-        """Make all validators of a region state only a share of the withdrawn energy, until their processes restart."""
+        """Make all validators of a region bill only a share of the withdrawn energy, until their processes restart."""
         await asyncio.gather(*(actor.collude.remote(region, factor) for actor in self._validators.values()))
 
     async def kill_fleet(self, region: str) -> None:
-        """Kill the first process with a region's devices. Ray restarts it."""
+        """Kill the process of a region's first fleet. Ray restarts it."""
         ray.kill(self._fleets[region][0], no_restart=False)
 
     async def stop(self) -> None:
@@ -178,5 +178,5 @@ def _in(group: PlacementGroup, number: int, cpus: float) -> dict[str, Any]:
 
 
 def _at(host: str) -> Bundle:
-    """Return a resource that only the Ray node with this address has."""
+    """Return a Ray resource that only the Ray node with this address has."""
     return {f"node:{host}": _TINY_AMOUNT}

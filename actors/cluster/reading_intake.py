@@ -22,13 +22,13 @@ from coordinator.ledger.machine.readings import (
 
 
 class _Latest:
-    """The last delivered reading of each device. `check_column` uses it as its `ReadingIndex`."""
+    """The last delivered reading of each device. `check_column` uses this class as its `ReadingIndex`."""
 
     def __init__(self) -> None:
         self._latest: dict[str, Reading] = {}
 
     def add(self, reading: Reading) -> None:
-        """Replace the device's last reading by a later one."""
+        """Replace the device's last reading with a later one."""
         self._latest[reading.device] = reading
 
     def before(self, device: str, start_s: int) -> Reading | None:
@@ -69,8 +69,8 @@ class ReadingIntake:
     def sift(self, columns: Sequence[SignedColumn]) -> tuple[tuple[SignedColumn, ...], list[RefusedReading]]:
         """Return the columns to send, and the devices that are left out.
 
-        Readings are not left out for being too late or too early. Only the chain can judge their time, because the
-        intervals of a case may be years away from this machine's time.
+        Readings are not left out for being too late or too early. Only the chain can judge whether they are on time,
+        because the intervals of a case may be years away from this machine's time.
         """
         passed, refused = [], []
         for signed in columns:
@@ -91,7 +91,7 @@ class ReadingIntake:
             self._latest.add(last)
 
     def blamed(self, columns: Sequence[SignedColumn], refusal: str) -> list[RefusedReading]:
-        """Return the devices to leave out after a node's refusal, or an empty list if the refusal names none of them.
+        """Return the devices to leave out after a node's refusal, or an empty list if the refusal names no device.
 
         A node names only one device. If the signature of that device is wrong, this method also checks all other
         signatures. Otherwise the node would refuse the batch again for each wrong signature.

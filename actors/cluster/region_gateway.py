@@ -44,13 +44,13 @@ from topology.region_files import read_region
 from topology.units import W_PER_MW
 
 COLUMNS_PER_BATCH = 2**12
-"""All validators check a batch before it is final. On two cores, a batch of 33,000 columns took too long for a call."""
+"""Batches are limited because every validator checks them. On two cores, a call with 33,000 columns took too long."""
 _DONE_BEFORE = ("gate_closed", "not_sealed")
-"""Rejections that are ignored: before an interruption, the gateway had already closed the gate or opened the offers."""
+"""Harmless rejections. They mean that the gateway closed the gate or opened the offers before it was interrupted."""
 
 
 class IntervalRefused(ServiceError):
-    """The region refused a transaction or readings of its gateway."""
+    """The region refused a transaction or a batch of readings from its gateway."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,7 +68,7 @@ class RegionInterval:
     """The result of an interval in a region. `rounds` and `attempts` are 0 if the region cleared its own market.
 
     `lmp` is the demand-weighted average in money per MWh, or None for a region without resources. `exported_mw` is the
-    scheduled net export. Both are about electricity only. `height` is the height of the block with the schedule, and
+    scheduled net export. Both refer to electricity only. `height` is the height of the block with the schedule, and
     `readings` the number of delivered readings. `not_obeyed` has the instructions that devices refused, and `refused`
     the devices whose readings were left out.
     """
@@ -107,7 +107,7 @@ class _SignedSchedule:
 
 
 class TieFlows:
-    """The scheduled power of a region's tie-lines, which their simulated meters measure. It comes from the hub."""
+    """Reads the scheduled power of a region's tie-lines from the hub. The simulated meters measure this power."""
 
     def __init__(self, home: Path, region: str) -> None:
         """Raises ConfigurationError if the organization's folder `home` is not usable."""
@@ -128,7 +128,7 @@ class TieFlows:
         await self._calls.close()
 
     async def scheduled_w(self, schedule: Topic) -> dict[str, int]:
-        """Return the power of each tie-line into the region, or an empty dict if the region cleared its own market."""
+        """Return the region's import over each tie-line, or an empty dict if the region cleared its own market."""
         if schedule.attempt == ALONE:
             return {}
         wanted = replace(schedule, step=Step.DECISION)
@@ -274,7 +274,7 @@ class RegionGateway:
         return tuple(refusal for of_fleet in refused for refusal in of_fleet)
 
     async def billed(self, interval: Interval, from_height: int) -> None:
-        """Wait until the validators have made an interval's bills, and its contracts are paid."""
+        """Wait until the validators have made an interval's bills, and its contract payments are made."""
         height = await self._first(Step.METERED, interval, from_height)
         sections: Any = self._calls.genesis.content["modules"]
         blocks = self._calls.blocks(height)

@@ -1,4 +1,4 @@
-"""Calls to actors that may be killed. Ray restarts them without their state, so the caller must restore it."""
+"""Calls to actors that may be killed. Ray restarts them without their state, so the caller must restore the state."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The source code of this package: Ray workers run a copy of it, and results name it by its hash."""
+"""The source code of this package: Ray workers run a copy of it, and results record its hash."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ _DIGITS = 12
 
 @cache
 def source_archive() -> bytes:
-    """Return all modules as a zip archive; equal sources make equal bytes."""
+    """Return all modules as a zip archive. The same sources always give the same bytes."""
     root = Path(__file__).parents[2]
     stream = BytesIO()
     with ZipFile(stream, "w") as archive:

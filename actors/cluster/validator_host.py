@@ -20,7 +20,7 @@ _CHECK_S = 1.0
 
 
 class ValidatorHost:
-    """Runs an organization's validators of all chains. If this process fails, each chain loses only one validator."""
+    """Runs an organization's validator for every chain. If this process fails, each chain loses only one validator."""
 
     def __init__(self, home: str, log: str) -> None:
         threading.Thread(target=_end_with_parent, args=(os.getppid(),), daemon=True).start()
@@ -36,7 +36,7 @@ class ValidatorHost:
         self._node.equivocate()
 
     def collude(self, region: str, factor: float) -> None:
-        """Make the validator of a region state only a share of the withdrawn energy in bills from now on."""
+        """Make this node's validator for a region bill only a share of the withdrawn energy from now on."""
         self._node.collude(region, factor)
 
     def stop(self) -> None:

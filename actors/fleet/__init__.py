@@ -3,16 +3,16 @@
 The data of all devices are in arrays, with an entry for each device. The code is pure: it uses no Ray, clock, socket or
 file.
 
-errors      the error of a fleet
+errors      the exception that fleets raise
 plan        the resources, meters and faults of a fleet; `shards` divides a plan among several fleets
 production  the production cost, and the value of stored energy
-storage     the offer of a store, such as a battery or a heat pump, from the value of its energy
-strategies  classes of users that decide what units offer
-bidders     the offers of one resource: of its plan, of its stored energy, or of a user's class
+storage     the offer of a store, such as a battery or a heat pump, based on the value of its energy
+strategies  user-defined classes that decide what units offer
+bidders     the offers of one resource, derived from its plan, its stored energy or a strategy
 resources   the offers and the state of all resources
 households  profiles by which households share the demand of their bus
 devices     names and keys of devices, and the resource that each one measures
-orders      dispatch instructions, and the rules by which a device obeys one
-readings    registers of meters, also of faulty ones, and the signed columns of readings
+orders      dispatch instructions, and the rules that decide whether a device obeys them
+readings    the registers of working and faulty meters, and the signed columns of readings
 fleet       runs a fleet of devices, interval after interval
 """

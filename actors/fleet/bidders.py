@@ -1,8 +1,8 @@
-"""The offers of one resource, interval after interval. There is a class for each way to make them.
+"""The offers of one resource, interval after interval. Each way of making offers has its own class.
 
 Bidder     a unit that offers its cost, or a load: the plan has all its offers
-Store      its offer follows from the value of its stored energy
-Strategic  a unit whose offers a user's class makes (`strategies`)
+Store      a store, whose offer follows from the value of its stored energy
+Strategic  a unit whose offers come from a user-defined class (`strategies`)
 
 `number` is the index of an interval in the plan. Powers are in W, injection positive. A `price` is in 2**-20
 micro-units per MWh, as in schedules.
@@ -29,7 +29,7 @@ _SECONDS_PER_HOUR = 3600
 
 
 class Bidder:
-    """A unit that offers its cost, or a load that offers its demand. Bidders of other kinds replace these methods."""
+    """A unit that offers its cost, or a load that offers its demand. Bidders of other kinds override these methods."""
 
     def __init__(self, curves: Sequence[Curve]) -> None:
         self.curves = curves
@@ -39,7 +39,7 @@ class Bidder:
         return self.curves[number]
 
     def idle_w(self, number: int) -> int:
-        """Return the power without an instruction."""
+        """Return the power at which the resource runs if it gets no instruction."""
         return self.curves[number].fixed_w
 
     def operate(self, number: int, power_w: int, price: int) -> None:
@@ -94,10 +94,10 @@ class Store(Bidder):
 
 
 class Strategic(Bidder):
-    """A unit whose offers a user's class makes.
+    """A unit whose offers come from a user-defined class.
 
-    The state is the power and the price of each interval. `resume` repeats all calls of the class with them, so its
-    objects need not be saved.
+    The state is the power and the price of each interval. `resume` uses these values to replay all calls to the
+    strategy, so the strategy object need not be saved.
     """
 
     def __init__(self, plan: FleetPlan, resource: PlannedResource, strategy: PlannedStrategy) -> None:
@@ -138,7 +138,7 @@ class Strategic(Bidder):
         return max(cost.fixed_w, min(0, cost.fixed_w + sum(step.width_w for step in cost.steps)))
 
     def operate(self, number: int, power_w: int, price: int) -> None:
-        """Tell the user's class the result. Raises FleetError."""
+        """Pass the result to the strategy. Raises FleetError."""
         self.offer(number)
         earned = profit(self.curves[number], power_w, per_mwh(price)) * self._hours
         result = Result(self._start(number), per_mwh(price), power_w / W_PER_MW, earned)
@@ -152,7 +152,7 @@ class Strategic(Bidder):
         return self._state
 
     def resume(self, state: Sequence[int]) -> None:
-        """Repeat all earlier intervals."""
+        """Replay all earlier intervals."""
         for number, (power_w, price) in enumerate(zip(state[::2], state[1::2], strict=True)):
             self.operate(number, power_w, price)
 
@@ -161,7 +161,7 @@ class Strategic(Bidder):
 
 
 def _signed_steps(curve: Curve) -> Steps:
-    """Return the steps of a curve in MW. Those below an injection of zero are purchases, and have negative power."""
+    """Return the steps of a curve in MW. Steps below zero injection are purchases, and have negative power."""
     found, start_w = [], curve.fixed_w
     for width_w, price in curve.steps:
         bought_w = min(width_w, max(0, -start_w))
@@ -175,7 +175,7 @@ def _bought_mw(steps: Steps) -> float:
 
 
 def _problem(steps: Steps, unit: Unit) -> str:
-    """Return what is wrong with the steps of an offer, or an empty text."""
+    """Return what is wrong with the steps of an offer, or an empty string."""
     rules = MarketRules()
     lowest, highest = rules.price_floor_micro_per_mwh / MICRO, rules.price_cap_micro_per_mwh / MICRO
     if len(steps) > STEPS_MAX:
@@ -194,7 +194,7 @@ def _problem(steps: Steps, unit: Unit) -> str:
 
 
 def _in_whole_numbers(steps: Steps) -> tuple[Step, ...]:
-    """Return steps in the order of their prices. The ends of steps are rounded, so that their sum stays the same."""
+    """Return the steps sorted by price. Their end points are rounded, not their widths, to preserve the total power."""
     ordered = sorted(steps, key=lambda step: step[1])
     ends = [0, *(watts(end_mw) for end_mw in accumulate(abs(power_mw) for power_mw, _ in ordered))]
     pairs = zip(pairwise(ends), ordered, strict=True)

@@ -1,9 +1,10 @@
 """The devices of a fleet: their names and keys, and the part of a resource's power that each device measures.
 
-One meter measures the injection of a resource. Its withdrawal is measured by another meter, or by many households.
-Each household has a share of the power that changes with the interval (`households`), rounded so that its energy is a
-whole number of watt-hours. The first household also gets the remainder, so that the households together have the energy
-of the resource. A feeder meter measures this energy once more, for the operator of the grid.
+One meter measures the injection of a resource. The resource's withdrawal is measured by another meter, or by many
+households. Each household has a share of the power, and this share changes in every interval (`households`). The share
+is rounded so that the household's energy is a whole number of watt-hours. The first household also gets the remainder,
+so that the shares add up to the energy of the resource. A feeder meter measures the same total separately, for the
+operator of the grid.
 """
 
 from __future__ import annotations
@@ -30,9 +31,10 @@ _CLOCK_RANGE_MS = 1000
 class Devices:
     """Arrays with an entry for each device, and arrays with an entry for each group of devices.
 
-    A group has all meters that measure the same resource in the same direction. For each group, `meters_of_group` has
-    the names of the meters, `group_resource` the index of the resource, `group_sign` 1 for injection or -1 for
-    withdrawal, `first` the index of the first device, and `households` the profiles that divide the power.
+    A group consists of all meters that measure the same resource in the same direction. For each group,
+    `meters_of_group` has the names of the meters, and `group_resource` has the index of the resource. `group_sign` is 1
+    for injection or -1 for withdrawal. `first` is the index of the group's first device, and `households` has the
+    profiles that divide the power.
     """
 
     names: tuple[str, ...]
@@ -102,7 +104,7 @@ def signer_of(plan: FleetPlan, device: str) -> Ed25519Signer:
 
 
 def _groups(plan: FleetPlan) -> Iterator[tuple[int, int, list[str]]]:
-    """Yield the index of the resource, the sign, and the names of the meters of each group.
+    """For each group, yield the resource's index, the sign and the meters' names.
 
     Tie-lines come after the resources.
     """
@@ -122,7 +124,7 @@ def _groups(plan: FleetPlan) -> Iterator[tuple[int, int, list[str]]]:
 
 
 def _draw(plan: FleetPlan, name: str) -> tuple[int, int]:
-    """Return the first register of a device in Wh, and the error of its clock in ms."""
+    """Return the initial register value of a device in Wh, and the error of its clock in ms."""
     drawn = plan.draw("opening", name, 16)
     register, clock = int.from_bytes(drawn[:8], "big"), int.from_bytes(drawn[8:], "big")
     return register % _OPENING_RANGE_WH, clock % (2 * _CLOCK_RANGE_MS) - _CLOCK_RANGE_MS

@@ -1,7 +1,7 @@
-"""The error of a fleet."""
+"""The exception that fleets raise."""
 
 from __future__ import annotations
 
 
 class FleetError(ValueError):
-    """A plan is not possible, or a call comes out of order. The message names the problem and the remedy."""
+    """A plan is invalid, or a call comes out of order. The message names the problem and the remedy."""

@@ -1,7 +1,7 @@
 """A fleet: all devices of a region, or a part of them if the region has several fleets.
 
 In each interval, the gateway of the region calls `offers`, then `instruct` for each order, then `operate`. Without an
-instruction a unit injects the fixed power in its offer, a load withdraws its demand, and a store withdraws only the
+instruction, a unit injects the fixed power in its offer, a load withdraws its demand, and a store withdraws only the
 energy that it needs.
 """
 
@@ -57,7 +57,7 @@ class Fleet:
 
     @staticmethod
     def make(plan: FleetPlan, genesis: Genesis) -> Fleet:
-        """Return a new fleet before the plan's first interval.
+        """Return a new fleet that is ready for the plan's first interval.
 
         Raises FleetError if the readings of all its meters do not fit into one batch.
         """
@@ -119,7 +119,7 @@ class Fleet:
     def operate(self, interval: Interval, ties_w: Mapping[str, int] = NO_TIES) -> MeterBatch | None:
         """Operate the next interval and return the signed readings, or None if all meters are late.
 
-        `ties_w` has the power of each metered tie-line into this region.
+        `ties_w` has the power that flows into this region over each metered tie-line.
 
         A device signs its readings as a column. Its first column also has the value of its register at the start of the
         plan. Raises FleetError if `interval` is not the next one.

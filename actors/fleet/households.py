@@ -1,8 +1,8 @@
 """Profiles of households: how they share the demand of their bus in each interval.
 
 The weight of a household is its size, times the demand of a typical household at this hour, times a random factor for
-the interval. Some households begin their day earlier than others. Without such differences, nobody could tell from the
-total of a bus whose meter is wrong. All numbers are whole, so that the weights are the same on every machine.
+the interval. Some households begin their day earlier than others. Without such differences, nobody could use the total
+at a bus to identify a faulty meter. All numbers are integers, so that the weights are the same on every machine.
 """
 
 from __future__ import annotations
@@ -30,9 +30,9 @@ Draw = Callable[[str, str, int], bytes]
 
 @dataclass(frozen=True)
 class Households:
-    """The households that share a demand. `meters` has their names; the random numbers depend on the first one.
+    """The households that share a demand. `meters` has their names; the random numbers depend on the first name.
 
-    `draw` is like `FleetPlan.draw`.
+    `draw` works like `FleetPlan.draw`.
     """
 
     draw: Draw

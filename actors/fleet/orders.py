@@ -1,8 +1,8 @@
-"""Dispatch instructions, and the rules by which a device obeys one.
+"""Dispatch instructions, and the rules that decide whether a device obeys them.
 
 A region's chain emits one `dispatch` event for each interval, with the Merkle root of the instructions to all
 resources. An order has the proof that this event is final, and each instruction with its path to the root. A fleet
-verifies the proof once, and the path for each resource. A device obeys only the first instruction for its next
+verifies the proof once, and then verifies each resource's path. A device obeys only the first instruction for its next
 interval, and only if the power is within its offer.
 """
 
@@ -31,7 +31,7 @@ class Reason(StrEnum):
     NOT_FINAL = "not_final"
     """The proof is malformed, comes from another chain, or does not show a final dispatch event."""
     NOT_IN_ROOT = "not_in_root"
-    """The instruction is not under the event's root: it was altered, or belongs to another order."""
+    """The instruction is not in the event's Merkle tree: it was altered, or belongs to another order."""
     REPLAYED = "replayed"
     """The device has already obeyed an instruction for this interval."""
     EXPIRED = "expired"
@@ -72,8 +72,8 @@ class Instruction:
 class DispatchOrder:
     """Instructions for an interval, and the encoded `EventProof` of their dispatch event.
 
-    `boundaries` prove who validates the region's chain in the epoch of the proof: for each earlier epoch, the last
-    block's header, its certificate, and the keys of the next validators.
+    `boundaries` proves which validators the region's chain has in the epoch of the proof. For each earlier epoch, it
+    holds the header and certificate of the last block, and the keys of the next epoch's validators.
     """
 
     proof: bytes
@@ -97,7 +97,7 @@ def make_order(
     resources: Iterable[str],
     secret: bytes,
 ) -> DispatchOrder:
-    """Return the order to some resources of a region. `rows` are all rows of the schedule, in its order."""
+    """Build the dispatch order for the given resources. `rows` are all rows of the schedule, in the same sequence."""
     leaves = setpoints(interval, rows, secret)
     tree = MerkleTree([leaf_hash(leaf) for leaf in leaves])
     place_of = {row.resource: place for place, row in enumerate(rows)}

@@ -1,7 +1,7 @@
 """The plan of a fleet: its resources and their offers, stores, meters, and the devices that misbehave.
 
 Two fleets with the same plan and the same instructions have the same keys, offers and readings. This remains true if a
-plan is divided into several (shards), because each random number depends only on the seed and the name of a device or
+plan is divided into several shards, because each random number depends only on the seed and the name of a device or
 resource.
 
 Power is in W with injection positive, energy in Wh, prices in micro-units per MWh.
@@ -24,17 +24,17 @@ from coordinator.ledger.formats.codec import INT64_MAX
 PER_MILLE = 1000
 MILLION = 1_000_000
 LOAD, BATTERY, CONVERTER = "load-", "battery-", "converter-"
-"""The names of loads, batteries and converters begin with these."""
+"""The names of loads, batteries and converters begin with these prefixes."""
 TANK, CHP = "tank-", "chp-"
 STORES = (BATTERY, TANK, CHP, "vehicle-", "heat-pump-", "electrolyser-", "water-pump-")
-"""The names of stores begin with one of these."""
+"""The names of stores begin with one of these prefixes."""
 
 
 class Lie(IntEnum):
     """Common ways in which a meter is wrong. The ledger's rules for readings refuse all of them except SLOW."""
 
     REPEATED = 1
-    """The meter repeats its register and its clock of the previous interval."""
+    """The meter repeats its register value and its timestamp from the previous interval."""
     SENTINEL = 2
     """The register shows 2**32 - 1 Wh, which broken meters send for "no value"."""
     BACKWARDS = 3
@@ -49,8 +49,8 @@ class Lie(IntEnum):
 class Lying:
     """Households' meters that lie: they send false readings in the intervals that start in [from_s, until_s).
 
-    `share_ppm` is their share of all households' meters, in millionths. Each of them always lies in the same way, which
-    is one of `lies`. Slow meters show `shown_per_mille` thousandths of the energy.
+    `share_ppm` is their share of all households' meters, in millionths. Each lying meter always lies in the same way,
+    which is one of `lies`. Slow meters show `shown_per_mille` thousandths of the energy.
     """
 
     share_ppm: int
@@ -71,8 +71,8 @@ class Lying:
 class Late:
     """Households' meters that deliver a reading late, in the intervals that start in [from_s, until_s).
 
-    `share_ppm` is their share of all households' meters, in millionths. Each interval has other late meters, chosen at
-    random. A meter delivers its late readings together with the next reading that is on time. No meter is late in the
+    `share_ppm` is their share of all households' meters, in millionths. The late meters are chosen at random for each
+    interval. A meter delivers its late readings together with the next reading that is on time. No meter is late in the
     last interval of the plan, so no reading is lost.
     """
 
@@ -102,8 +102,8 @@ class PlannedStrategy:
 class PlannedResource:
     """A unit or a load with one offer for each interval.
 
-    With a `strategy`, these offers are the true cost of the unit, and the strategy decides what it offers. Without an
-    instruction, its power is the fixed power in the offer.
+    With a `strategy`, these offers are the true cost of the unit, and the strategy decides what the unit actually
+    offers. Without an instruction, the resource's power is the fixed power in the offer.
 
     `injected` is true if it has a meter for injection. `withdrawn` is the number of its meters for withdrawal. If there
     are several, they belong to households. With `feeder`, the operator of the grid measures their total too.
@@ -141,15 +141,15 @@ class Limits:
 class PlannedStore:
     """A device that can withdraw energy now and use it later, such as a battery, a vehicle or a heat pump.
 
-    `limits` has an entry for each interval, and begins again after the last one. `stored_wh` is the energy at the
-    start. The store gains `charge_per_mille` thousandths of the energy that it withdraws from the grid, and injects
-    `discharge_per_mille` thousandths of the energy that it loses. It keeps `kept_ppm` millionths of its energy from one
-    interval to the next. With `expected_micro_per_mwh`, it always expects this price, whatever the forecast says.
+    `limits` has an entry for each interval, and repeats from the start if it is too short. `stored_wh` is the energy at
+    the start. The store gains `charge_per_mille` thousandths of the energy that it withdraws from the grid, and injects
+    `discharge_per_mille` thousandths of the energy that it releases. It keeps `kept_ppm` millionths of its energy from
+    one interval to the next. With `expected_micro_per_mwh`, it always expects this price, whatever the forecast says.
 
     With `fuel_micro_per_mwh`, the store charges while it injects, like a plant that fills a tank with its waste heat.
-    Each injected MWh then costs this much fuel. Such a store cannot discharge into the grid.
+    Each injected MWh then costs this amount in fuel. Such a store cannot discharge into the grid.
 
-    It has one meter for injection and one for withdrawal.
+    Every store has one meter for injection and one for withdrawal.
     """
 
     name: str
@@ -176,11 +176,11 @@ class PlannedStore:
 
     @property
     def direction(self) -> int:
-        """The injection for each W of charging."""
+        """The sign of the injection while charging: -1, or 1 for a store that runs on fuel."""
         return -1 if self.fuel_micro_per_mwh is None else 1
 
     def charging_price(self, price_micro_per_mwh: int) -> int:
-        """Return the cost of charging with a MWh at this price of the market. A negative cost counts as zero."""
+        """Return the cost of one MWh of charging at this market price. A negative cost counts as zero."""
         return max(0, (self.fuel_micro_per_mwh or 0) - self.direction * price_micro_per_mwh)
 
     def limits_in(self, number: int) -> Limits:
@@ -221,13 +221,15 @@ class PlannedTie:
 
     @property
     def registers(self) -> tuple[str, str]:
-        """The devices that count the energy into this region's grid, and out of it."""
+        """The devices that count the energy flowing into and out of this region's grid."""
         return self.name + INJECTED, self.name + WITHDRAWN
 
 
 @dataclass(frozen=True)
 class FleetPlan:
-    """The resources of one region for consecutive intervals. The `owner` has most of them, and bids for the others.
+    """The resources of one region for consecutive intervals.
+
+    `owner` owns most of the resources, and makes offers for the rest as their agent.
 
     `forecast_micro_per_mwh` holds the price that each store expects in each interval, by the name of the store.
     """
@@ -304,7 +306,7 @@ def drawn(seed: int, place: str, purpose: str, name: str, size: int) -> bytes:
 
 
 def shards(plan: FleetPlan, count: int) -> tuple[FleetPlan, ...]:
-    """Divide a plan into at most `count` shards with about the same number of meters. The first one has the tie-lines.
+    """Divide a plan into at most `count` shards with about the same number of meters. Shard 0 has the tie-lines.
 
     Raises FleetError if `count` is below 1.
 

@@ -42,7 +42,7 @@ class Operation:
 def operation(rows: Iterable[tuple[str, Curve, int]]) -> Operation:
     """Add up the operation of resources. Each row has the resource's name, its offer and its injection in W.
 
-    For a unit with a strategy, the offer is the one of `honest_offers`.
+    For a unit with a strategy, pass the offer from `honest_offers`.
     """
     given = list(rows)
     stored = [power_w for name, _, power_w in given if name.startswith(_WITHOUT_FUEL)]
@@ -86,14 +86,14 @@ def production_cost(curve: Curve, power_w: int) -> float:
 def profit(cost: Curve, power_w: int, price_per_mwh: float) -> float:
     """Return the revenue per hour of an injection, less its cost. `cost` is what the unit would offer honestly.
 
-    A withdrawal is worth what the unit would pay for it at most.
+    A withdrawal is worth the most that the unit would pay for it.
     """
     value_of_withdrawal = _steps_cost(cost, power_w, 0)
     return price_per_mwh * power_w / W_PER_MW + value_of_withdrawal - production_cost(cost, power_w)
 
 
 def per_mwh(price_fixed: int) -> float:
-    """Return a price in 2**-20 micro-units per MWh as money per MWh."""
+    """Convert a price from 2**-20 micro-units per MWh to money per MWh."""
     return price_fixed / (MICRO << PRICE_BITS)
 
 
@@ -108,7 +108,7 @@ def _steps_cost(curve: Curve, low_w: int, high_w: int) -> float:
 
 
 def _shed_w(curve: Curve, power_w: int) -> int:
-    """Return the demand in W that is not served, beyond the demand that the offer gives up at a price."""
+    """Return the demand in W that is not served, not counting the demand that the offer gives up at a price."""
     return max(0, power_w - curve.fixed_w - sum(step.width_w for step in curve.steps))
 
 
@@ -121,8 +121,7 @@ def _curtailed_w(curve: Curve, power_w: int) -> int:
 def unlimited_price(offers: Iterable[tuple[str, Curve]]) -> int:
     """Return the price, in micro-units per MWh, at which units would meet all demand if no line had a limit.
 
-    Each offer comes with the name of its resource. The result ignores stores, and demand that customers could give
-    up.
+    Each offer comes with the name of its resource. The result ignores both stores and flexible demand.
     """
     steps: list[Step] = []
     missing_w = price = 0
@@ -142,8 +141,9 @@ def stored_price(prices_micro_per_mwh: Sequence[int], store: PlannedStore) -> in
 
     If the store cannot inject energy, the value is the cost of storing a MWh at the mean price.
 
-    Stores apply this rule to their price forecasts when they plan. Results apply it to prices without forecast errors
-    (`actors.scenario.forecast`). All results therefore value the energy that is left in stores in the same way.
+    Stores apply this rule to their price forecasts when they plan. Result tables apply the same rule to prices without
+    forecast errors (`actors.scenario.forecast`). The energy that is left in stores is therefore valued in the same way
+    everywhere.
     """
     mean = store.charging_price(sum(prices_micro_per_mwh) // max(1, len(prices_micro_per_mwh)))
     if any(limits.discharge_w for limits in store.limits):

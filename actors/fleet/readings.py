@@ -1,4 +1,4 @@
-"""Simulates the registers and clocks of meters, also of faulty ones, and signs their readings."""
+"""Simulates the registers and clocks of working and faulty meters, and signs their readings."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ class MeterFaults:
         self._lying = [self._liars(number) for number in range(len(plan.lying))]
 
     def lies(self, interval: Interval) -> IntArray:
-        """Return the `Lie` of each device, or 0 for the truth.
+        """Return the `Lie` of each device, or 0 if it reads correctly.
 
         If several entries of `plan.lying` choose a device, the last one counts.
         """
@@ -64,7 +64,7 @@ class MeterFaults:
         return np.where(self._chosen(f"lying/{number}", entry.share_ppm), kinds, 0)
 
     def _chosen(self, purpose: str, share_ppm: int) -> BoolArray:
-        """Return for each device whether it belongs to a random share of the households' meters."""
+        """Return for each device whether it belongs to a random sample of the households' meters."""
         several = np.array([len(meters) > 1 for meters in self._devices.meters_of_group], dtype=np.bool_)
         chosen: BoolArray = several[self._devices.group] & (self._drawn(purpose) % MILLION < share_ppm)
         return chosen
@@ -72,7 +72,7 @@ class MeterFaults:
     def _drawn(self, purpose: str) -> IntArray:
         """Return a random number for each device.
 
-        It depends only on the group's name and the device's place in the group.
+        The number depends only on the group's name and the device's place in the group.
         """
         parts = [
             np.frombuffer(self._plan.draw(purpose, meters[0], 8 * len(meters)), dtype=">u8") >> 1
@@ -85,8 +85,8 @@ class Meters:
     """The registers of a fleet's devices, and their readings that are not delivered yet.
 
     `remainder_ws` is the energy that the register does not show yet, because it is less than a watt-hour. `held` is the
-    number of undelivered readings of each device. They are the last rows of `held_clock_ms` and `held_wh`. At first,
-    each device holds one reading: its register at the start of the plan.
+    number of undelivered readings of each device. These readings are the last rows of `held_clock_ms` and `held_wh`. At
+    first, each device holds one reading: its register at the start of the plan.
     """
 
     def __init__(self, plan: FleetPlan, devices: Devices) -> None:
@@ -135,7 +135,7 @@ class Meters:
     def _sign_columns(
         self, chosen: Sequence[int], lies: Sequence[int], interval: Interval, chain_id: bytes
     ) -> list[SignedColumn]:
-        """Return a signed column of each chosen device with all readings that it holds, up to this interval."""
+        """Return one signed column for each chosen device, containing its undelivered readings up to this interval."""
         names, counts, duration_s = self._devices.names, self.held.tolist(), interval.duration_s
         clocks, registers = self.held_clock_ms.T.tolist(), self.held_wh.T.tolist()
         columns = []

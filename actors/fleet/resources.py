@@ -47,7 +47,7 @@ class Resources:
         return self._bidders[name].offer(self._operated)
 
     def idle_w(self) -> IntArray:
-        """Return the power of each resource without an instruction: its offer's fixed power, or what a store needs."""
+        """Return each resource's power if it gets no instruction: its offer's fixed power, or what a store needs."""
         return np.array([one.idle_w(self._operated) for one in self._bidders.values()], dtype=np.int64)
 
     def operate(self, interval: Interval, power_w: IntArray, price: IntArray) -> None:

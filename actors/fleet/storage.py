@@ -1,18 +1,18 @@
 """The value of the energy in a store, and the offer that follows from it.
 
 The value of stored energy is the most that the store can earn or save with it in all later intervals. This is a
-concave, piecewise linear function of the level, stored as segments with falling slopes. The function is computed
-backwards, from the last interval to the first. For each interval, the store can also buy and sell at the forecast
-price. This adds two segments. Then all segments are sorted by slope, moved by the energy that the owner uses, and cut
-off at the bounds of the level. (This is the supremal convolution of two concave functions, so the result is exact.) A
-forecast price below zero counts as zero, because the function would not be concave if a battery were paid to waste
-energy.
+concave, piecewise linear function of the storage level, represented as segments with falling slopes. The function is
+computed backwards, from the last interval to the first. For each interval, the store can also buy and sell at the
+forecast price. Buying and selling add one segment each. Then all segments are sorted by slope, shifted by the energy
+that the owner uses, and cut off at the bounds of the level. (This is the supremal convolution of two concave functions,
+so the result is exact.) A forecast price below zero counts as zero, because the function would not be concave if a
+battery were paid to waste energy.
 
 The function begins at the lowest level from which the store can still meet all later limits. A store therefore always
-buys energy before its owner needs it. Energy for which it has no room is lost.
+buys energy before its owner needs it. Energy that does not fit into the store is lost.
 
 Stored energy is counted in thousandths of a watt-second, so that losses in per mille give whole numbers. Other losses
-are rounded up. Offers allow for this, so the level never leaves its bounds.
+are rounded up. Offers allow for this rounding, so the level never leaves its bounds.
 """
 
 from __future__ import annotations
@@ -56,7 +56,7 @@ class Value(NamedTuple):
 def values_after(store: PlannedStore, forecast_micro: Sequence[int], duration_s: int) -> tuple[Value, ...]:
     """Return the value of the energy that is stored at the end of each interval.
 
-    At the end of the last interval a stored MWh has the value `stored_price` of the forecast.
+    At the end of the last interval, a stored MWh is worth the `stored_price` of the forecast.
     """
     last = len(forecast_micro) - 1
     at_end = Segment(store.capacity_wh * UNITS_PER_WH, stored_price(forecast_micro, store))
@@ -80,7 +80,7 @@ def _with_trade(store: PlannedStore, number: int, later: Value, price: int, dura
 
 
 def _before_use(store: PlannedStore, number: int, value: Value) -> Value:
-    """Return the value of energy before the losses and the use of an interval."""
+    """Return the value of energy before an interval's losses and consumption are subtracted."""
     used = store.limits_in(number).used_wh * UNITS_PER_WH
     spans = list(value.spans)
     ends = [-(-(end + used) * MILLION // store.kept_ppm) for end in (value.least, *(high for _, high, _ in spans))]
@@ -90,7 +90,7 @@ def _before_use(store: PlannedStore, number: int, value: Value) -> Value:
 
 
 def _allowed(store: PlannedStore, number: int, value: Value) -> Value:
-    """Return the value between the bounds at the end of an interval. Neighbours with the same value become one segment.
+    """Clip the value function to the levels allowed at the end of an interval, and merge segments of equal value.
 
     Energy above the last segment has no value, because the store will be full anyway.
     """
@@ -119,7 +119,7 @@ def released_by(store: PlannedStore, power_w: int, duration_s: int) -> int:
 
 
 def left_after_use(store: PlannedStore, number: int, stored: int) -> int:
-    """Return the energy that is left after the losses and the use of an interval. It is negative if some is missing."""
+    """Return the energy left after an interval's losses and consumption. A negative result is a shortfall."""
     return stored * store.kept_ppm // MILLION - store.limits_in(number).used_wh * UNITS_PER_WH
 
 
@@ -155,9 +155,9 @@ def needed_w(store: PlannedStore, number: int, value: Value, left: int, duration
 def offer(store: PlannedStore, number: int, value: Value, stored: int, duration_s: int) -> Curve:
     """Return the offer of a store for an interval, from the value of the energy stored at the end of the interval.
 
-    The store buys energy if its later value, after losses, is at least the price. It sells energy if its later value
-    is not higher than the price. It offers only powers that it can keep for the whole interval. It pays any price
-    for energy that it needs, and offers the power of solar panels at a price of 0.
+    The store buys energy if the energy's later value, after losses, is at least the price. It sells energy if that
+    value is not higher than the price. It offers only powers that it can sustain for the whole interval. It pays any
+    price for energy that it needs, and offers the power of solar panels at a price of 0.
 
     A store with fuel asks for the cost of the fuel, less the value of the energy that it gains.
     """

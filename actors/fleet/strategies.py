@@ -1,7 +1,8 @@
-"""Strategies: classes by which researchers decide what units offer.
+"""Strategies: classes that researchers write to decide what units offer.
 
-A strategy is a class with a method `offer`. Each interval, it gets a `Unit` and returns steps of power in MW, each with
-its price in money per MWh. This one adds a mark-up to the cost of its unit, and raises it until the unit sells nothing:
+A strategy is a class with a method `offer`. In each interval, this method gets a `Unit` and returns steps of power in
+MW, each with its price in money per MWh. The following strategy adds a mark-up to the cost of its unit, and raises the
+mark-up until the unit sells nothing:
 
     # bidding.py, beside the scenario
     class MarkUp:
@@ -22,9 +23,9 @@ The scenario names the class, the units, and the arguments of `__init__`:
         class: bidding:MarkUp
         parameters: {step: 2}
 
-Each unit has an object of its own, which can keep anything in its attributes. For random choices, use `unit.random`:
-then a run has the same offers in one process and on Ray. A run that continues after an interruption repeats all earlier
-calls with the same results, which brings every object back to its state.
+Each unit has its own instance of the class, which can keep anything in its attributes. For random choices, use
+`unit.random`: then a run has the same offers in one process and on Ray. A run that continues after an interruption
+replays all earlier calls with the same results, which restores the state of every instance.
 """
 
 from __future__ import annotations
@@ -77,7 +78,7 @@ class Unit:
     cost: Steps
     """The available power in steps, with its true cost. Units without a strategy offer these steps."""
     fixed_mw: float
-    """Power that the unit injects at any price, beside its offer. Negative power is withdrawal."""
+    """Power that the unit injects at any price, in addition to its offer. Negative power is withdrawal."""
     past: Sequence[Result]
     """The results of all earlier intervals."""
     random: Random
@@ -85,12 +86,12 @@ class Unit:
 
     @property
     def available_mw(self) -> float:
-        """The most power that the steps of an offer may sell together."""
+        """The maximum total power that an offer may sell."""
         return sum(max(0.0, power_mw) for power_mw, _ in self.cost)
 
 
 class Strategy(Protocol):
-    """The methods of a strategy. A class needs no base class, and may lack `operate`."""
+    """The methods of a strategy. A class needs no base class, and may omit `operate`."""
 
     def offer(self, unit: Unit) -> Steps:
         """Return the steps to offer in the next interval, in any order. Power that is not offered is withheld."""
@@ -102,8 +103,8 @@ class Strategy(Protocol):
 class UserStrategy:
     """An object of a user's class. An error in its code becomes a FleetError that names file, line, unit and interval.
 
-    A module beside the scenario runs anew for each object. Units therefore share no variables, even if they run in the
-    same process.
+    A module in the scenario's folder is executed separately for each object. Units therefore share no variables, even
+    if they run in the same process.
     """
 
     def __init__(self, given: PlannedStrategy) -> None:
@@ -126,7 +127,7 @@ class UserStrategy:
             return [(float(power_mw), float(price)) for power_mw, price in self._strategy.offer(unit)]
 
     def operate(self, result: Result) -> None:
-        """Pass on the result of an interval, if the class wants to know it. Raises FleetError."""
+        """Pass on the result of an interval, if the class defines `operate`. Raises FleetError."""
         if hasattr(self._strategy, "operate"):
             with self._errors_named(result.start):
                 self._strategy.operate(result)
@@ -145,14 +146,14 @@ class UserStrategy:
 
 
 def check_strategies(plan: FleetPlan) -> None:
-    """Make an object of each strategy. Raises FleetError if this is not possible, before a run starts."""
+    """Instantiate each strategy, so that errors appear before a run starts. Raises FleetError."""
     for resource in plan.resources:
         if resource.strategy is not None:
             UserStrategy(resource.strategy)
 
 
 def _file(given: PlannedStrategy) -> str:
-    """Return the file of the module as tracebacks name it. Raises FleetError if there is no such module."""
+    """Return the module's file name as it appears in tracebacks. Raises FleetError if there is no such module."""
     if given.code is not None:
         return f"{given.module}.py"
     try:

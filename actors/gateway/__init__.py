@@ -1,6 +1,6 @@
 """`gridaccord gateway`: connects an organization's meters and devices to its node.
 
-adapter    the interface of all adapters, and what they share
+adapter    the interface of all adapters, and their shared helpers
 csv_file   meters and set points in CSV files
 mqtt       meters and set points over MQTT
 sunspec    inverters with SunSpec registers over Modbus TCP

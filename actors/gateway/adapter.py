@@ -1,4 +1,4 @@
-"""The interface of adapters, and what they share. An adapter connects the gateway to one kind of meter or device."""
+"""The adapter interface and shared helpers. An adapter connects the gateway to one kind of meter or device."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ class Adapter(Protocol):
     """A connection to a meter or a device. The gateway calls it from a thread, so both methods may wait for a reply."""
 
     def read(self) -> int:
-        """Return the register as it is now, in Wh. Raises DeviceError, also if the last known value is too old."""
+        """Return the register as it is now, in Wh. Raises DeviceError if no recent value is available."""
         ...
 
     def write(self, power_w: int) -> None:
@@ -48,7 +48,7 @@ class MessageSource(Protocol):
     """A connection to a meter that signs its readings itself."""
 
     def message(self) -> str:
-        """Return the last message as the meter wrote it. Raises DeviceError, also if the message is too old."""
+        """Return the last message as the meter wrote it. Raises DeviceError if there is no recent message."""
         ...
 
 
@@ -56,12 +56,12 @@ def host_and_port(address: str) -> tuple[str, int]:
     """Return the two parts of an address. Raises ValueError."""
     host, _, port = address.rpartition(":")
     if not host or not port.isdecimal() or not 0 < int(port) < 2**16:
-        raise ValueError(f"{address!r} is no address; give HOST:PORT, such as 127.0.0.1:1883")
+        raise ValueError(f"{address!r} is not an address; give HOST:PORT, such as 127.0.0.1:1883")
     return host, int(port)
 
 
 def register_wh(text: str, unit: Unit) -> int:
-    """Return a register that a meter shows as text, in Wh. Raises DeviceError."""
+    """Convert a register value from text to Wh. Raises DeviceError."""
     try:
         return int(Decimal(text.strip()) * _WH[unit])
     except (InvalidOperation, ValueError, OverflowError):
@@ -69,7 +69,7 @@ def register_wh(text: str, unit: Unit) -> int:
 
 
 def imported(module: str) -> Any:
-    """Import a library of the extra `gateway`. Raises ConfigurationError if it is not installed."""
+    """Import a library from the optional `gateway` extra. Raises ConfigurationError if it is not installed."""
     try:
         return import_module(module)
     except ModuleNotFoundError as error:

@@ -19,13 +19,13 @@ from coordinator.node.setup.log import Log, log_all
 def gateway(
     config: Annotated[Path, typer.Argument(metavar="CONFIG", help="The YAML file of the gateway.")],
     check: Annotated[
-        bool, typer.Option("--check", help="Check the file against the chain, say what would be done, and end.")
+        bool, typer.Option("--check", help="Check the file against the chain, print what would be done, and exit.")
     ] = False,
     new_keys: Annotated[
         bool, typer.Option("--new-keys", help="Give all meters new keys. Use it once after a key was lost or stolen.")
     ] = False,
 ) -> None:
-    """Connect meters and devices to a node: deliver readings, offer, and obey proven instructions."""
+    """Connect meters and devices to a node: deliver readings, submit offers, and obey proven instructions."""
     settings, folder = read_settings(config, GatewaySettings), config.parent
     lines = plan(settings, folder)
     if check:

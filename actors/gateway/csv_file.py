@@ -17,16 +17,16 @@ _TAIL_BYTES = 4096
 
 
 class CsvSettings(Strict):
-    """A CSV file with a header. `column` has the register; the default is the last one."""
+    """A CSV file with a header. `column` names the column with the register value, by default the last column."""
 
     file: File
     column: str = ""
     unit: Unit = "Wh"
     valid_s: Annotated[int, Field(ge=1)] = 60
-    """Seconds after which a file that has not grown is too old."""
+    """The last line counts as stale if the file has not changed for this many seconds."""
 
     def connect(self, folder: Path) -> CsvFile:
-        """Return the adapter. `folder` is that of the configuration file."""
+        """Return the adapter. `folder` contains the configuration file."""
         return CsvFile(self, folder / self.file)
 
 
@@ -52,7 +52,7 @@ class CsvFile:
         except OSError as error:
             raise DeviceError(f"{self._path}: {error.strerror}") from None
         if not lines or age_s > self._settings.valid_s:
-            raise DeviceError(f"{self._path}: there is no line of the last {self._settings.valid_s} s")
+            raise DeviceError(f"{self._path}: no line was added in the last {self._settings.valid_s} s")
         names, values = csv.reader(line.decode(errors="replace") for line in (header, lines[-1]))
         column = self._settings.column or names[-1]
         if column not in names or len(values) != len(names):

@@ -1,4 +1,4 @@
-"""Carries out proven instructions. Without one for the present interval, a device is in its safe state."""
+"""Carries out proven instructions. A device with no instruction for the current interval goes to its safe state."""
 
 from __future__ import annotations
 
@@ -31,9 +31,9 @@ _REPEAT_S = 30
 def order_of(
     statement: Statement, proof: pb.ReceiptProof, resources: Collection[str], secret: bytes
 ) -> DispatchOrder | None:
-    """Return the order to some resources, or None if the schedule has none of them.
+    """Build the dispatch order for the given resources, or None if the schedule has none of them.
 
-    `proof` is that of the schedule's receipt, and `secret` that of the region's genesis.
+    `proof` proves the schedule's receipt. `secret` comes from the region's genesis.
     """
     rows = Schedule.decode(statement.message).rows
     if not any(row.resource in resources for row in rows):
@@ -71,7 +71,7 @@ class Dispatching:
         return self._devices.keys()
 
     def accept(self, order: DispatchOrder, log: Log) -> None:
-        """Verify an order from genesis alone, and store its instructions."""
+        """Verify an order, trusting only the genesis, and store its instructions."""
         try:
             dispatch = verified_dispatch(order, self._genesis, Ed25519Scheme())
             proven = {one.resource: verified_setpoint(one, dispatch).power_w for one in order.instructions}
@@ -85,7 +85,7 @@ class Dispatching:
         self._store.add_instructions(dispatch.interval, proven)
 
     def _within_limits(self, instructions: Mapping[str, int]) -> dict[str, int]:
-        """Return the instructions that the limits of the configuration file allow now."""
+        """Return the instructions that are within the currently configured limits."""
         return {
             name: instructions[name]
             for name, device in self._devices.items()
@@ -103,7 +103,7 @@ class Dispatching:
         await asyncio.gather(*(self._set(name, instructions.get(name), log) for name in self._devices))
 
     async def stop(self, log: Log) -> None:
-        """Put all devices into their safe states, because nobody can control them."""
+        """Put all devices into their safe states, because the gateway is about to stop controlling them."""
         await asyncio.gather(*(self._set(name, None, log) for name in self._devices))
 
     async def _set(self, resource: str, instruction_w: int | None, log: Log) -> None:

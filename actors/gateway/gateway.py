@@ -1,6 +1,6 @@
-"""Runs a gateway: it reads and delivers, offers, follows the chain and controls devices, side by side.
+"""Runs the parts of a gateway concurrently: metering, making offers, following the chain and controlling devices.
 
-A part that fails is repeated, so the gateway goes on if a node, a broker or a device is gone for a while.
+A part that fails is retried, so the gateway keeps running if a node, a broker or a device is temporarily unreachable.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ _Part = Callable[[Log], Awaitable[None]]
 
 
 class Gateway:
-    """The gateway of one organization in one region. `folder` is that of the configuration file."""
+    """The gateway of one organization in one region. `folder` contains the configuration file."""
 
     def __init__(
         self, settings: GatewaySettings, folder: Path, state: Path, log: Log, *, has_new_keys: bool = False
@@ -109,7 +109,7 @@ class Gateway:
         self._log.info("stopped")
 
     async def _repeat(self, part: _Part) -> None:
-        """Run a part again and again. Log a failure once."""
+        """Run a part again and again. If the same failure repeats, log it only once."""
         problem = ""
         while True:
             try:

@@ -20,7 +20,7 @@ class RegionLedger:
     """The ledger of a region that the node validates."""
 
     def __init__(self, home: Home, chain: str) -> None:
-        """Raises ConfigurationError if the node does not validate this chain, or the chain is no region."""
+        """Raises ConfigurationError if the node does not validate this chain, or if it is not a region's chain."""
         validated = [one.name for one in home.settings.chains]
         if chain not in validated:
             problem = f"the node does not validate the chain {chain}, so it has no readings"
@@ -29,11 +29,11 @@ class RegionLedger:
         if not self._path.exists():
             raise ConfigurationError(f"{self._path}: there is no ledger yet; start the node with `gridaccord serve`")
         if not is_region(self._path):
-            raise ConfigurationError(f"{home.path}: the chain {chain} is no region; choose a region's chain")
+            raise ConfigurationError(f"{home.path}: the chain {chain} is not a region; choose a region's chain")
 
     @property
     def parameters(self) -> Parameters:
-        """The present rules of intervals."""
+        """The current parameters of market intervals."""
         with open_view(self._path) as view:
             return RegionIntervals.of(view).parameters
 
@@ -56,6 +56,6 @@ class RegionLedger:
 
 
 def interval_at(parameters: Parameters, time_s: float) -> Interval:
-    """Return the interval that is under way at a time."""
+    """Return the interval that is under way at the given time."""
     length = parameters.duration_s
     return Interval(parameters.opens_s + int((time_s - parameters.opens_s) // length) * length, length)

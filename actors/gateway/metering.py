@@ -30,12 +30,15 @@ from coordinator.node.setup.errors import CallFailed
 from coordinator.node.setup.log import Log
 
 READERS = 32
-"""Number of meters that the gateway reads at the same time. Thousands of small tasks would take longer."""
+"""Number of meters that the gateway reads at the same time. A separate task for each meter would be slower."""
 _STORED_AT_ONCE = 1000
 _LATEST_S = 60
-"""Seconds after an interval in which its meters can still be read. The chain accepts clocks that are off by 120 s."""
+"""How long after the end of an interval the meters may still be read.
+
+The chain accepts clocks that are off by 120 s.
+"""
 _LATER = ("delivered before", "has not ended by", "try again later", "not a registered device")
-"""Refusals after which the same readings are sent again. Those that are final then show in the node's ledger."""
+"""Refusals that lead to a retry. The retry skips readings that the node's ledger shows as final."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,14 +63,14 @@ class Meter:
 
 @dataclass(frozen=True, slots=True)
 class SigningMeter:
-    """A meter that signs its readings itself. Its messages are envelopes with a column, in hexadecimal."""
+    """A meter that signs its readings itself. Each message is a signed column, encoded in hexadecimal."""
 
     device: str
     source: MessageSource
     public_key: bytes
 
     def read(self, interval: Interval, chain_id: bytes) -> SignedColumn | None:
-        """Return the meter's reading of an interval, or None if the last one is of another interval.
+        """Return the meter's reading for an interval, or None if its latest reading is for a different interval.
 
         Raises DeviceError if the meter is silent, or has not signed its message.
         """
@@ -76,7 +79,7 @@ class SigningMeter:
             signed = SignedColumn(Column.decode(envelope.payload), envelope.signature)
             check_signature(signed, self.public_key, chain_id, Ed25519Scheme())
         except (ValueError, DecodeError, InvalidReadings) as error:
-            raise DeviceError(f"the message is no signed reading of this meter: {error}") from None
+            raise DeviceError(f"the message is not a signed reading of this meter: {error}") from None
         column = signed.column
         if column.device != self.device:
             raise DeviceError(f"the message is a reading of {column.device}")
@@ -116,7 +119,7 @@ class Metering:
             for device, result in chain.from_iterable(await asyncio.gather(*threads)):
                 self._take(device, result, log)
         while self._unsaved:
-            # If the disk is full, the readings stay here, and the next call tries again with the first ones.
+            # If the disk is full, the readings stay here, and the next call tries to store them again.
             self._store.add_readings(self._unsaved[:_STORED_AT_ONCE])
             del self._unsaved[:_STORED_AT_ONCE]
 
@@ -150,7 +153,8 @@ class Metering:
     def _without_final(self, waiting: Sequence[SignedColumn], log: Log) -> list[SignedColumn]:
         """Return the readings that the node's ledger does not have yet, and mark the others as final.
 
-        The ledger has them if an earlier delivery succeeded, but the gateway was killed or did not get the reply.
+        The ledger already has a reading if an earlier delivery succeeded, but the gateway was killed or did not get the
+        reply.
         """
         final = self._ledger.final_readings([place(signed) for signed in waiting])
         for signed in waiting:
@@ -162,7 +166,7 @@ class Metering:
         return [signed for signed in waiting if place(signed) not in final]
 
     def _refuse(self, sent: Sequence[SignedColumn], error: CallFailed, log: Log) -> None:
-        """Set the readings aside that the node refuses. Raises the error if it names none of the devices."""
+        """Set aside the readings that the node refused. Raises `error` if it names none of the devices."""
         blamed = self._intake.blamed(sent, str(error))
         if not blamed:
             raise error
@@ -173,7 +177,7 @@ class Metering:
             log.warning("readings refused", device=one.device, reason=one.reason)
 
     def _is_wrong(self, signed: SignedColumn, reason: str) -> bool:
-        """Return whether the reason names the reading's interval, or an earlier key of the device signed it."""
+        """Return whether `reason` names the reading's interval, or the reading was signed with an old key."""
         is_signed = signed.envelope.is_signed_by(self._keys[signed.column.device], self._chain_id, Ed25519Scheme())
         return not is_signed or f"interval at {signed.column.start_s} s" in reason
 
@@ -183,7 +187,7 @@ def _read(
 ) -> list[tuple[str, SignedColumn | str | None]]:
     """Read one waiting meter after another, while other threads do the same with the same iterator.
 
-    Return the reading of each device, None if it may still come, or the reason why there is none.
+    For each device, return its reading, an error message, or None if the reading may still arrive.
     """
     found: list[tuple[str, SignedColumn | str | None]] = []
     for meter in waiting:

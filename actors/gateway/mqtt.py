@@ -37,7 +37,7 @@ class MqttSettings(Strict):
     """Seconds after which the last message is too old."""
 
     def connect(self, folder: Path) -> MqttTopic:
-        """Return the adapter. `folder` is that of the configuration file."""
+        """Return the adapter. `folder` contains the configuration file."""
         return MqttTopic(self, _connection(self.broker, folder))
 
 
@@ -106,11 +106,11 @@ class BrokerConnection:
             # The library would keep the message and publish it later, when the instruction may have expired.
             raise DeviceError(f"{topic}: the broker is not connected{self._refusal}")
         sent = client.publish(topic, payload, qos=1)
-        with suppress(RuntimeError):  # The library raises it if the connection has just broken.
+        with suppress(RuntimeError):  # The library raises this error if the connection has just broken.
             sent.wait_for_publish(_PUBLISHED_WITHIN_S)
             if sent.is_published():
                 return
-        # This client would repeat the message whenever the broker is back. Only a new one forgets it.
+        # This client would resend the message after reconnecting, so replace it with a new client.
         with self._replacing:
             if client is self._client:
                 client.disconnect()

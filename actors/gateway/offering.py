@@ -22,7 +22,7 @@ from coordinator.node.setup.log import Log
 
 
 class Offering:
-    """The offers of a gateway's resources. `folder` is that of the configuration file."""
+    """The offers of a gateway's resources. `folder` contains the configuration file."""
 
     def __init__(
         self, devices: Mapping[str, DeviceSettings], folder: Path, ledger: RegionLedger, store: Store, calls: NodeCalls
@@ -48,9 +48,9 @@ class Offering:
             log.info("offers sealed", start_s=interval.start_s, resources=len(opened.offers.curves))
 
     def _new_offers(self, interval: Interval, log: Log) -> OpenedOffers:
-        """Return offers. They are stored first, because an owner that cannot open its offers pays a penalty.
+        """Create offers and store them before sealing, because an owner that cannot open its offers pays a penalty.
 
-        For the same reason a wrong offer is left out. The chain would refuse it together with all others.
+        An invalid offer is left out to avoid this penalty: the chain would refuse all the other offers along with it.
         """
         resources, curves = self._ledger.resources(), dict[str, Curve]()
         for name, device in self._devices.items():
@@ -77,7 +77,7 @@ class Offering:
 
 
 def next_open(parameters: Parameters, time_s: float) -> Interval:
-    """Return the first interval whose gate is still open at a time."""
+    """Return the first interval whose gate is still open at the given time."""
     earliest_s = time_s + parameters.gate_closure_s + parameters.duration_s
     return interval_at(parameters, max(earliest_s, parameters.opens_s))
 

@@ -67,7 +67,7 @@ class Control(Connection):
     lowest_w: int
     highest_w: int
     safe_w: int
-    """The power without a valid instruction."""
+    """The power that the device is set to when it has no valid instruction."""
 
     @model_validator(mode="after")
     def _check_limits(self) -> Self:
@@ -77,19 +77,19 @@ class Control(Connection):
 
 
 class OfferStep(Strict):
-    """Further power at a price, in money per MWh."""
+    """Additional power at a price, in money per MWh."""
 
     power_w: Annotated[int, Field(gt=0)]
     price_per_mwh: float
 
 
 class OfferSettings(Strict):
-    """A resource's offer for each interval: power at any price, and steps of rising price above it."""
+    """A resource's offer for each interval: a fixed power, plus steps of additional power at rising prices."""
 
     fixed_w: int = 0
     """Power that is injected at any price. It is negative for a load."""
     forecast: File | None = None
-    """A CSV file that replaces `fixed_w` in some intervals: the start in seconds since 1970, and the power in W."""
+    """A CSV file that replaces `fixed_w` in some intervals. Each line has a start (Unix time) and a power in W."""
     steps: Annotated[tuple[OfferStep, ...], Field(max_length=STEPS_MAX)] = ()
 
     def curve(self, interval: Interval, folder: Path) -> Curve:
@@ -110,7 +110,7 @@ class OfferSettings(Strict):
 
 
 class DeviceSettings(Strict):
-    """A resource: its meters by register, such as `injected` or `withdrawn.h17`, its control and its offer."""
+    """A resource: its control, its offer, and its meters by register name (such as `injected` or `withdrawn.h17`)."""
 
     meters: dict[Name, MeterConnection] = Field(default_factory=dict)
     control: Control | None = None
@@ -122,7 +122,7 @@ class DeviceSettings(Strict):
         for register in meters:
             parsed = parse_register_name(f"resource.{register}")
             if parsed is None or parsed[0] != "resource":
-                raise ValueError(f"{register} is no register; use injected, withdrawn, or withdrawn.POINT")
+                raise ValueError(f"{register} is not a register; use injected, withdrawn, or withdrawn.POINT")
         return meters
 
 

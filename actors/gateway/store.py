@@ -1,7 +1,7 @@
 """The file in which a gateway keeps readings, offers and instructions. A change is on the disk when a method returns.
 
 Table         Content
-readings      signed readings. `refusal` is empty for one that is still to be delivered, and NULL for a final one
+readings      signed readings. `refusal` is empty while a reading awaits delivery, and NULL once it is final
 offers        offers that the gateway has sealed, with their salt
 instructions  proven power of a resource in an interval
 progress      height of the last block with a statement that the gateway has processed
@@ -30,16 +30,16 @@ _TABLES = (
 _WAITING = ""
 _KEPT_S = 7 * 86_400
 Place = tuple[str, int]
-"""The device and the start of a reading's interval."""
+"""Identifies a reading by its device and the start of its interval."""
 
 
 def place(signed: SignedColumn) -> Place:
-    """Return the place of a reading, which has a column of its own."""
+    """Return the `Place` of the only reading in a column."""
     return signed.column.device, signed.column.start_s
 
 
 class Store:
-    """The gateway's file. All methods raise StoreError, and StoreFull if the disk is full."""
+    """The gateway's file. Any method may raise StoreError, or StoreFull if the disk is full."""
 
     def __init__(self, path: Path) -> None:
         """Open the file, or create it. Readings that the node has refused before are delivered again."""
@@ -81,14 +81,14 @@ class Store:
         self._change("DELETE FROM readings WHERE device = ? AND start_s < ? AND refusal IS NULL", places)
 
     def refuse(self, readings: Iterable[Place], reason: str) -> None:
-        """Keep readings, but do not deliver them before the next start."""
+        """Keep readings, but do not deliver them until the gateway restarts."""
         rows = [(reason, *reading) for reading in readings]
         self._change("UPDATE readings SET refusal = ? WHERE device = ? AND start_s = ?", rows)
 
     # Offers.
 
     def add_offers(self, opened: OpenedOffers) -> None:
-        """Store offers before they are sealed, and delete those of earlier intervals."""
+        """Store offers before they are sealed, and delete offers that are more than a week older."""
         start_s = opened.offers.interval.start_s
         self._change("INSERT OR REPLACE INTO offers VALUES (?, ?)", [(start_s, opened.encode())])
         self._change("DELETE FROM offers WHERE start_s < ?", [(start_s - _KEPT_S,)])
@@ -101,7 +101,7 @@ class Store:
     # Instructions.
 
     def add_instructions(self, interval: Interval, power_w: Mapping[str, int]) -> None:
-        """Store instructions. The first one of a resource for an interval counts."""
+        """Store instructions. Only the first instruction for each resource and interval is kept."""
         rows = [(interval.start_s, resource, power) for resource, power in power_w.items()]
         self._change("INSERT OR IGNORE INTO instructions VALUES (?, ?, ?)", rows)
         self._change("DELETE FROM instructions WHERE start_s < ?", [(interval.start_s - _KEPT_S,)])

@@ -1,6 +1,7 @@
 """Inverters with SunSpec registers over Modbus TCP.
 
-An inverter has a list of models: blocks of registers, each with its number and its length. The gateway needs these:
+An inverter has a list of models: blocks of registers, each with its number and its length. The gateway needs these
+models:
 
 Model         Registers
 101, 102, 103 the energy that the inverter has produced, `WH`
@@ -24,7 +25,7 @@ from coordinator.node.setup.home import Strict
 _START, _MARK, _END = 40_000, [0x5375, 0x6E53], 0xFFFF
 _INVERTERS, _SETTINGS, _CONTROLS = (101, 102, 103), 121, 123
 _WH, _WH_SF, _WMAX, _WMAX_SF, _LIMIT, _LIMIT_ENABLED, _LIMIT_SF = 24, 26, 2, 22, 5, 9, 23
-"""Places of registers, counted from the start of their model."""
+"""Offsets of registers, counted from the start of their model."""
 _TIMEOUT_S = 3.0
 
 
@@ -35,7 +36,7 @@ class SunSpecSettings(Strict):
     device_id: Annotated[int, Field(ge=0, le=255)] = 1
 
     def connect(self, folder: Path) -> Inverter:
-        """Return the adapter. Many inverters accept one connection only, so meter and control share it."""
+        """Return the adapter. Many inverters accept only one connection, so metering and control share it."""
         return _inverter(self)
 
 
@@ -60,7 +61,7 @@ class Inverter:
             return int(_scaled(high << 16 | low, exponent))
 
     def write(self, power_w: int) -> None:
-        """Limit the power. The limit is rounded down to a step of the inverter."""
+        """Limit the power. The limit is rounded down to the inverter's resolution."""
         with self._lock:
             settings, controls = self._start(_SETTINGS), self._start(_CONTROLS)
             (most,), (most_exponent,) = self._read(settings + _WMAX, 1), self._read(settings + _WMAX_SF, 1)
@@ -116,6 +117,6 @@ _inverter = cache(Inverter)
 
 
 def _scaled(value: int, exponent: int) -> float:
-    """Return a value with its scale factor, which is a signed power of ten."""
+    """Multiply a value by its scale factor: ten to the power of a signed exponent."""
     signed = exponent - 2**16 if exponent >= 2**15 else exponent
     return float(value * 10.0**signed)

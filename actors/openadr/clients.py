@@ -21,7 +21,7 @@ _SHORTEST = 16
 class Client(Strict):
     """A client. It sees the price at its `bus`, or average prices if `bus` is empty.
 
-    It also sees the calls to use less that concern its `resources`.
+    It also sees the demand response events for its `resources`.
     """
 
     secret: str
@@ -43,7 +43,7 @@ class Clients(Strict):
 
 
 def read_clients(path: Path) -> Mapping[str, Client]:
-    """Read the clients by name. Raises ConfigurationError, also if other users can read the file."""
+    """Read the clients by name. Raises ConfigurationError if the file is invalid or other users can read it."""
     if not path.is_file():
         raise ConfigurationError(f"{path}: there is no such file; list the clients and their secrets in it")
     if path.stat().st_mode & 0o077:
@@ -52,7 +52,10 @@ def read_clients(path: Path) -> Mapping[str, Client]:
 
 
 class Tokens:
-    """Issues and checks access tokens. A token has the client's name and its end, and is valid for one server only."""
+    """Issues and checks access tokens.
+
+    A token holds the client's name and an expiry time, and works only on the server that issued it.
+    """
 
     def __init__(self) -> None:
         self._key = secrets.token_bytes(32)

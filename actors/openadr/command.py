@@ -26,10 +26,10 @@ def openadr(
     key_file: Annotated[
         Path | None, typer.Option(help="YAML file of the clients and their secrets. Default: HOME/openadr/clients.yaml")
     ] = None,
-    last: Annotated[int, typer.Option(min=1, help="Show only this number of latest intervals.")] = 24,
+    last: Annotated[int, typer.Option(min=1, help="Number of recent intervals to show.")] = 24,
     tls: Annotated[bool, typer.Option("--tls", help="Use HTTPS with the node's certificate.")] = False,
 ) -> None:
-    """Show prices to devices, and receive their reports, over OpenADR 3.1. The node may run at the same time."""
+    """Show prices to devices, and receive their reports, over OpenADR 3.1. This also works while the node runs."""
     with opened_server(home, listen, key_file, last, tls=tls) as server:
         typer.echo(f"OpenADR 3.1 at {'https' if tls else 'http'}://{listen}", err=True)
         try:
@@ -71,7 +71,7 @@ def _address(listen: str, *, tls: bool) -> tuple[str, int]:
 
 
 def _programs(home: Path, clients: Mapping[str, Client]) -> list[Program]:
-    """Return the programs of the node's regions, and check that each client's bus is in one of them."""
+    """Return the programs of the node's regions, and check that each client's bus is in one of these regions."""
     programs = [Program(ledger) for ledger in sorted(home.glob(f"chains/*/{LEDGER}")) if is_region(ledger)]
     if not programs:
         problem = "there is no ledger of a region; start a node that validates a region, and give its folder"

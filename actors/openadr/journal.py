@@ -15,7 +15,7 @@ DELETED = "deleted"
 
 
 class Journal:
-    """The objects of each client. Each change adds a line, and the last line with an id counts.
+    """The objects of each client. Each change adds a line, and the last line for each id is the current version.
 
     A line is on the disk before the client gets a reply. Only the latest `kept` objects of a client stay in memory.
     """

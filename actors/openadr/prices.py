@@ -1,4 +1,4 @@
-"""The program of a region and its events: the price of each market interval, and the calls to use less."""
+"""A region's OpenADR program and its events: the price of each market interval, and demand response events."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ _UNITS = "KWH"
 
 @dataclass(frozen=True, slots=True)
 class Program:
-    """The program of a region. It reads the region's ledger, to which a node may write at the same time.
+    """The OpenADR program of a region. It reads the region's ledger, even while a node writes to it.
 
     Events have the price at a `bus`, or the region's average price if `bus` is empty.
     """
@@ -49,19 +49,19 @@ class Program:
         }
 
     def has(self, bus: str) -> bool:
-        """Return whether the region has a resource at this bus. This is true if `bus` is empty."""
+        """Return whether the region has a resource at this bus. Always true if `bus` is empty."""
         if not bus:
             return True
         with open_view(self.ledger) as view:
             return any(one.bus == bus for one in RegionIntervals.of(view).resources().values())
 
     def has_resource(self, name: str) -> bool:
-        """Return whether the region has a resource."""
+        """Return whether the region has a resource with this name."""
         with open_view(self.ledger) as view:
             return RegionIntervals.of(view).resource(name) is not None
 
     def events(self, bus: str, last: int, after_s: float = 0) -> list[Json]:
-        """Return the events of the last intervals that end after a time, in the order of time."""
+        """Return the events of the last intervals that end after `after_s`, oldest first."""
         with open_view(self.ledger) as view:
             books = RegionIntervals.of(view)
             parameters, topic = books.parameters, books.scheduled_topic
@@ -82,7 +82,7 @@ class Program:
             return self._event(books, books.parameters, int(start), bus)
 
     def calls(self, resources: Sequence[str], after_s: float) -> list[Json]:
-        """Return the agreed demand response events of these resources that end after a time."""
+        """Return the agreed demand response events for these resources, if the events end after `after_s`."""
         if not resources:
             return []
         with open_view(self.ledger) as view:
@@ -92,7 +92,7 @@ class Program:
             return [self._call(number, found, currency) for number in called if (found := books.find(number))]
 
     def _call(self, number: bytes, contract: Contract, currency: str) -> Json:
-        """Return an event. It has the wanted power and the premium if the terms name them as the template does."""
+        """Return a demand response event. It includes `wanted_w` and `premium` if the terms define these values."""
         terms, values = contract.terms, dict(contract.terms.values)
         payloads: list[tuple[str, float, Json]] = [("SIMPLE", 1, {})]
         if "wanted_w" in values:
@@ -124,7 +124,7 @@ class Program:
             self.known[interval, bus] = price
         values = [round(price / _KWH_PER_MWH, _DECIMALS)]
         return {
-            # The chain does not keep the time of a schedule. The time at which the gate closes comes close.
+            # The chain does not keep the time of a schedule. Gate closure is a good approximation.
             **metadata(f"{self.id}-{start_s}", "EVENT", start_s - parameters.gate_closure_s),
             "programID": self.id,
             "eventName": f"price at bus {bus}" if bus else f"average price of {self.ledger.parent.name}",

@@ -1,4 +1,4 @@
-"""The objects that clients send, with the keys of the OpenADR 3.1 specification, and the errors that they get."""
+"""The objects that clients send, with the keys of the OpenADR 3.1 specification, and the errors that clients get."""
 
 from __future__ import annotations
 

@@ -36,7 +36,7 @@ class Server(ThreadingTCPServer):
         self.vtn, self.clients, self.tokens, self.tls = vtn, clients, Tokens(), tls
 
     def get_request(self) -> tuple[Any, Any]:
-        """Accept a connection. It reads the certificate each time, so that a renewed one needs no restart."""
+        """Accept a connection. The certificate is read each time, so renewing it needs no restart."""
         connection, address = super().get_request()
         if self.tls is None:
             return connection, address

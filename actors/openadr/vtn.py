@@ -18,13 +18,13 @@ _KINDS: Mapping[str, tuple[str, type[Sent], int]] = {
     "vens": ("VEN", Ven, 10_000),
     "resources": ("RESOURCE", Resource, 100_000),
 }
-"""For each path of objects that clients create: type, class, and number that a client can keep."""
+"""The objects that clients create, by URL path: their type, their class, and the maximum number per client."""
 _FILTERS = ("programID", "eventID", "clientName", "venName", "resourceName", "venID", "targets")
 
 
 @dataclass(frozen=True, slots=True)
 class Request:
-    """A request of a client. `bus` is the client's bus, or empty. It sees the calls for its `resources`."""
+    """A client's request. `bus` may be empty. The client sees the demand response events for its `resources`."""
 
     client: str
     bus: str
@@ -50,7 +50,7 @@ class Request:
 
 @dataclass(frozen=True, slots=True)
 class Vtn:
-    """The programs of a node's regions, and the objects of the clients. `last` is the number of events of a program."""
+    """The programs of a node's regions, and the objects of the clients. `last` is the number of events per program."""
 
     programs: Sequence[Program]
     journals: Mapping[str, Journal]
@@ -92,7 +92,7 @@ class Vtn:
         raise Problem(404, f"there is no {request.method} /{'/'.join(request.path)}"[:200])
 
     def _programs(self, request: Request) -> list[Program]:
-        """Return the programs that a client sees: all, or only that of its bus."""
+        """Return the programs that a client sees: the program for its bus, or all programs if it has no bus."""
         return [one for one in self.programs if one.has(request.bus)]
 
     def _calls(self, request: Request, after_s: float = 0) -> Iterator[Json]:
@@ -131,7 +131,7 @@ class Vtn:
         return made
 
     def _checked(self, request: Request, kind: str, sent: Json, name: str) -> Json:
-        """Check what an object refers to, and that its name is free. Return further keys of the object."""
+        """Check that an object's references are valid and its name is free. Return the keys to add to the object."""
         if kind == "reports":
             # Version 3.0 needs the program in a report, and 3.1 ignores it.
             return {"programID": self._event(request, sent["eventID"])["programID"]}

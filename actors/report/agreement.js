@@ -15,11 +15,11 @@ const CHECK_MEANINGS = {
   limits: "no line exceeds its limit",
   shadow_prices: "only lines at their limit have a shadow price",
   prices: "prices follow from the energy price and the shadow prices",
-  acceptance: "no resource could gain by another schedule at its price",
+  acceptance: "no resource could earn more with a different schedule at its price",
   bills: "every credit follows from schedule, price and metered energy",
   contracts: "every contract paid what follows from its terms",
   certificates: "certificates of origin equal the metered renewable energy",
-  bills_paid: "every bill moved its amount of money",
+  bills_paid: "every bill moved exactly the amount that it states",
   metered_energy: "the billed energy equals the signed readings",
   transfers: "transfers between areas follow from the agreement",
   metered_exchange: "payments for metered exchange follow from the meters at tie-lines",
@@ -59,7 +59,7 @@ function showContracts() {
     grid([paid.unit, "from", "to", "paid"], DATA.contracts.map((one) => [one.contract, one.payer, one.payee, paid.cell(one.paid_micro, { "data-figure": `contract/${one.contract}/${one.payer}`, "data-value": one.paid_micro })]), "tttn"));
   if (DATA.responses.length) put("responses",
     el("h3", {}, "Events"),
-    note("Customers used less than on earlier days. They saved the price of the market, and got a premium."),
+    note("Customers used less than on earlier days. They saved the market price and received a premium."),
     grid(["event", "customers", "usual kWh", "used kWh", "saved EUR", "premium EUR"], DATA.responses.map((one) => [one.event, number(one.customers), number(1000 * one.baseline_mwh, 1), number(1000 * one.withdrawn_mwh, 1), number(one.saved_eur, 2), number(one.premium_eur, 2)]), "tnnnnn"));
   if (DATA.certificates.length) put("certificates",
     el("h3", {}, "Certificates of origin"),
@@ -83,7 +83,7 @@ function showSuspects() {
   const rows = DATA.suspects.map((one) => [named(one), percent(one.missing_share), number(one.missing_mwh, 1), number(one.missing_eur, 0), since(one)]);
   put("suspects",
     el("h3", {}, "Meters that show too little"),
-    note("The feeder meter of the bus shows more energy than these meters. Bills estimate the missing energy from the time in the last column on."),
+    note("The feeder meter of the bus shows more energy than these meters. The last column shows when bills began to include an estimate of the missing energy."),
     grid(["meter", "missing", "MWh", "EUR", "billed from"], rows, "tnnnt"));
 }
 
@@ -93,7 +93,7 @@ function showDisputes() {
   const rows = DATA.disputes.map((one) => [one.branch, one.suspect ? area(one.suspect) : "unclear", one.since.slice(0, 16).replace("T", " "), number(one.mwh, 1), number(one.eur, 0)]);
   put("disputes",
     el("h3", {}, "Tie-lines whose meters disagree"),
-    note("The meters at both ends differ by this energy. The suspect is the area whose end does not fit the grid."),
+    note("The meters at the two ends differ by the energy shown. The suspect is the area whose reading is inconsistent with its grid."),
     grid(["tie-line", "suspect", "since", "MWh", "EUR"], rows, "tttnn"));
 }
 
@@ -103,7 +103,7 @@ function showScores() {
   if (!lower.length) return;
   put("scores",
     el("h3", {}, "Scores"),
-    note("Thousandths of the energy that was delivered, measured and paid as agreed. Others have 1,000."),
+    note("A score is the share of energy that was delivered, measured and paid as agreed, in thousandths. Owners that are not listed score 1,000."),
     grid(["owner", "resource", "area", "score"], lower.map((one) => [one.owner, one.resource ?? "all", area(one.region), number(one.score)]), "tttn"));
 }
 
@@ -124,7 +124,7 @@ function showBills() {
   const left = columns.map((region) => scale.cell(settled(region) - total("credit_micro", region)));
   put("bills",
     grid([scale.unit, "MWh", ...columns.map((region) => (region === null ? "all areas" : area(region)))], rows, `tn${"n".repeat(columns.length)}`, ["left: congestion rent", "", ...left]),
-    note(late || missing ? `${plural(late, "bill")} corrected by late readings; in ${number(missing)} the schedule replaces a missing reading.` : "All bills follow from signed meter readings."));
+    note(late || missing ? `${plural(late, "bill")} corrected by late readings; in ${plural(missing, "bill")}, the schedule replaces a missing reading.` : "All bills follow from signed meter readings."));
 }
 
 // Agreement, faults, proof, columns.

@@ -1,4 +1,4 @@
-// Runs with several carriers: the flows between carriers, their prices, and the savings of coupling them.
+// Runs with several carriers: the flows between carriers, their prices, and the savings from coupling them.
 
 const CARRIERS = Object.keys(DATA.carriers);
 const CARRIER_COLORS = { electricity: "#e6b11f", gas: "#8a6bbf", heat: "#d9502b", cold: "#3fb8b0", water: "#2f7fd0" };
@@ -85,7 +85,7 @@ function showCarriers() {
   choices("flow-area", [["All areas", view({ regions: DATA.regions })], ...(DATA.regions.length > 1 ? DATA.regions : []).map((region) => [area(region), view({ regions: [region] })])]);
   choices("flow-span", [["Day", view({ span: "day" })], ["Interval", view({ span: "interval" })], ["Whole run", view({ span: "run" })]]);
   const sizes = Object.entries(DATA.carriers).filter(([, one]) => one.unit !== "MWh").map(([carrier, one]) => ` One ${one.unit} of ${carrier} counts as ${number(one.mwh_per_unit * 1000, 2)} kWh.`);
-  put("flow-note", "Converters lose energy or take it from their surroundings, so their two sides differ. Demand includes the heat that pipes lose.", sizes);
+  put("flow-note", "Converters lose energy or take it from their surroundings, so their input and output differ. Demand includes the heat that pipes lose.", sizes);
   for (const id of ["h-areas", "h-price", "h-supply"]) document.getElementById(id).append(": electricity");
   showCarrierPrices();
   showSavings();

@@ -9,7 +9,7 @@ function ticks(low, high, about) {
   return found;
 }
 
-// Draw into an element, and draw again when its width changes. Prints get narrower charts, so that text stays readable.
+// Draw into an element, and draw again when its width changes. Printed pages get narrower charts, so that text stays readable.
 const PAPER = 700;
 const drawn = new Set();
 function fit(id, draw) {
@@ -58,7 +58,7 @@ function frame(options, low, high) {
   return { root, size, x, y, count, bottom };
 }
 
-// The time of day at round hours, and the date below where a day begins.
+// Label whole hours with the time of day. At the start of each day, add the date underneath.
 function timeAxis(axis, size, x, count) {
   const room = Math.max(1, Math.floor((size.width - size.left - size.right) / 46));
   const every = [1, 2, 3, 4, 6, 8, 12, 24, 48, 96, 168].find((step) => count / step <= room) || Math.ceil(count / room);
@@ -83,7 +83,7 @@ function durationAxis(axis, size, x, count, each) {
   axis.append(svg("text", { x: size.width - size.right, y: bottom + 32, "text-anchor": "end" }, "hours"));
 }
 
-// Show the values under the pointer. A click chooses an interval, and every chart over time then marks it.
+// Show the values under the pointer. A click chooses an interval, and every chart with a time axis then marks it.
 function follow(chart, options, rows, heading) {
   const { root, size, x, count, bottom } = chart, step = (size.width - size.left - size.right) / count;
   const mark = svg("rect", { class: "chosen", y: size.top, height: bottom - size.top, width: step });
@@ -176,7 +176,7 @@ function stackedBars(options) {
   return chart.root;
 }
 
-// The colours of heat maps. They go from light to dark, so that a print without colours is readable as well.
+// The colours of heat maps. They go from light to dark, so that a black-and-white printout is readable as well.
 const RAMP = [[255, 247, 214], [253, 208, 122], [244, 143, 72], [207, 73, 81], [133, 32, 94], [56, 14, 76]];
 function heat(share) {
   const at = Math.min(1, Math.max(0, share)) * (RAMP.length - 1), low = Math.min(RAMP.length - 2, Math.floor(at));
@@ -194,7 +194,7 @@ function pixels(rows, low, high) {
   return canvas.toDataURL();
 }
 
-// A row for each element, a column for each interval. Groups: [name, number of rows]. Values below low get the colour of low, and values above high that of high.
+// A row for each element, a column for each interval. Groups: [name, number of rows]. Colours are clamped to the range from `low` to `high`.
 function heatMap(options) {
   const { rows, groups, low, high } = options, left = 92;
   const height = Math.max(EDGE.top + EDGE.bottom + 40, EDGE.top + EDGE.bottom + Math.min(520, Math.max(rows.length * 5, groups.length * 24)));

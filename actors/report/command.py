@@ -1,4 +1,4 @@
-"""`gridaccord report`: writes the tables of a run, verifies it, and writes its HTML page.
+"""`gridaccord report`: writes the tables of a run, verifies the run, and writes its HTML page.
 
 The exit code is 0 if every check passes, and 1 if one fails or there is nothing to read.
 """
@@ -33,7 +33,7 @@ Quiet = Annotated[bool, typer.Option("--quiet", help="Show no progress.")]
 
 
 def report(run: RunPath, as_json: AsJson = False, quiet: Quiet = False) -> None:
-    """Write the tables of a run or a node from its ledgers, verify them independently, and show them as a page."""
+    """Build tables from the ledgers of a run or node, verify the results independently, and write an HTML report."""
 
     def show_progress(line: str) -> None:
         if not quiet:
@@ -51,7 +51,7 @@ def report(run: RunPath, as_json: AsJson = False, quiet: Quiet = False) -> None:
 
 
 def create_report(run: Path, show_progress: Callable[[str], None]) -> tuple[Verification, dict[str, int]]:
-    """Write the tables and the page of a run, and verify it. Raises RunError.
+    """Verify a run, and write its tables and its page. Raises RunError.
 
     Return the verification, and the number of rows of each table.
     """

@@ -1,4 +1,4 @@
-"""The data of the report, computed from the run's Parquet tables alone. The page contains them as JSON and draws them.
+"""The data of the report, computed from the run's Parquet tables alone. The page embeds the data as JSON.
 
 Power is in MW, prices are in EUR/MWh, money is in whole micro-units, and times are in ISO 8601. Lists by interval are
 in the order of `intervals`, and have null for an interval without a row.
@@ -28,7 +28,7 @@ Tables = Mapping[str, pa.Table]
 Place = Mapping[datetime, int]
 
 BETWEEN_REGIONS = ("energy", "loop_flow", "interface_share", "links", "exchange")
-"""Reasons for which regions receive or pay money. Settlements then move it."""
+"""Reasons for which regions receive or pay money. Settlements then move this money."""
 
 
 _LINES_SHOWN = 30
@@ -97,7 +97,10 @@ def _interval(row: Mapping[str, object]) -> Json:
 
 
 def _seconds(before: datetime | None, after: datetime | None) -> float | None:
-    """Return the seconds between two times, at least zero: the clocks of different chains differ a little."""
+    """Return the seconds between two times.
+
+    The result is clamped at zero, because the chains' clocks differ slightly.
+    """
     return None if before is None or after is None else max(0.0, (after - before).total_seconds())
 
 
@@ -172,7 +175,7 @@ def _carriers(table: pa.Table, place: Place) -> Json:
 
 
 def _coupling(table: pa.Table, intervals: pa.Table, place: Place) -> list[Json]:
-    """Return the cost and the unserved demand of the run if nothing, carriers, regions, or both are coupled."""
+    """Return the run's cost and unserved demand with no coupling, coupled carriers, coupled regions, and both."""
     hours, rows = [seconds / 3600 for seconds in intervals["duration_s"].to_pylist()], table.to_pylist()
 
     def total(coupled: tuple[bool, ...], name: str) -> float | None:
@@ -199,14 +202,14 @@ def _ties(table: pa.Table, place: Place) -> list[Json]:
 
 
 def _misfits(table: pa.Table) -> list[Json]:
-    """Return the first interval, the number of intervals and the missing energy of each place."""
+    """For each place with inconsistent readings, return its first interval, interval count and missing energy."""
     sums = [("interval", "min"), ("interval", "count"), ("missing_mwh", "sum")]
     places = table.group_by(["region", "place", "blame"], use_threads=False).aggregate(sums)
     return [_plain(row) for row in places.to_pylist()]
 
 
 def _disputes(table: pa.Table) -> list[Json]:
-    """Return the energy and the money in dispute for each tie-line and suspect, with the first interval."""
+    """Return the energy and the money in dispute for each tie-line and suspect, and when the dispute began."""
     found: dict[tuple[str, str], list[Mapping[str, Any]]] = {}
     for row in table.to_pylist():
         if row["disputed"]:
@@ -224,9 +227,9 @@ def _disputes(table: pa.Table) -> list[Json]:
 
 
 def _lines(flows: pa.Table, ties: pa.Table, place: Place) -> Json:
-    """Return the most loaded lines with their loading by interval, and the number of all lines.
+    """Return the most loaded lines with their loading by interval, and the total number of lines.
 
-    Those that bind longest come first, then those with the highest loading.
+    The lines that spend the longest time at their limit come first, then those with the highest loading.
     """
     loading = pc.divide(pc.abs(flows["flow_mw"]), pc.if_else(pc.equal(flows["limit_mw"], 0), None, flows["limit_mw"]))
     table = flows.append_column("loading", loading)
@@ -252,7 +255,7 @@ def _lines(flows: pa.Table, ties: pa.Table, place: Place) -> Json:
 
 
 def _congested(table: pa.Table, place: Place) -> list[list[Json]]:
-    """Return the branches within regions whose limit binds, by interval. The highest shadow price comes first."""
+    """Return the congested branches inside regions, by interval. The highest shadow price comes first."""
     found: list[list[Json]] = [[] for _ in place]
     for row in table.filter(table["binding"]).to_pylist():
         if row["region"] is not None and row["interval"] in place:
@@ -317,7 +320,7 @@ def _bills(table: pa.Table) -> list[Json]:
 
 
 def _contracts(table: pa.Table) -> list[Json]:
-    """Return what contracts have paid in the whole run, in micro-units. Households of a group have one row together."""
+    """Return what contracts have paid in the whole run, in micro-units. The households of a group share one row."""
     names = ["contract", "payer", "payee"]
     return _summed([_in_groups(row, "payer", "payee") for row in table.to_pylist()], names, ["paid_micro"])
 
@@ -330,7 +333,7 @@ def _responses(table: pa.Table) -> list[Json]:
 
 
 def _certificates(table: pa.Table) -> list[Json]:
-    """Return the certificates of each owner by kind. Households of a group have one row together."""
+    """Return the certificates of each owner by kind. The households of a group share one row."""
     return _summed([_in_groups(row, "owner") for row in table.to_pylist()], ["owner", "kind"], ["held_mwh"])
 
 
@@ -375,16 +378,17 @@ def _blocks(table: pa.Table) -> list[Json]:
 
 
 def _faults(table: pa.Table, blocks: pa.Table) -> list[Json]:
-    """Return the faults, with the time for which the affected validators were missing in certificates."""
+    """Return the faults, with the time for which the affected validators were missing from certificates."""
     struck = ("fault", "recovered")
     rows = [row for row in table.to_pylist() if row["kind"] in struck]
     return [_plain(row) | {"absent_s": _absent_s(blocks, row) if row["kind"] == "fault" else None} for row in rows]
 
 
 def _absent_s(blocks: pa.Table, fault: Mapping[str, object]) -> float | None:
-    """Return the longest time between two blocks that the target's validator signed on a chain, around the fault.
+    """Return the longest gap between the affected validator's signatures on any chain, around the time of the fault.
 
-    Return None if the target is no organization with a validator, or if the validator has not signed since.
+    Return None if the target is not an organization with a validator, or if the validator has not signed since the
+    fault.
     """
     name, when = validator_of(str(fault["target"])), cast(datetime, fault["time"])
     signed: dict[str, list[datetime]] = {}

@@ -1,4 +1,4 @@
-// The market, which comes first for planners: cost, exchange between areas, prices, supply and demand, loading of lines.
+// The market sections: cost, exchange between areas, prices, supply and demand, loading of lines.
 
 const alone = DATA.intervals.map((one) => !one.coupled || one.excluded.length > 0);
 const shaded = alone.some(Boolean) ? [["an area cleared its own market", "var(--shade)"]] : [];
@@ -188,7 +188,7 @@ function openPair(pair) {
   details.firstElementChild.focus({ preventScroll: true });
 }
 
-// Each pair of areas. An opened pair shows its tie-lines.
+// Each pair of areas. Expanding a pair shows its tie-lines.
 function showExchange() {
   const rows = PAIRS.map((pair, row) => {
     const flow = netFlow(pair, chosen), [from, to] = (flow >= 0 ? pair.ends : [...pair.ends].reverse()).map(area);
@@ -223,7 +223,7 @@ function showInterval() {
   put("interval",
     grid(["area", "EUR/MWh", "demand MW", "supply MW", "export MW"], rows, "snnnn"),
     interval.coupled ? (without ? note(without) : []) : note("Not coupled: every area cleared its own market."),
-    lines.length ? [el("h3", {}, "Lines within areas at their limit"), grid(["line", "MW", "EUR/MWh"], lines, "tnn")] : []);
+    lines.length ? [el("h3", {}, "Congested lines within areas"), grid(["line", "MW", "EUR/MWh"], lines, "tnn")] : []);
 }
 
 function choose(at) {
@@ -277,7 +277,7 @@ function showPrices() {
   showHeat();
 }
 
-// The scale of colours leaves out the lowest and highest 2 % of prices. Otherwise an hour of scarcity would hide the others.
+// The scale of colours leaves out the lowest and highest 2 % of prices. Otherwise an hour of scarcity would hide all other differences.
 function showHeat() {
   const all = DATA.buses.flatMap((bus) => bus.lmp).filter(known).sort((one, other) => one - other);
   const [low, high] = [0.02, 0.98].map((part) => all[Math.round(part * (all.length - 1))]);

@@ -26,6 +26,6 @@ def page(figures: Json, title: str, facts: Mapping[str, str], places: object = N
 
 
 def _embedded(document: Json) -> str:
-    """Return the data as JSON that cannot close the HTML element around it."""
+    """Return the data as JSON, escaped so that it cannot close the HTML element around it."""
     text = json.dumps(document, ensure_ascii=False, allow_nan=False, separators=(",", ":"))
     return text.replace("<", "\\u003c").replace("\u2028", "\\u2028").replace("\u2029", "\\u2029")

@@ -9,7 +9,10 @@ _LEFT_PX, _TOP_PX, _WIDTH_PX, _HEIGHT_PX, _CHART_PX = 110, 40, 760, 180, 260
 
 
 def plot_payments(charts: Sequence[tuple[str, Mapping[str, float]]]) -> str:
-    """Return one chart below the other. Each has a title, and at least one payment by the start of its interval."""
+    """Return an SVG image of the charts, one below the other.
+
+    Each chart has a title and at least one payment. Payments are keyed by the start of their interval.
+    """
     size = f'width="{_LEFT_PX + _WIDTH_PX + 20}" height="{_CHART_PX * len(charts)}"'
     parts = [f'<svg xmlns="http://www.w3.org/2000/svg" {size} style="font: 13px sans-serif; background: white">']
     for number, chart in enumerate(charts):

@@ -60,7 +60,7 @@ function exponent(value) {
   return `${digits}·10${raised(Number(power))}`;
 }
 
-// Times are shown as the case writes them, with its offset from UTC.
+// Times are shown in the case's time zone, with the offset from UTC.
 
 const MONTHS = ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"];
 const WRITTEN = new Map(DATA.intervals.map((one) => [one.interval, one.case_time || one.interval]));
@@ -123,7 +123,7 @@ function values(headings, rows) {
   return details;
 }
 
-// Buttons for a choice. One of them is always pressed, at first the first one. Each choice is [name, action].
+// Buttons for a choice. Exactly one is pressed at any time, initially the first. Each choice is [name, action].
 function choices(id, given) {
   const buttons = given.map(([name, act]) => {
     const button = el("button", { type: "button", "aria-pressed": "false" }, name);

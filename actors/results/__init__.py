@@ -1,8 +1,8 @@
 """The results of a run as tables, computed from its ledgers. The run may be finished, interrupted or still going on.
 
-errors            the error of a folder that should hold a run
+errors            the exception for a folder that does not hold a readable run
 run_ledgers       finds the ledgers of a run
-run_grid          the same, together with the grid
+run_grid          the ledgers of a run, together with its grid
 tables            the columns of all tables
 events            the events of a run as a table
 ledger_blocks     the blocks of a ledger
@@ -13,8 +13,8 @@ interval_outcome  prices and flows of an interval on the whole grid
 economy_rows      payments of contracts, responses to events, and certificates of origin
 settlement_rows   the payments of each interval, and their reasons
 production        the production cost of each interval
-carrier_rows      prices and balances of several carriers, and the savings of coupling them
-suspects          such meters in a run
+carrier_rows      prices and balances of several carriers, and the savings from coupling them
+suspects          meters that show too little, and readings that are inconsistent with the grid
 collect           all tables
 checks/           is the run feasible, optimal, paid for and proven?
 """

@@ -1,4 +1,4 @@
-"""The tables of runs with several carriers: their prices, their balances, and the savings of coupling them.
+"""The tables of runs with several carriers: their prices, their balances, and the savings from coupling them.
 
 `collect` calls this module. Runs with electricity alone have no such rows.
 """
@@ -31,7 +31,7 @@ SUPPLY, DEMAND, CONVERSION, STORAGE = "supply", "demand", "conversion", "storage
 
 
 def _ends(network: DcNetwork) -> dict[str, list[tuple[int, float]]]:
-    """Return the buses of each site, with the power that they get for each W at the site."""
+    """Return the buses of each site, with the power that each bus receives per watt at the site."""
     found, conversions = {bus: [(place, 1.0)] for place, bus in enumerate(network.bus_ids)}, network.conversions
     for converter, bus, ratio in zip(conversions.converter, conversions.bus, conversions.ratio, strict=True):
         found.setdefault(conversions.ids[converter], []).append((int(bus), int(ratio) / (1 << RATIO_BITS)))
@@ -84,7 +84,8 @@ def carrier_rows(region: RegionHistory, grid: RegionGrid, outcome: IntervalOutco
 def coupling_rows(grid: WholeGrid, site_of: Mapping[str, str], offers: Mapping[str, Curve]) -> Iterator[Row]:
     """Clear the offers of an interval with and without trade between regions, and with and without converters.
 
-    Stores take no part, because their offers follow from earlier intervals, which would have been different.
+    Stores are left out, because their offers follow from earlier intervals, which would have had different results in
+    each variant.
     """
     whole = grid.network
     inner = grid.region_of_bus[whole.link_from] == grid.region_of_bus[whole.link_to]

@@ -62,7 +62,7 @@ def read_run(run: Path) -> RunRecord:
     """Read the ledgers of a run as they are now. The run may still be going on. Raises RunError."""
     folder = open_run(run)
     study = GridStudy(join(folder.public.interconnection, folder.grids))
-    # Regions come first, so that the hub's ledger is never older than theirs.
+    # The regions are read first, so that the hub's ledger is never older than theirs.
     regions = tuple(read_region_history(chain) for chain in folder.regions)
     hub = read_hub_history(folder)
     found = ((ended.interval, study.outcome(ended, regions)) for ended in hub.ended)
@@ -73,13 +73,13 @@ def read_run(run: Path) -> RunRecord:
 def collect(run: Path) -> dict[str, int]:
     """Write RUN/tables/*.parquet from the run's ledgers. Return the number of rows of each table.
 
-    The manifest gets these numbers as well. Raises RunError if there is nothing to read.
+    The row counts are also written to the manifest. Raises RunError if there is nothing to read.
     """
     return write_record(read_run(run))
 
 
 def write_record(record: RunRecord) -> dict[str, int]:
-    """Write the tables of a run that was read before. Return the number of rows of each table."""
+    """Write the tables of a run that has already been read. Return the number of rows of each table."""
     run = record.folder.path
     counts = write_tables(run / FOLDER, TABLES, table_rows(record))
     complete_manifest(run, counts)
@@ -87,7 +87,7 @@ def write_record(record: RunRecord) -> dict[str, int]:
 
 
 def complete_manifest(run: Path, counts: dict[str, int]) -> None:
-    """Add numbers of rows to manifest.json, under `tables`. Raises RunError if the file is not JSON."""
+    """Add row counts to manifest.json, under `tables`. Raises RunError if the file is not JSON."""
     path = run / MANIFEST
     try:
         manifest = json.loads(path.read_text(encoding="utf-8")) if path.is_file() else {}
@@ -262,7 +262,10 @@ def _flow_rows(record: RunRecord, outcome: IntervalOutcome) -> Iterator[Row]:
 
 
 def _tie_rows(record: RunRecord, ended: EndedInterval, outcome: IntervalOutcome, cleared: set[Row]) -> Iterator[Row]:
-    """`cleared` has the time, the region and the tie-line wherever a region's grid confirms its own end."""
+    """Yield a row for each tie-line in an interval.
+
+    `cleared` has an entry (time, region, tie-line) for each tie-line reading that is consistent with the region's grid.
+    """
     grid, start = record.study.grid, _start_ms(outcome.interval)
     rents = tie_rents(record.folder.public, ended)
     for branch in grid.tie_branches.tolist():
@@ -277,7 +280,7 @@ def _tie_rows(record: RunRecord, ended: EndedInterval, outcome: IntervalOutcome,
 def _tie_readings(
     record: RunRecord, ended: EndedInterval, tie: str, regions: tuple[str, str], cleared: set[Row]
 ) -> Row:
-    """Return the energy from the first region to the second by the meters of both, and how they disagree."""
+    """Return the energy sent from the first region to the second, as metered at each end, and any dispute about it."""
     stated, rules = record.hub.tie_meters.get(ended.interval, {}), record.hub.tie_rules
     found = [next((row.energy_wh for row in stated.get(name, ()) if row.resource == tie), None) for name in regions]
     sent_wh, received_wh = None if found[0] is None else -found[0], found[1]

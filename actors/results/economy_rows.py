@@ -17,7 +17,7 @@ _WH_PER_MWH = 10**6
 
 
 def contract_rows(region: RegionHistory) -> Iterator[Row]:
-    """Yield a row for each interval and contract that has paid."""
+    """Yield a row for each contract and each interval in which it made a payment."""
     books = RegionContracts.of(region.view)
     known = books.all()
     for interval in region.schedules:

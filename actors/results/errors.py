@@ -1,7 +1,7 @@
-"""The error of a folder that should hold a run."""
+"""The exception for a folder that does not hold a readable run."""
 
 from __future__ import annotations
 
 
 class RunError(ValueError):
-    """A folder is no run, or lacks a file that is needed. The message names the file and the remedy in one line."""
+    """A folder is not a run, or lacks a required file. The message names the file and the remedy in one line."""

@@ -21,9 +21,9 @@ Event = dict[str, object]
 
 
 def read_events(run: Path) -> list[Event]:
-    """Return all events in order, or none without a file. A last line that an interruption cut short is left out.
+    """Return all events in order, or an empty list if the file is missing. A truncated last line is ignored.
 
-    Raises RunError, which names the line, if another line is no event.
+    Raises RunError, which names the line, if any other line is not an event.
     """
     path = run / EVENTS
     if not path.is_file():
@@ -82,7 +82,7 @@ def silenced(events: list[Event]) -> dict[int, frozenset[str]]:
 
 
 def case_times(events: list[Event]) -> dict[int, str]:
-    """Return the start of each interval as the case writes it, by its start in ms."""
+    """Return the start of each interval in the case's own notation, keyed by the start in ms."""
     starts = [event.get("interval") for event in events if event["kind"] == "interval_opened"]
     return {milliseconds(start): str(start) for start in starts}
 

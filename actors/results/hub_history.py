@@ -98,7 +98,7 @@ class Purpose(StrEnum):
 class Netting:
     """A settlement of an interval. Each of its `legs` changes one account.
 
-    `outcome` is None until the hub decides. Another netting may follow an abort.
+    `outcome` is None until the hub decides. An aborted netting may be followed by a new one.
     """
 
     interval: Interval
@@ -181,7 +181,7 @@ class _HubReader:
         if statement.topic.step is Step.TIES:
             self.record.tie_meters.setdefault(interval, {})[name] = TieMeters.decode(statement.message).rows
         for opened in _opened_by(receipt):
-            # The hub opens the two nettings of an interval. A netting that a region's statement opens is a repayment.
+            # The hub opens the two nettings of an interval. A netting opened by a region's statement is a repayment.
             self._purposes.setdefault(opened.opening.open.nonce, (interval, Purpose.REPAYMENT))
 
     def _add_message(self, entry: LedgerBlock, statement: Statement, sender: str) -> None:

@@ -36,8 +36,8 @@ class IntervalOutcome:
 
     `price` is the LMP; at buses with a resource it is the price in the schedule. `derived_price` follows from the
     energy price and the shadow prices alone. `energy` is the price at the first bus of the AC component, or of the
-    region's own component if the region cleared its own market. `shadow_price` is the money that one more MW of a
-    branch's limit would save in an hour; it is never negative.
+    region's own component if the region cleared its own market. `shadow_price` is the saving per hour if a branch's
+    limit were 1 MW higher; it is never negative.
     """
 
     interval: Interval
@@ -70,7 +70,7 @@ class GridStudy:
         self._branch = {branch: place for place, branch in enumerate(grid.network.branch_ids)}
 
     def injected_w(self, regions: Sequence[RegionHistory], schedules: Sequence[ScheduleSet]) -> IntArray:
-        """Return the injection at each bus by these schedules, without controllable links."""
+        """Return the injection at each bus according to these schedules, without controllable links."""
         site_w = np.zeros(len(self._site), dtype=np.int64)
         for region, found in zip(regions, schedules, strict=True):
             for row in found.schedule.rows:

@@ -28,7 +28,7 @@ _RECEIPTS = "SELECT receipt FROM receipts WHERE height = ? ORDER BY place"
 
 @dataclass(frozen=True, slots=True)
 class LedgerBlock:
-    """A final block. If its `certificate` is None, it is final because a later block has a certificate.
+    """A final block. If its `certificate` is None, the block is final because a later block has a certificate.
 
     There is a receipt for each transaction, and a last one for the block itself.
     """

@@ -1,8 +1,8 @@
 """The production cost of a run's intervals, coupled or not, from the schedules and offers on the regions' chains.
 
-Two things are on no chain, and come from the scenario in the run's folder: the limits of stores, and the true
-costs of units whose strategies offer something else. Without that file, the value of stored energy and the profits of
-units are unknown.
+Two things are not stored on any chain and come from the scenario file in the run's folder: the limits of stores, and
+the true costs of units whose offers come from a strategy. Without that file, the value of stored energy and the profits
+of units are unknown.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ from topology.dc import DcNetwork
 from topology.units import W_PER_MW
 
 Costs = Mapping[tuple[Interval, str], Curve]
-"""True costs by interval and resource, of the units that may offer something else."""
+"""True costs by interval and resource, for units whose offers may differ from their costs."""
 
 
 def true_costs(run: Path) -> Costs | None:

@@ -131,7 +131,7 @@ class RegionHistory:
         elif topic.step is Step.SCHEDULE:
             schedule = Schedule.decode(statement.message)
             self.schedules[interval] = ScheduleSet(schedule, topic.attempt, header.height, header.time_ms)
-            # Offers without a row did not count, because their owner had withdrawn its mandate.
+            # Offers with no row in the schedule did not count, because their owner had withdrawn its mandate.
             own = self.offers.get(interval, {})
             self.offers[interval] = {row.resource: own[row.resource] for row in schedule.rows}
         elif topic.step is Step.SHIPMENTS:

@@ -1,7 +1,7 @@
 """The ledgers of a run, from its folder, or those of a node from the node's folder.
 
-Everything is read from the folder of one organization. It must have the hub's chain and the chain of every region, from
-genesis on. If several organizations have them, the one with the longest chains is read.
+Everything is read from the folder of one organization. This folder must have the hub's chain and the chain of every
+region, from genesis on. If several organizations have all these chains, the one with the longest chains is read.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ def reading(ledger: Path) -> Iterator[Connection]:
 
 @dataclass(frozen=True, slots=True)
 class ChainFile:
-    """A chain's ledger file. `height` is that of its last block."""
+    """A chain's ledger file. `height` is the height of its last block."""
 
     name: str
     path: Path
@@ -76,7 +76,7 @@ class _StoredState(StateTree):
         return None if row is None else bytes(row[0])
 
     def items(self, prefix: bytes = b"", after: bytes | None = None) -> Iterator[tuple[bytes, bytes]]:
-        """Yield the entries whose key starts with a prefix, sorted by key. `after` is such a key: begin behind it."""
+        """Yield the entries whose key starts with a prefix, sorted by key. If given, start after the key `after`."""
         first = prefix if after is None else after + b"\0"
         for key, value in self._connection.execute(
             "SELECT key, value FROM state WHERE key >= ? ORDER BY key", (first,)
@@ -88,13 +88,13 @@ class _StoredState(StateTree):
 
 @contextmanager
 def open_view(path: Path) -> Iterator[View]:
-    """Open the state after the last block of a ledger, to read few of its entries. A long ledger takes no longer."""
+    """Open a ledger's latest state to read a few entries. The time this takes does not grow with the ledger."""
     with reading(path) as connection:
         yield View(_StoredState(connection))
 
 
 def is_region(path: Path) -> bool:
-    """Return whether a ledger file is that of a region."""
+    """Return whether a ledger file belongs to a region."""
     with open_view(path) as view:
         return any(view.items(region.INTERVAL_REGION.prefix))
 
@@ -106,7 +106,7 @@ def region_ledgers(home: Home) -> list[Path]:
 
 
 def scores_of(home: Home, owner: str) -> dict[str, int]:
-    """Return the score of an owner in each region that a node validates and in which the owner has bills."""
+    """Return an owner's score in each of the node's regions where the owner has bills."""
     found = {}
     for file in region_ledgers(home):
         with open_view(file) as view:

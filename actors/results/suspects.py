@@ -1,4 +1,4 @@
-"""The meters of a run that show too little, and the places where readings do not fit the grid."""
+"""Finds the meters that show too little in a run, and the places where readings are inconsistent with the grid."""
 
 from __future__ import annotations
 

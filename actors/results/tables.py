@@ -53,7 +53,7 @@ _KIND = Column(
     "kind", _TEXT, "", "load, battery, vehicle, ..., or the kind of the unit in the case (wind, nuclear, ...)"
 )
 _BUS = Column("bus", _TEXT, "", "bus of the grid")
-_OWNER = Column("owner", _TEXT, "", "organization that is paid and pays for the resource")
+_OWNER = Column("owner", _TEXT, "", "organization that receives the resource's bills")
 _BRANCH = (
     Column("branch", _TEXT, "", "id of the branch"),
     Column("from_bus", _TEXT, "", "bus where positive flow starts"),
@@ -62,8 +62,8 @@ _BRANCH = (
 _FLOW = (
     Column("flow_mw", _REAL, "MW", "DC power flow of all schedules, positive from from_bus"),
     Column("limit_mw", _REAL, "MW", "limit in the direction of the flow; null if there is none"),
-    Column("binding", _FLAG, "", "whether one more MW of limit would save something"),
-    Column("shadow_price_eur_per_mwh", _REAL, "EUR/MWh", "saving by one more MW of the limit, never negative"),
+    Column("binding", _FLAG, "", "whether a higher limit would lower the cost"),
+    Column("shadow_price_eur_per_mwh", _REAL, "EUR/MWh", "saving if the limit were 1 MW higher; never negative"),
 )
 _LMP = Column("lmp_eur_per_mwh", _REAL, "EUR/MWh", "locational marginal price at the bus; positive: consumers pay")
 _MICRO = "micro-units"
@@ -98,26 +98,28 @@ AREAS = Table(
         ),
         Column("lmp_min_eur_per_mwh", _REAL, "EUR/MWh", "lowest LMP of its buses"),
         Column("lmp_max_eur_per_mwh", _REAL, "EUR/MWh", "highest LMP of its buses"),
-        Column("demand_mw", _REAL, "MW", "demand that is served, without batteries that charge"),
+        Column("demand_mw", _REAL, "MW", "demand that is served, excluding battery charging"),
     ),
 )
 _CARRIER = Column("carrier", _TEXT, "", "form of energy, such as electricity or heat")
 CARRIERS = Table(
     "carriers",
-    "interval, region and carrier, if the grid has other carriers than electricity",
+    "interval, region and carrier, if the grid has carriers besides electricity",
     (
         _INTERVAL,
         _REGION,
         _CARRIER,
         Column("unit", _TEXT, "", "unit of the carrier: MWh, or the unit that the case gives it, such as m3"),
-        Column("mwh_per_unit", _REAL, "MWh", "energy that all other tables count for one such unit"),
-        Column("price_eur_per_unit", _REAL, "EUR/unit", "demand-weighted average LMP; the mean LMP without demand"),
-        Column("demand_per_h", _REAL, "units/h", "demand that is served, without converters, batteries and tanks"),
+        Column("mwh_per_unit", _REAL, "MWh", "energy of one such unit, as used in all other tables"),
+        Column(
+            "price_eur_per_unit", _REAL, "EUR/unit", "demand-weighted average LMP; the plain mean if there is no demand"
+        ),
+        Column("demand_per_h", _REAL, "units/h", "demand that is served, excluding converters, batteries and tanks"),
     ),
 )
 BALANCES = Table(
     "balances",
-    "interval, region, carrier and kind of resource, if the grid has other carriers than electricity",
+    "interval, region, carrier and kind of resource, if the grid has carriers besides electricity",
     (
         _INTERVAL,
         _REGION,
@@ -129,7 +131,7 @@ BALANCES = Table(
 )
 COUPLING = Table(
     "coupling",
-    "interval and way to clear it again without stores and faults, if the grid has other carriers than electricity",
+    "interval and coupling variant (cleared without stores or faults), if the grid has carriers besides electricity",
     (
         _INTERVAL,
         Column("regions_coupled", _FLAG, "", "whether lines, pipes and links between regions carry energy"),
@@ -170,7 +172,7 @@ DISPATCH = Table(
             "profit_eur_per_h",
             _REAL,
             "EUR/h",
-            "revenue of a unit at this LMP, less its true cost; null for loads and stores, and without the scenario",
+            "revenue of a unit at this LMP, less its true cost; null for loads and stores, or without scenario.yaml",
         ),
         Column("alone", _FLAG, "", "whether the region cleared its own market"),
     ),
@@ -188,11 +190,20 @@ TIE_LINES = Table(
         *_BRANCH,
         Column("from_region", _TEXT, "", "region of from_bus"),
         Column("to_region", _TEXT, "", "region of to_bus"),
-        Column("metered_from_mwh", _REAL, "MWh", "energy to to_region, by the meter of from_region; null: no reading"),
-        Column("metered_to_mwh", _REAL, "MWh", "the same by the meter of to_region"),
-        Column("disputed", _FLAG, "", "whether both readings differ by more than the agreed tolerance"),
-        Column("disputed_eur", _REAL, "EUR", "the difference of both readings at the agreed price; null: not disputed"),
-        Column("suspect", _TEXT, "", "region whose end does not fit the grid; null: not disputed, or unclear"),
+        Column(
+            "metered_from_mwh", _REAL, "MWh", "energy sent to to_region, as metered by from_region; null: no reading"
+        ),
+        Column("metered_to_mwh", _REAL, "MWh", "the same energy, as metered by to_region"),
+        Column("disputed", _FLAG, "", "whether the two readings differ by more than the agreed tolerance"),
+        Column(
+            "disputed_eur",
+            _REAL,
+            "EUR",
+            "difference between the two readings, valued at the agreed price; null: not disputed",
+        ),
+        Column(
+            "suspect", _TEXT, "", "region whose reading is inconsistent with its grid; null: not disputed, or unclear"
+        ),
         *_FLOW,
         Column(
             "rent_micro",
@@ -240,7 +251,7 @@ BILLS = Table(
         Column("substituted", _FLAG, "", "whether an estimate replaces a missing or suspected reading"),
         Column("suspected", _FLAG, "", "whether the region's validators suspected a meter of the resource"),
         _LMP,
-        Column("credit_micro", _WHOLE, _MICRO, "amount that the resource receives for the interval, by this version"),
+        Column("credit_micro", _WHOLE, _MICRO, "amount that the resource receives for the interval in this version"),
         Column("credit_eur", _REAL, "EUR", "the same in EUR"),
         Column("paid_micro", _WHOLE, _MICRO, "amount that this version pays: the change since the previous version"),
         Column("billed_at", _TIME, "UTC", "time of the block with the bill"),
@@ -249,13 +260,13 @@ BILLS = Table(
 )
 CONTRACTS = Table(
     "contracts",
-    "interval and contract that has paid",
+    "contract and each interval in which it made a payment",
     (
         _INTERVAL,
         _REGION,
         Column("contract", _TEXT, "", "name of the contract in its terms"),
         Column("payer", _TEXT, "", "participant that pays positive amounts"),
-        Column("payee", _TEXT, "", "participant that receives them"),
+        Column("payee", _TEXT, "", "participant that receives positive amounts"),
         _RESOURCE,
         Column("paid_micro", _WHOLE, _MICRO, "amount that the payer has paid for the interval; negative: it received"),
         Column("paid_eur", _REAL, "EUR", "the same in EUR"),
@@ -263,7 +274,7 @@ CONTRACTS = Table(
 )
 RESPONSES = Table(
     "responses",
-    "interval and customer that somebody pays to use less",
+    "interval and customer that is paid to use less energy",
     (
         _INTERVAL,
         _REGION,
@@ -271,9 +282,9 @@ RESPONSES = Table(
         Column("customer", _TEXT, "", "participant that gets the premium"),
         _RESOURCE,
         Column("baseline_mwh", _REAL, "MWh", "energy that the customer usually withdraws at this time"),
-        Column("withdrawn_mwh", _REAL, "MWh", "energy that it has withdrawn"),
+        Column("withdrawn_mwh", _REAL, "MWh", "energy that the customer actually withdrew"),
         Column("saved_eur", _REAL, "EUR", "value of the difference at the price of the customer's bus"),
-        Column("premium_eur", _REAL, "EUR", "premium that it got on top"),
+        Column("premium_eur", _REAL, "EUR", "premium that the customer received in addition"),
     ),
 )
 CERTIFICATES = Table(
@@ -285,34 +296,34 @@ CERTIFICATES = Table(
         _RESOURCE,
         Column("kind", _TEXT, "", "kind of the unit"),
         Column("owner", _TEXT, "", "participant that holds the certificates"),
-        Column("held_mwh", _REAL, "MWh", "energy that it can still sell or claim"),
+        Column("held_mwh", _REAL, "MWh", "energy that the owner can still sell or claim"),
     ),
 )
 MISFITS = Table(
     "misfits",
-    "interval and place whose readings do not fit the region's grid",
+    "interval and place whose readings are inconsistent with the region's grid",
     (
         _INTERVAL,
         _REGION,
         Column("place", _TEXT, "", "a feeder meter, a tie-line, or `grid` for the whole island of the bus"),
         _BUS,
-        Column("missing_mwh", _REAL, "MWh", "energy that disappears there, besides losses; negative if it appears"),
-        Column("significance", _REAL, "", "this energy in standard deviations of the errors of honest meters"),
-        Column("blame", _TEXT, "", "feeder meter, households, own end or other end; null if the grid cannot tell"),
+        Column("missing_mwh", _REAL, "MWh", "energy unaccounted for, after losses; negative for a surplus"),
+        Column("significance", _REAL, "", "this energy, in standard deviations of normal metering error"),
+        Column("blame", _TEXT, "", "feeder meter, households, own end or other end; null if the cause is unclear"),
     ),
 )
 SUSPECTS = Table(
     "suspects",
-    "meter that shows too little in the whole run, or bus whose households together do",
+    "meter that shows too little over the whole run, or bus whose households together show too little",
     (
         _REGION,
         _BUS,
         Column("device", _TEXT, "", "household's meter; null for the sum of all households at the bus"),
         Column("missing_share", _REAL, "", "share of the true energy that is not shown"),
         Column("missing_mwh", _REAL, "MWh", "energy that is not shown"),
-        Column("significance", _REAL, "", "missing energy in standard deviations of the errors of honest meters"),
+        Column("significance", _REAL, "", "missing energy, in standard deviations of normal metering error"),
         Column("missing_eur", _REAL, "EUR", "missing energy at the mean price of the households' schedule"),
-        Column("billed_from", _TIME, "UTC", "first interval whose bills take this into account; null if there is none"),
+        Column("billed_from", _TIME, "UTC", "first interval whose bills reflect the suspicion; null if there is none"),
     ),
 )
 SCORES = Table(
@@ -346,8 +357,8 @@ ROUNDS = Table(
     "message about an interval on the hub's chain",
     (
         _INTERVAL,
-        Column("attempt", _WHOLE, "", "number of the attempt, from 0; a later one excludes a region or starts again"),
-        Column("round", _WHOLE, "", "round of the attempt; 0 before the first one"),
+        Column("attempt", _WHOLE, "", "number of the attempt, from 0; a new attempt follows an exclusion or a restart"),
+        Column("round", _WHOLE, "", "round of the attempt; 0 before the first round"),
         Column("step", _TEXT, "", "commit, submit, result, inject, state, vote, decision, schedule, ties, ..."),
         Column("sender", _TEXT, "", "region that sent the message, or hub"),
         Column("size_bytes", _WHOLE, "bytes", "size of the message, without its proof"),
@@ -357,7 +368,7 @@ ROUNDS = Table(
 )
 FAULTS = Table(
     "faults",
-    "event of the run about faults and recovery",
+    "fault or recovery event in the run",
     (
         Column("time", _TIME, "UTC", "time of the event"),
         Column("elapsed_s", _REAL, "s", "time since the run was started or resumed"),
@@ -388,7 +399,9 @@ INTERVALS = Table(
     "interval that the hub has ended",
     (
         _INTERVAL,
-        Column("case_time", _TEXT, "", "start in the time zone of the case, with its UTC offset; null without events"),
+        Column(
+            "case_time", _TEXT, "", "start in the time zone of the case, with its UTC offset; null without events.jsonl"
+        ),
         Column("duration_s", _WHOLE, "s", "length of the interval"),
         Column("coupled", _FLAG, "", "whether regions were cleared together"),
         Column("excluded", _NAMES, "", "excluded regions, which cleared their own markets"),
@@ -399,28 +412,28 @@ INTERVALS = Table(
         Column("gap_eur_per_h", _REAL, "EUR/h", "largest possible distance of that sum from the optimum, as certified"),
         *PRODUCTION,
         Column("gate_closed_at", _TIME, "UTC", "gate closure of the first region"),
-        Column("agreed_at", _TIME, "UTC", "decision of the hub; null without coupling"),
+        Column("agreed_at", _TIME, "UTC", "time of the hub's decision; null without coupling"),
         Column("ended_at", _TIME, "UTC", "end of the interval on the hub's chain"),
-        Column("scheduled_at", _TIME, "UTC", "schedule of the last region; null while one is missing"),
-        Column("billed_at", _TIME, "UTC", "first bill of the last region; null while one is missing"),
-        Column("offers_s", _REAL, "s", "time for offers in the slowest region; null without events"),
+        Column("scheduled_at", _TIME, "UTC", "time of the last region's schedule; null while one is missing"),
+        Column("billed_at", _TIME, "UTC", "time of the last region's first bill; null while one is missing"),
+        Column("offers_s", _REAL, "s", "time for offers in the slowest region; null without events.jsonl"),
         Column(
             "coupling_s",
             _REAL,
             "s",
-            "time from the offers until schedules were set, in the slowest region; null without events",
+            "time from the offers until schedules were set, in the slowest region; null without events.jsonl",
         ),
         Column(
             "dispatch_s",
             _REAL,
             "s",
-            "time from the schedules until devices had obeyed them, in the slowest region; null without events",
+            "time from the schedules until devices had obeyed them, in the slowest region; null without events.jsonl",
         ),
         Column(
             "readings_s",
             _REAL,
             "s",
-            "time from the dispatch until readings were on the chain, in the slowest region; null without events",
+            "time from the dispatch until readings were on the chain, in the slowest region; null without events.jsonl",
         ),
     ),
 )
@@ -435,7 +448,7 @@ CHAINS = Table(
         Column("height", _WHOLE, "", "height of the last block"),
         Column("tip", _TEXT, "", "digest of the last block's header, hexadecimal"),
         Column("valid", _FLAG, "", "whether the audit from genesis passed"),
-        Column("finding", _TEXT, "", "first error of the audit; null if there is none"),
+        Column("finding", _TEXT, "", "first error that the audit found; null if there is none"),
         Column("blocks", _WHOLE, "", "blocks that the audit verified"),
         Column("transactions", _WHOLE, "", "transactions that the audit verified"),
         Column("certificates", _WHOLE, "", "certificates that the audit verified"),
@@ -453,7 +466,7 @@ CHECKS = Table(
         Column("failures", _WHOLE, "", "number of conditions that do not hold"),
         Column("worst", _REAL, "as unit says", "largest deviation"),
         Column("tolerance", _REAL, "as unit says", "largest deviation that is accepted"),
-        Column("unit", _TEXT, "", "unit of worst and tolerance"),
+        Column("unit", _TEXT, "", "unit of the columns worst and tolerance"),
     ),
 )
 FAILURES = Table(

@@ -18,7 +18,7 @@ TIE = -1
 class WholeGrid:
     """The grid of all regions.
 
-    `region_of_bus` and `region_of_branch` have numbers of regions, or TIE for a tie-line.
+    `region_of_bus` and `region_of_branch` hold region indices, or TIE for a tie-line.
     """
 
     network: DcNetwork
@@ -94,7 +94,7 @@ def _texts(
 
 
 def _numbers(count: int, regions: Sequence[RegionGrid], name: str, ties: IntArray, of_ties: IntArray) -> IntArray:
-    """Return a column of all branches. Bus positions in a region become positions in the whole grid."""
+    """Return one column of values for all branches. Bus positions in a region become positions in the whole grid."""
     values = np.zeros(count, dtype=np.int64)
     for region in regions:
         own = getattr(region.network, name)

@@ -1,6 +1,6 @@
-"""Run a scenario, interval after interval, and keep everything that a later run needs to continue.
+"""Run a scenario, interval after interval, and keep everything that is needed to resume the run later.
 
-ports        free ports
+ports        finds free ports
 safe_files   writes files that are complete even after a crash
 events       the events of a run, one JSON object per line
 run_folder   the folder of a run

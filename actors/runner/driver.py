@@ -21,7 +21,7 @@ _BILLS_S, _BILLS_WITHOUT_READINGS_S = 120.0, 15.0
 
 @dataclass(frozen=True, slots=True)
 class Run:
-    """A prepared run. `times` are the starts of the intervals as the case writes them (ISO 8601)."""
+    """A prepared run. `times` are the starts of the intervals in the case's own notation (ISO 8601)."""
 
     scenario: Scenario
     folder: RunFolder
@@ -165,7 +165,7 @@ class Driver:
         )
 
     async def _bills(self, heights: Mapping[str, int]) -> None:
-        """Wait until every region has billed the last interval, for a limited time."""
+        """Wait, with a timeout, until every region has billed the last interval."""
         last, started = self._run.intervals[-1], time.monotonic()
         longest_s = _BILLS_WITHOUT_READINGS_S if self._lacks_readings else _BILLS_S
         waiting = {name: region.billed(last, heights[name]) for name, region in self._regions.items()}

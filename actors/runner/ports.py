@@ -15,7 +15,7 @@ Otherwise Ray's processes or outgoing connections could take a port before the p
 
 
 def free_ports(count: int, host: str = "127.0.0.1") -> list[int]:
-    """Return free ports of an address of this machine. Raises OSError if there are not enough."""
+    """Return free ports on a local address. Raises OSError if there are not enough."""
     with ExitStack() as held:
         ports = list(islice(_bound(held, host), count))
     if len(ports) < count:

@@ -84,7 +84,7 @@ def _tie_lines(market: ScenarioMarket, region: str | None) -> list[str]:
 
 
 def _metered_ties(scenario: Scenario, market: ScenarioMarket, region: str) -> tuple[PlannedTie, ...]:
-    """Return the meters at a region's ends of tie-lines, or none if no fault of the run makes such a meter slow."""
+    """Return the meters at a region's ends of its tie-lines. They exist only in runs with a `slow_tie_meter` fault."""
     slow = {(one.region, one.line): one for one in scenario.faults if one.kind is FaultKind.SLOW_TIE_METER}
     if not slow:
         return ()
@@ -103,7 +103,7 @@ def _check_silence(scenario: Scenario, regions: int, intervals: int) -> None:
     """Raise ConfigurationError if fewer than two regions would take part in an interval.
 
     The hub begins an interval when two regions have committed their offers. If only one of several regions took part,
-    it would wait for ever.
+    the interval would never begin.
     """
     silences = [fault for fault in scenario.faults if fault.kind is FaultKind.SILENT]
     for number in range(intervals):
@@ -116,7 +116,7 @@ def _check_silence(scenario: Scenario, regions: int, intervals: int) -> None:
 
 
 def _ports(scenario: Scenario) -> Sequence[int]:
-    """Return a port for each organization: the scenario's, or free ones of this machine. Raises ConfigurationError."""
+    """Return a port for each organization, from the scenario or else a free local port. Raises ConfigurationError."""
     count, first = len(scenario.organizations), scenario.cluster.port
     if first is not None:
         return range(first, first + count)

@@ -32,7 +32,7 @@ RUNNING, COMPLETE = "running", "complete"
 
 @dataclass(frozen=True, slots=True)
 class Progress:
-    """The number of the next interval, and the height of the block with the last schedule of each region."""
+    """The number of the next interval, and the height of the block with each region's last schedule."""
 
     next_interval: int = 0
     heights: Mapping[str, int] = field(default_factory=dict)
@@ -83,7 +83,7 @@ class RunFolder:
         shutil.rmtree(unfinished(self.consortium), ignore_errors=True)
 
     def has_chains(self, scenario: Scenario) -> bool:
-        """Return whether the chains of the run exist already, so that it can continue with them.
+        """Return whether the chains of the run exist already, so that the run can be resumed.
 
         Raises ConfigurationError if the folder has a run of another scenario.
         """
@@ -131,7 +131,7 @@ class RunFolder:
         return Progress(**json.loads(path.read_text(encoding="utf-8"))) if path.exists() else Progress()
 
     def snapshots(self, region: str, count: int) -> tuple[bytes, ...]:
-        """Return the snapshots of a region's fleets before the next interval. Before the first one, they are empty."""
+        """Return the snapshots of a region's fleets before the next interval. They are empty at the start of a run."""
         number = self.progress().next_interval
         if number == 0:
             return (b"",) * count

@@ -16,7 +16,7 @@ from coordinator.node.setup.errors import ConfigurationError
 def locked_folder(folder: Path, *, create: bool = False) -> Iterator[None]:
     """Lock a folder of results for this process. Raises ConfigurationError if another process has locked it.
 
-    With `create` a missing folder is created, and removed again if nothing was written to it.
+    With `create`, a missing folder is created, and removed again if nothing was written to it.
     """
     is_new = create and not folder.exists()
     if is_new:
@@ -44,7 +44,7 @@ def _lock(handle: int, folder: Path) -> None:
 
 
 def replace_file(path: Path, data: bytes) -> None:
-    """Replace a file durably. After a crash it has its old or its new content, never a part."""
+    """Replace a file durably. After a crash, it has either all of its old content or all of its new content."""
     fresh = path.with_name(path.name + ".new")
     with fresh.open("wb") as stream:
         stream.write(data)

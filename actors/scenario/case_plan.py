@@ -24,7 +24,7 @@ from topology.dc import build_dc_network
 from topology.grid import Case
 
 _METERS_WITHOUT_FEEDER = 2
-"""A bus with more meters has a feeder meter, which is one of them."""
+"""If a bus has more meters than this, one of them is a feeder meter."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,19 +45,19 @@ class Home:
 
 
 WILLINGNESS_MICRO_PER_MWH = (30 * MICRO, 60 * MICRO, 120 * MICRO)
-"""Prices above which customers give up an equal part of their flexible demand."""
+"""Flexible demand is divided into equal parts. Customers give up one more part above each of these prices."""
 
 
 @dataclass(frozen=True, slots=True)
 class FleetParameters:
     """Settings of the fleets that are not part of the case.
 
-    `meters` is the number of meters in all regions. Each unit and store has one or two of them. The others are spread
-    evenly over the loads. They belong to households, except for the operator's feeder meter at each load. Customers can
-    give up `flexible_per_mille` of each load's demand, an equal part at each price in `willingness_micro_per_mwh`.
-    These prices are in ascending order. `forecast_error_per_mille` is the largest error of the stores' price
-    forecasts. `homes` are households with accounts of their own, besides those at the loads. `strategies` has an entry
-    for each unit whose offers a user's class makes.
+    `meters` is the number of meters in all regions. Each unit and store has one or two of them. The remaining meters
+    are spread evenly over the loads. They belong to households, except for the operator's feeder meter at each load.
+    Customers can give up `flexible_per_mille` of each load's demand, an equal part at each price in
+    `willingness_micro_per_mwh`. These prices are in ascending order. `forecast_error_per_mille` is the largest error of
+    the stores' price forecasts. `homes` are households with accounts of their own, in addition to the households that
+    make up the loads. `strategies` has an entry for each unit whose offers come from a user-defined class.
     """
 
     seed: int = 0
@@ -196,7 +196,7 @@ def _forecast(prices: Sequence[int], markets: Sequence[MarketInterval], paramete
 
 
 def _forecast_price(price: int, start_s: int, parameters: FleetParameters) -> int:
-    """Return a price with an error that the seed and the interval's start determine."""
+    """Return a price with a pseudo-random error, derived from the seed and the interval's start."""
     draw = hashlib.sha256(f"gridaccord/forecast/{parameters.seed}/{start_s}".encode()).digest()
     error = int.from_bytes(draw[:8], "big") % (2 * parameters.forecast_error_per_mille + 1)
     return price * (PER_MILLE + error - parameters.forecast_error_per_mille) // PER_MILLE

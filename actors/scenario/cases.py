@@ -21,7 +21,7 @@ SECONDS_PER_HOUR = 3600
 class MarketInterval:
     """One interval of a case: its time, and the values of the case's series in MW.
 
-    `time` is empty for a case without series. A bus or unit without a series is missing in the mappings.
+    `time` is empty for a case without series. A bus or unit without a series is missing from the mappings.
     """
 
     time: str = ""
@@ -41,7 +41,7 @@ class MarketInterval:
 
 
 def price_seed(seed: int) -> bytes:
-    """Return the bytes that choose among equally good prices. The same seed always chooses the same prices."""
+    """Return the bytes that break ties between equally good prices. The same seed always gives the same prices."""
     return hashlib.sha256(f"gridaccord study {seed}".encode()).digest()
 
 
@@ -92,7 +92,10 @@ def run_intervals(case: Case, source: str, hours: int | None) -> tuple[MarketInt
 
 
 def with_load_profile(case: Case, start: datetime, step: timedelta, factors: Sequence[float]) -> Case:
-    """Return the case with a series of demand. In each interval, every bus has its demand times one of the factors."""
+    """Return the case with a series of demand.
+
+    In each interval, the demand at every bus is multiplied by one factor.
+    """
     loads = [bus for bus in case.grid.buses if bus.demand_mw]
     series = tuple(
         SeriesRow((start + number * step).isoformat(), "demand", bus.id, bus.demand_mw * factor)
@@ -140,7 +143,7 @@ def interval_offers(
     """Return the offers of all units in service, with prices that follow from the costs in the case.
 
     The series `available` limits the power that a unit offers. If the series `must_take` has a power above zero, the
-    unit injects this power at any price, and offers only the power above it in steps. All other units offer from their
+    unit injects this power at any price, and offers only its remaining power in steps. All other units offer from their
     minimum, or from zero with `relax_minimum`. Raises OfferError, which names the unit.
     """
     cost_of = {cost.resource: cost for cost in case.costs}

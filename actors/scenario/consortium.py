@@ -31,9 +31,9 @@ from coordinator.node.setup.roles import ChainRole
 
 HUB = "hub"
 HOUSEHOLD = "household"
-"""Kind of the resources of households with accounts of their own. They inject nothing but solar energy."""
+"""The resource kind for households that have their own accounts. These resources inject nothing but solar energy."""
 CREDIT = 10**15
-"""Credit limit of the owners of resources, in micro-units. They start without money, but their loads must pay bills."""
+"""Credit limit of resource owners, in micro-units. Owners start without money, but their loads must pay bills."""
 _LIMIT = 10**15
 _ANY_TIME_S = 10**11
 """Readings may be 3,000 years late or early, because the intervals of a case may be years away from today."""
@@ -47,7 +47,7 @@ def owner_of(scenario: Scenario, regions: Sequence[str], region: str) -> str:
 def _of_households(
     scenario: Scenario, region_of_bus: Mapping[str, str], owners: Mapping[str, str]
 ) -> list[ExtraResource]:
-    """Return the resources of households. The owner of the region's other resources makes their offers."""
+    """Return the resources of households. The owner of the region's other resources makes offers for the households."""
     found = []
     for group in scenario.households:
         kinds = {LOAD: HOUSEHOLD, **({BATTERY: "battery"} if group.battery_kwh else {})}
@@ -101,14 +101,14 @@ def _other_participants(scenario: Scenario, region_of_bus: Mapping[str, str], re
 
 
 def _public_key(scenario: Scenario, participant: str) -> str:
-    """Return the key of a household or a community. It follows from the seed, like those of the meters."""
+    """Return the key of a household or a community. It follows from the seed, like the meters' keys."""
     return Ed25519Signer(drawn(scenario.seed, "", "account", participant, 32)).public_key.hex()
 
 
 def _devices(
     meters: Sequence[tuple[str, bytes]], households: Mapping[str, str | None], others: str
 ) -> Iterator[DeviceSettings]:
-    """Yield the meters of a region. `households` has the owner of each household's resource, `others` owns the rest."""
+    """Yield the meters of a region. `households` has the owner of each household's resource; `others` owns the rest."""
     for name, key in meters:
         register = parse_register_name(name)
         owner = (households.get(register[0]) if register else None) or others

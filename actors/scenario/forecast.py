@@ -1,4 +1,4 @@
-"""The prices that stores can expect. Stores plan with them, and results value stored energy with them."""
+"""The prices that stores can expect. They are used for planning, and to value stored energy in the results."""
 
 from __future__ import annotations
 

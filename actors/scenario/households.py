@@ -1,8 +1,8 @@
 """Plans the households of a scenario: their offers in each interval, and their batteries.
 
-A household has one meter for its demand and its solar panels. It withdraws the difference, or offers what is left at a
-price of 0. It gives up a part of its demand when energy is expensive. During an event it does so at a price that is
-lower by the premium.
+A household has one meter for its demand and its solar panels. The household withdraws what its panels do not cover, or
+offers its surplus at a price of 0. It gives up a part of its demand when energy is expensive. During an event, the
+premium lowers the price at which the household gives up demand.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from coordinator.market.offers import MICRO, Step
 _SUN_PERCENT = (0, 0, 0, 0, 0, 0, 5, 20, 40, 60, 75, 85, 90, 85, 75, 60, 40, 20, 5, 0, 0, 0, 0, 0)
 """Power of solar panels in each hour of the day (UTC), relative to their power in full sun."""
 _CLOUDS_PERCENT = 60
-"""Clouds take away up to this share. They are the same for all households of a group on a day."""
+"""Clouds reduce solar power by up to this share. On a given day, all households of a group have the same clouds."""
 _W_PER_KW = 1000
 _MEAN_SIZE = 1000
 _BATTERY_PER_MILLE = 950
@@ -79,7 +79,7 @@ def _sun_w(group: HouseholdGroup, draw: Draw, at_s: int) -> int:
 
 
 def _curve(group: HouseholdGroup, withdrawn_w: int, premium_micro: int) -> Curve:
-    """Return the offer of a household that withdraws this power, or injects it if it is negative."""
+    """Return the offer of a household that withdraws this power. A negative power is an injection."""
     if withdrawn_w <= 0:
         return Curve(0, (Step(-withdrawn_w, 0),) if withdrawn_w else ())
     prices = tuple(max(0, price - premium_micro) for price in WILLINGNESS_MICRO_PER_MWH)

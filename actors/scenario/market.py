@@ -78,7 +78,7 @@ def market_of(scenario: Scenario, case: Case) -> ScenarioMarket:
 
 
 def _check_households(scenario: Scenario, buses: Collection[str]) -> None:
-    """Raise ConfigurationError if households are at an unknown bus, or if a group or community has a name twice."""
+    """Raise ConfigurationError if households are at an unknown bus, or if a group or community name is taken."""
     taken = {*scenario.organizations}
     names = {f"households[{number}]": one.name for number, one in enumerate(scenario.households)}
     names |= {f"communities[{number}]": one.name for number, one in enumerate(scenario.communities)}
@@ -159,7 +159,7 @@ class _MeterFault:
 
 
 def _timed(scenario: Scenario, kind: FaultKind, intervals: Sequence[MarketInterval]) -> list[_MeterFault]:
-    """Return the faults of a kind in whole numbers, with their times instead of the numbers of intervals."""
+    """Return the faults of one kind, with shares converted to integers and interval numbers converted to times."""
     starts = [*(interval.start_s for interval in intervals), intervals[-1].end_s]
     return [
         _MeterFault(

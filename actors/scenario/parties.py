@@ -22,7 +22,10 @@ Amount = Annotated[float, Field(ge=0, le=1e6)]
 
 
 class HouseholdGroup(Strict):
-    """Households of the same kind. Each one has an account and meters of its own, and an organization bids for it."""
+    """Households of the same kind.
+
+    Each one has an account and meters of its own, and an organization makes its offers.
+    """
 
     name: Name
     """The households are called `NAME-001` and so on, and their resources `load-NAME-001`."""
@@ -33,13 +36,13 @@ class HouseholdGroup(Strict):
     demand_kw: Amount = 0.5
     """Mean demand of a household. The demand depends on the time of day, on the household and on chance."""
     solar_kw: Amount = 0.0
-    """Power of its solar panels in full sun. The same meter measures demand and sun."""
+    """Power of each household's solar panels in full sun. One meter measures both demand and solar power."""
     battery_kwh: Amount = 0.0
-    """Energy that its battery can store, which is a resource `battery-NAME-001` of its own."""
+    """Capacity of each household's battery. The battery is a separate resource, such as `battery-NAME-001`."""
     battery_kw: Annotated[float, Field(gt=0)] = 3.0
     """Highest power of the battery."""
     flexible_share: Annotated[float, Field(ge=0, le=1)] = 0.3
-    """Share of the demand that it gives up when energy is expensive, or when it is paid for that."""
+    """Share of the demand that a household gives up when energy is expensive, or in return for a premium."""
 
     @property
     def members(self) -> tuple[str, ...]:
@@ -53,7 +56,7 @@ class HouseholdGroup(Strict):
 
 
 class Community(Strict):
-    """Households in a region that share their solar energy by use."""
+    """Households that share their solar energy in proportion to their consumption, all within one region."""
 
     name: Name
     """The community has an account with this name, through which its members pay each other."""
@@ -71,15 +74,15 @@ class Event(Strict):
     households: Name
     """A group of households."""
     interval: Annotated[int, Field(ge=1)]
-    """Number of the interval in which the event begins. The households hear of it one interval ahead."""
+    """Number of the interval in which the event begins. The households are notified one interval ahead."""
     intervals: Annotated[int, Field(ge=1)] = 1
     """Number of intervals that the event lasts, up to a day."""
     premium_per_mwh: Amount
-    """Premium for each MWh. The household also saves the price of the market."""
+    """Premium for each MWh. The household also saves the market price."""
     wanted_kw: Amount = 1.0
-    """The most power that each household gets the premium for."""
+    """Largest reduction in power for which a household gets the premium."""
     baseline_days: Annotated[int, Field(ge=1, le=BASELINE_DAYS_MAX)] = 1
-    """Number of earlier days whose mean is the usual use."""
+    """Number of earlier days that are averaged to get the baseline."""
 
     def lasts(self, interval: int) -> bool:
         """Return whether the event takes place in the interval with this number."""
@@ -87,4 +90,4 @@ class Event(Strict):
 
 
 MEMBERS_MAX = RESOURCES_MAX
-"""The most households in a community, because each contract names the meters of all members."""
+"""Maximum number of households in a community, because each contract names the meters of all members."""

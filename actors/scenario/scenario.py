@@ -44,7 +44,7 @@ class Devices(Strict):
     """The meters of a run, and the demand that customers can give up."""
 
     meters: Annotated[int, Field(ge=1, le=1_000_000)] = 3_000
-    """Number of meters in all regions. Each unit and store has one or two. The others measure households."""
+    """Number of meters in all regions. Each unit and store has one or two. The remaining meters measure households."""
     flexible_share: Share = 0.05
     """Share of the demand at each bus that customers give up when energy is expensive."""
     fleets: Annotated[int, Field(ge=1, le=1024)] = 1
@@ -52,7 +52,7 @@ class Devices(Strict):
 
 
 class LoadProfile(Strict):
-    """Demand over time for a case without series. In each interval, every load has its demand times a factor."""
+    """Demand over time for a case without series. In each interval, every load's demand is multiplied by a factor."""
 
     start: AwareDatetime
     """Start of the first interval, with its offset from UTC."""
@@ -68,13 +68,13 @@ class Strategy(Strict):
     model_config = ConfigDict(serialize_by_alias=True)
 
     units: Annotated[tuple[str, ...], Field(min_length=1)]
-    """Ids of units in the case. Each one gets an object of the class."""
+    """Ids of units in the case. Each unit gets its own instance of the class."""
     class_path: Annotated[str, Field(alias="class", pattern=CLASS_FORM)]
     """The class, as `module:Class`. The module is a file beside the scenario, `module.py`, or an installed module."""
     parameters: dict[str, JsonValue] = Field(default_factory=dict)
     """Arguments for `__init__` of the class."""
     code: str | None = None
-    """Source code of the module. Without this key, the run reads it from the file, and keeps it here."""
+    """Source code of the module. Without this key, the run reads the module's file and stores the code here."""
 
 
 class FaultKind(StrEnum):
@@ -83,7 +83,7 @@ class FaultKind(StrEnum):
     KILL_VALIDATORS = "kill_validators"
     """The process with an organization's validators is killed as the interval opens, and starts again at once."""
     KILL_FLEET = "kill_fleet"
-    """A process with devices of a region is killed and starts again from its last snapshot. Their readings are late."""
+    """One of a region's fleet processes is killed and restarts from its last snapshot. Its readings are late."""
     SILENT = "silent"
     """No message from a region reaches the hub in time. The hub excludes the region, which clears its own market."""
     ISLANDED = "islanded"
@@ -104,7 +104,7 @@ class FaultKind(StrEnum):
     SLOW_TIE_METER = "slow_tie_meter"
     """The meter at a region's end of a tie-line shows only a part of the energy. Its readings are plausible."""
     LATE_READINGS = "late_readings"
-    """Some meters deliver their readings late. Each interval has other late meters, chosen at random."""
+    """Some meters deliver their readings late. The late meters are chosen at random for each interval."""
 
 
 class Fault(Strict):
@@ -121,7 +121,7 @@ class Fault(Strict):
     region: str | None = None
     """The region that the fault affects."""
     line: str | None = None
-    """The tie-line that fails, or whose meter is slow, by its id in the case. `region` is at one of its ends."""
+    """Id of the tie-line that fails or has a slow meter. `region` must be at one end of this line."""
     share: Share | None = None
     """Share of the households' meters that fail."""
     factor: Share | None = None
@@ -208,9 +208,9 @@ class Cluster(Strict):
     hosts: dict[Name, str] = Field(default_factory=dict)
     """If the validators are on several machines: the address of the Ray node for each organization's validators."""
     port: Annotated[int, Field(ge=1, le=65_000)] | None = None
-    """Port of the first organization's node. The other organizations have the next ports.
+    """Port of the first organization's node. The other organizations have the following port numbers.
 
-    Without this key, the run chooses free ports of this machine.
+    Without this key, the run chooses free ports on this machine.
     """
     spread: bool = False
     """Run every process with validators on a Ray node of its own (`STRICT_SPREAD`)."""
@@ -317,7 +317,7 @@ class Scenario(Strict):
 
 
 class _Dumper(yaml.SafeDumper):
-    """Writes texts with several lines, such as the code of strategies, as they are."""
+    """Writes multi-line strings, such as the code of strategies, as literal blocks."""
 
 
 _Dumper.add_representer(
@@ -365,14 +365,14 @@ def resolved_paths(scenario: Scenario, base: Path, keys: Container[str]) -> Scen
 
 
 def _with_code(strategy: Strategy, base: Path) -> Strategy:
-    """Return the strategy with the code of its module, if this is a file in the folder `base`."""
+    """Return the strategy with the code of its module, if the module is a file in the folder `base`."""
     file = base / f"{strategy.class_path.partition(':')[0]}.py"
     if strategy.code is not None or not file.is_file():
         return strategy
     try:
         return strategy.model_copy(update={"code": file.read_text(encoding="utf-8")})
     except (OSError, UnicodeDecodeError) as error:
-        raise ConfigurationError(f"{file}: {error}; save it as a text in UTF-8") from None
+        raise ConfigurationError(f"{file}: {error}; save it as UTF-8 text") from None
 
 
 def faults_at(faults: Sequence[Fault], interval: int) -> list[Fault]:

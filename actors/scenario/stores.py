@@ -3,8 +3,8 @@
 batteries: [{name: hill, bus: lake, power_mw: 50, energy_mwh: 200}]
 vehicles: [{name: depot, bus: mill, power_mw: 6, energy_mwh: 24, used_mwh: 16, arrives: 18, leaves: 7}]
 
-All of them are stores: they can withdraw energy now and use it later. A class here has the keys of a device. Its method
-`planned` describes the device as a `PlannedStore`, and all other modules use only this description.
+All of them are stores: they can withdraw energy now and use it later. Each class here defines the keys for one kind of
+device. Its method `planned` describes the device as a `PlannedStore`, and all other modules use only this description.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ Share = Annotated[float, Field(ge=0, le=1)]
 Positive = Annotated[float, Field(gt=0)]
 NotNegative = Annotated[float, Field(ge=0)]
 _Series = (BeforeValidator(lambda given: given if isinstance(given, list | tuple) else [given]), Field(min_length=1))
-"""A list with a value for each interval, or one value for all. A list begins again after its last value."""
+"""A list with a value for each interval, or one value for all. A list that is too short repeats from the start."""
 Powers = Annotated[tuple[NotNegative, ...], *_Series]
 Temperatures = Annotated[tuple[float, ...], *_Series]
 
@@ -53,7 +53,7 @@ class Store(Strict):
     initial: Share = 0.5
     """Stored energy at the start of the run, as a share of the capacity."""
     plans_ahead: bool = True
-    """With `false`, it ignores prices and withdraws energy only when it needs it. A vehicle charges when it arrives."""
+    """If `false`, the device ignores prices and withdraws energy only as needed. A vehicle then charges on arrival."""
 
     @property
     def resource(self) -> str:
@@ -65,7 +65,7 @@ class Store(Strict):
         raise NotImplementedError
 
     def at_carrier(self, measure: Measure) -> Store:
-        """Return the device in MW and MWh, given the carrier of its bus. Raises FleetError if it does not fit."""
+        """Return the device in MW and MWh, given the carrier of its bus. Raises FleetError for a wrong carrier."""
         raise NotImplementedError
 
     def _store(
@@ -95,13 +95,13 @@ class Tank(Store):
     kind = "tank"
 
     capacity: Positive
-    """The most that it holds, in the unit of its carrier: MWh, or the unit in `carriers.csv`, such as m3."""
+    """Capacity of the tank, in the unit of its carrier: MWh, or the unit in `carriers.csv`, such as m3."""
     rate: Positive
-    """The most that it takes or gives in an hour, in the same unit."""
+    """Maximum inflow or outflow per hour, in the same unit."""
     efficiency: Annotated[float, Field(gt=0, le=1)] = 1.0
-    """Share of the intake that it gives back."""
+    """Share of the inflow that the tank gives back."""
     loss_per_h: Annotated[float, Field(ge=0, lt=1)] = 0.0
-    """Share of its content that it loses in an hour."""
+    """Share of its content that the tank loses in an hour."""
 
     def at_carrier(self, measure: Measure) -> Store:
         size_mwh = measure.mwh_per_unit
@@ -126,7 +126,7 @@ class Electric(Store):
 
 
 class Battery(Electric):
-    """A battery, perhaps with solar panels behind the same meter. It buys and sells at the later value of energy."""
+    """A battery, optionally with solar panels behind the same meter. It bids what its energy will be worth later."""
 
     kind = "battery"
 
@@ -167,9 +167,9 @@ class Vehicle(Electric):
     used_mwh: NotNegative
     """Energy that the vehicle needs for each trip. It never leaves with less."""
     arrives: Annotated[float, Field(ge=0, lt=24)] = 18.0
-    """Hour of the day (UTC) at which it arrives."""
+    """Hour of the day (UTC) at which the vehicle arrives."""
     leaves: Annotated[float, Field(ge=0, lt=24)] = 7.0
-    """Hour of the day (UTC) at which it leaves."""
+    """Hour of the day (UTC) at which the vehicle leaves."""
     injects: bool = False
     """Whether the vehicle can also inject energy into the grid, at the same power."""
     efficiency: Annotated[float, Field(gt=0, le=1)] = 0.9
@@ -204,7 +204,7 @@ class HeatPump(Electric):
     heat_capacity_mwh_per_k: Positive
     """Heat that warms the building or the tank by one degree."""
     heat_loss_mw_per_k: NotNegative
-    """Heat that it loses for each degree between inside and outside."""
+    """Heat loss per degree of difference between inside and outside."""
     outside_c: Temperatures
     """Temperature outside, in degrees Celsius."""
     lowest_c: Temperatures = (20.0,)
@@ -212,7 +212,7 @@ class HeatPump(Electric):
     highest_c: float = 22.0
     """Highest temperature inside."""
     drawn_mw: Powers = (0.0,)
-    """Heat that is drawn besides the losses, such as hot water."""
+    """Heat that is drawn in addition to the losses, such as hot water."""
 
     def planned(self, intervals: Sequence[Interval]) -> PlannedStore:
         capacity, loss, hours = self.heat_capacity_mwh_per_k, self.heat_loss_mw_per_k, _hours(intervals)
@@ -225,7 +225,7 @@ class HeatPump(Electric):
 
 
 class ChpPlant(Electric):
-    """A combined heat and power plant that heats its site from a tank. A cooler removes heat that finds no room."""
+    """A combined heat and power plant that heats its site from a tank. A cooler removes any heat that does not fit."""
 
     kind = "chp"
     careless_price = _AT_ANY_PRICE
@@ -255,7 +255,7 @@ class Electrolyser(Electric):
     tank_mwh: Positive
     """Energy of the hydrogen that the tank can hold."""
     delivery_mw: Powers
-    """Hydrogen that the contract demands, in MW of its energy."""
+    """Rate of hydrogen delivery that the contract requires, as energy content in MW."""
     efficiency: Annotated[float, Field(gt=0, le=1)] = 0.7
     """Energy of the hydrogen for each unit of electricity."""
 
@@ -269,7 +269,7 @@ class WaterPump(Electric):
     kind = "water pump"
 
     kwh_per_m3: Positive
-    """Electricity that lifts a cubic metre of water."""
+    """Electricity needed to lift a cubic metre of water."""
     reservoir_m3: Positive
     """Volume of the reservoir."""
     drawn_m3_per_h: Powers
@@ -288,7 +288,7 @@ def planned_at(network: DcNetwork, store: Store, intervals: Sequence[Interval]) 
 
 
 def _supplied(power_mw: float, used_mw: Sequence[float], intervals: Sequence[Interval]) -> list[Limits]:
-    """Return the limits of a device that can always withdraw energy, and whose store supplies others."""
+    """Return the limits of a device that can always withdraw energy, and that serves a demand from its storage."""
     power_w, hours = _whole(power_mw), _hours(intervals)
     return [Limits(power_w, used_wh=_whole(_value(used_mw, number) * hours)) for number in range(len(intervals))]
 

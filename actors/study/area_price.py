@@ -1,8 +1,8 @@
 """Computes the price of an area, its demand-weighted average LMP. All commands, tables and pages use this price.
 
 Each LMP is weighted by the demand that is served at that price. A battery that charges does not count as demand. If an
-area has no demand, its price is the unweighted mean over its units and loads. If it has no units and loads either, it
-has no price. The page docs/reference/output.md describes the same rule.
+area has no demand, its price is the unweighted mean over its units and loads. If the area has no units or loads either,
+it has no price. The page docs/reference/output.md describes the same rule.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ def weighted_lmp(parts: Iterable[PricedDemand]) -> float | None:
 def scheduled_lmp(
     rows: Iterable[Scheduled], electric_shares: Mapping[str, float] = MappingProxyType({})
 ) -> PricedDemand:
-    """Return the price of electricity in an area, and the demand for it, from the schedules of its resources.
+    """Return the price of electricity in an area, and the demand for electricity, from the resources' schedules.
 
     `electric_shares` has the share of each resource (see `coordinator.market.sites.electric_shares`). A resource that
     is not listed counts as fully electric.

@@ -60,7 +60,7 @@ Window = Annotated[
     ),
 ]
 RoundLimit = Annotated[int, typer.Option(min=1, help="Give up after this number of rounds.")]
-Seed = Annotated[int, typer.Option(help="Chooses among equally good prices.")]
+Seed = Annotated[int, typer.Option(help="Breaks ties between equally good prices.")]
 Asset = Annotated[str, typer.Option(help="The currency.")]
 AsJson = Annotated[bool, typer.Option("--json", help="Print one JSON object.")]
 Quiet = Annotated[bool, typer.Option("--quiet", help="Show no progress.")]
@@ -172,7 +172,7 @@ def _run_scenario(
     study = Study(case, settings)
 
     def show_line(line: str) -> None:
-        # With --json the lines are only progress, which belongs on standard error.
+        # With --json these lines only show progress, so they belong on standard error.
         if not quiet:
             typer.echo(line, err=as_json)
 

@@ -1,6 +1,6 @@
 """The result of coupling an interval, in MW, money per MWh and the ids of the case.
 
-Money is in units of the asset. An LMP is positive if demand pays. `reading` creates these objects.
+Money is in units of the asset. An LMP is positive if demand pays. The module `reading` creates these objects.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ def area_label(region: str, carrier: str) -> str:
 
 
 SMALLEST_SHADOW_PRICE = 1e-6
-"""A limit counts as binding from this shadow price on: one micro-unit per MWh, the smallest amount of money."""
+"""A limit counts as binding at or above this shadow price: one micro-unit per MWh, the smallest amount of money."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,7 +52,7 @@ class BranchFlow:
     """The flow on a branch, positive from its from-bus.
 
     `limit_mw` is the limit that binds, or else the one in the direction of the flow. It is None without a limit.
-    `shadow_price` is the money that one more MW of the limit would save in an hour.
+    `shadow_price` is the saving per hour if the limit were 1 MW higher.
     """
 
     id: str
@@ -89,8 +89,8 @@ class LinkFlow:
 class UnitDispatch:
     """The dispatch of a unit. `offered_mw` is the highest power that it offered. A converter's power is what it draws.
 
-    `curtailed_mw` is power that it offered at no cost and must not inject. This can be a part of its fixed injection.
-    If the unit has an `available` series, steps at a price of zero or less count too.
+    `curtailed_mw` is power that the unit offered at no cost and must not inject. This can be a part of its fixed
+    injection. If the unit has an `available` series, steps at a price of zero or less count too.
     """
 
     unit: str
@@ -106,7 +106,7 @@ class RegionResult:
 
     `lmp_weighted` is the demand-weighted average LMP. It is None for a region without units and demand. Power that a
     converter delivers is supply, and power that it draws is demand. `bytes_sent` is the size of the region's messages
-    in the rounds, which are about all carriers.
+    in the rounds; these messages cover all carriers.
     """
 
     name: str
@@ -153,7 +153,7 @@ class IntervalResult:
     curtailed: tuple[NamedPower, ...]
     violations: tuple[NamedPower, ...]
     measures: Mapping[str, Measure]
-    """The unit in which people count each carrier. All numbers here are in MW and MWh."""
+    """The customary unit of each carrier. All numbers here are in MW and MWh."""
 
     @property
     def carriers(self) -> tuple[str, ...]:

@@ -41,7 +41,7 @@ class ClearReport:
 
     @property
     def relative_difference(self) -> float | None:
-        """Relative difference of the objective from the central optimum. None if there is none, or if it is zero."""
+        """The objective's relative difference from the central optimum, or None if that optimum is missing or zero."""
         if self.central is None or not self.central.objective:
             return None
         return (self.result.objective - self.central.objective) / abs(self.central.objective)

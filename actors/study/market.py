@@ -20,8 +20,8 @@ DEFAULT_WINDOW_PER_MWH = 3.0
 class RegionalMarket:
     """Couples the intervals of all regions one after another. The state of one interval speeds up the next.
 
-    In the first round, regions publish only the offers within `window_per_mwh` of the last prices. `seed` chooses among
-    equally good prices.
+    In the first round, regions publish only the offers within `window_per_mwh` of the last prices. `seed` breaks ties
+    between equally good prices.
     """
 
     def __init__(

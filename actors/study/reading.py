@@ -117,7 +117,7 @@ def _regions(coupled: CoupledInterval, price: FloatArray, site_w: IntArray) -> t
 
 
 def _demand_w(coupled: CoupledInterval, site_w: IntArray) -> IntArray:
-    """Return the demand that is served at each bus, with the power that converters draw there."""
+    """Return the demand that is served at each bus, including the power that converters draw there."""
     network = coupled.cut.network
     position = {site: place for place, site in enumerate(network.site_ids)}
     demand_w = coupled.book.withdrawal_w.copy()
@@ -208,7 +208,7 @@ def _conversions(cut: RegionCut, site_w: IntArray) -> tuple[LinkFlow, ...]:
 def _violations(coupled: CoupledInterval, flows: Sequence[BranchFlow], flow_w: IntArray) -> tuple[NamedPower, ...]:
     """Return every limit that a flow exceeds.
 
-    Respecting it would be impossible, or cost more than the line violation price.
+    Respecting such a limit would be impossible, or cost more than the line violation price.
     """
     network = coupled.cut.network
     excess_w = np.maximum(flow_w - network.flow_max_w, network.flow_min_w - flow_w)
@@ -221,8 +221,8 @@ def _dispatch(
 ) -> tuple[UnitDispatch, ...]:
     """Return the dispatch of every unit.
 
-    The units at a bus share its curtailed power in proportion to their fixed injections. They share its shed power in
-    proportion to the demand that they do not offer to give up at a price.
+    The units at a bus share the bus's curtailed power in proportion to their fixed injections. They share the bus's
+    shed power in proportion to the demand that they do not offer to give up at a price.
     """
     position = coupled.cut.network.site_ids.index
     curtailed = {bus: power / int(coupled.book.injection_w[position(bus)]) for bus, power in curtailed_w.items()}

@@ -1,4 +1,4 @@
-"""Couples the intervals of a case one after another, and returns their results. It prints and writes nothing."""
+"""Couples the intervals of a case one after another, and returns their results. It produces no output or files."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ class Settings:
 
 
 def check_case(case: Case, intervals: Sequence[MarketInterval]) -> None:
-    """Raise GridError or OfferError if the case cannot be cleared. This does not clear it.
+    """Raise GridError or OfferError if the case cannot be cleared. The check does not clear the market.
 
     The values of time series are checked for every interval.
     """
@@ -81,7 +81,7 @@ class Study:
 
     @property
     def warnings(self) -> tuple[str, ...]:
-        """The warnings about the case, and one if it has another number of regions than requested."""
+        """The warnings about the case, plus a warning if the number of regions differs from the number requested."""
         choice, count = self.settings.regions, len(self.region_names)
         if choice.isdecimal() and int(choice) != count:
             return (*self.case.warnings, f"automatic regions: asked for {choice}, but the grid is divided into {count}")

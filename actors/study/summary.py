@@ -39,10 +39,11 @@ class CommitmentReport:
 class RunSummary:
     """The totals of a run. Money is in units of the asset. LMPs are over all buses and intervals.
 
-    `bytes` is the size of all messages in the rounds, and `bytes_setup` that of the boundary equivalents before them.
-    `disclosed_share` is the mean share of the offers that regions published. `tie_hours` has the hours in which each
-    tie-line was full, and `tie_bound_hours` those in which any was. `region_lmp_weighted` has the demand-weighted
-    average LMP of each region. Energies are in MWh by unit, bus or branch.
+    `bytes` is the size of all messages in the rounds, and `bytes_setup` is the size of the boundary equivalents, which
+    are sent earlier. `disclosed_share` is the mean share of the offers that regions published. `tie_hours` has the
+    hours in which each tie-line was full, and `tie_bound_hours` counts the hours in which at least one was full.
+    `region_lmp_weighted` has the demand-weighted average LMP of each region. Energies are in MWh by unit, bus or
+    branch.
     """
 
     intervals: int
@@ -71,7 +72,7 @@ class RunSummary:
 
 @dataclass(frozen=True, slots=True)
 class _IntervalFigures:
-    """The figures of one interval from which the totals are computed, except energies."""
+    """The figures of one interval that go into the totals. Energies are added up separately."""
 
     hours: float
     objective: float
@@ -97,7 +98,7 @@ def commitment_note(relaxed_minimum: bool) -> str:
 def summarize(
     results: Iterable[IntervalResult], units: Sequence[Resource], bytes_setup: int, relaxed_minimum: bool
 ) -> RunSummary:
-    """Return the totals of the results, which must be in order of time. There must be at least one."""
+    """Return the totals of the results, which must be in order of time. There must be at least one result."""
     figures: list[_IntervalFigures] = []
     tie_hours, curtailed, shed, violations = (defaultdict[str, float](float) for _ in range(4))
     unit_of = {unit.id: unit for unit in units}

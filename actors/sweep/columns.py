@@ -39,7 +39,7 @@ FIGURES = (
     Column("production_cost", _REAL, _MONEY, "cost of the energy that units produced, without penalties"),
     Column("profit", _REAL, _MONEY, "revenue of all units at the LMPs of their buses, less their true cost"),
     Column("flexed_cost", _REAL, _MONEY, "value to customers of the demand that they gave up at a price"),
-    Column("stored_value", _REAL, _MONEY, "value of the energy in stores at the end, less that at the start"),
+    Column("stored_value", _REAL, _MONEY, "value of the energy in stores at the end, less its value at the start"),
     Column(
         "net_cost", _REAL, _MONEY, "production_cost + flexed_cost - stored_value. Compare it with and without stores"
     ),

@@ -42,7 +42,7 @@ _MARKET = (
 )
 """A sweep can vary only the seed and these keys of a scenario. The other keys do not change the market."""
 _ELSEWHERE = ("name", "cluster")
-"""Keys of a scenario that are no part of a combination's identity, because they cannot change its results."""
+"""Keys of a scenario that are not part of a combination's identity, because they cannot change its results."""
 Values = Annotated[tuple[JsonValue, ...], Field(min_length=1)]
 
 
@@ -54,11 +54,11 @@ class Study(Strict):
     exchange: ExchangeKind = ExchangeKind.COUPLED
     """Trade between regions. `coupled`: the regions are coupled. `none`: each region clears its own market."""
     window_per_mwh: Annotated[float, Field(ge=0, le=1e6)] = 3.0
-    """Regions first publish the offers whose price differs from the last LMP by at most this, in money per MWh."""
+    """Regions first publish the offers whose price is within this distance of the last LMP, in money per MWh."""
     foresight: bool = True
     """Also compute `foresight_cost`, the lowest possible cost if all intervals were known in advance.
 
-    For several weeks, this needs much memory.
+    This needs a lot of memory if the scenario covers several weeks.
     """
 
 
@@ -67,7 +67,7 @@ class SweepFile(Strict):
 
     name: str
     scenario: Path
-    """The scenario that every combination changes."""
+    """The base scenario, to which each combination applies its values."""
     parameters: dict[str, Values] = Field(default_factory=dict)
     """A list of values for each key, such as `devices.flexible_share`. Every combination of the values is run."""
     seeds: Annotated[tuple[Annotated[int, Field(ge=0)], ...], Field(min_length=1)] | None = None

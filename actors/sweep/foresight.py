@@ -32,7 +32,7 @@ from topology.units import W_PER_MW
 class Foresight:
     """The optimum over all intervals, in money and MWh.
 
-    `cost` is reduced by the value of the energy that stores gained. It has no penalty for unserved demand.
+    `cost` is reduced by the value of the energy that stores gained. It includes no penalty for unserved demand.
     """
 
     cost: float
@@ -99,7 +99,7 @@ def _with_stores(
     The columns of all blocks come first. After them, each interval has columns for the charged power, the discharged
     power, the power of solar panels, the missing energy and the stored energy of every store:
     stored <= kept * stored before - used + missing + hours * (efficiency * charged - discharged / efficiency).
-    Energy is only missing if the grid cannot deliver what a store needs. It costs the value of lost load.
+    Energy is missing only if the grid cannot deliver what a store needs. Missing energy costs the value of lost load.
     """
     count, length = len(stores), len(blocks)
     up = np.array([store.charge_per_mille for store in stores]) / PER_MILLE

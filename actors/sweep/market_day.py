@@ -43,7 +43,7 @@ from topology.regions import cut_network
 from topology.units import W_PER_MW
 
 _SMALLEST_OBJECTIVE = 1.0
-"""Money per hour. The gap of a smaller objective is relative to this value, to avoid a division by almost zero."""
+"""The smallest denominator for a relative gap, in money per hour. It prevents a division by almost zero."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,8 +76,8 @@ class MarketDay:
     """The results of all intervals of a combination.
 
     `stored_mwh` is the energy in all batteries at the end. `stored_value` is the value of the energy that all stores
-    gained since the start, by `actors.fleet.production.stored_price`. `foresight` is None if the study does not ask for
-    it.
+    gained since the start, according to `actors.fleet.production.stored_price`. `foresight` is None if the study does
+    not ask for it.
     """
 
     intervals: tuple[IntervalFigures, ...]

@@ -48,7 +48,7 @@ class SweepFolder:
         if resume and any(self.path.iterdir()):
             if self._manifest().get("kind") != _KIND:
                 raise ConfigurationError(
-                    f"{self.path}: not the folder of a sweep; give the folder of one, or a new folder"
+                    f"{self.path}: not the folder of a sweep; give a sweep's folder, or a new folder"
                 )
         elif any(self.path.iterdir()):
             raise FileExistsError(f"{self.path}: not empty; give a new folder, or --resume to continue its sweep")
@@ -123,7 +123,7 @@ def _text(values: Mapping[str, JsonValue]) -> str:
 
 
 def _difference(before: Mapping[str, JsonValue], now: Mapping[str, JsonValue]) -> str:
-    """Return the names of the keys whose values differ. Versions are shown with both values."""
+    """Return the names of the keys whose values differ. For a version, show the old and the new value."""
     keys = [key for key in now if before.get(key) != now[key]]
     versions = code_versions()
     return ", ".join(f"{key} {before.get(key)} to {now[key]}" if key in versions else key for key in keys)

@@ -42,7 +42,7 @@ _FAILURES = (
     CertificateError,
     RoundLimitError,
 )
-"""After these errors only the combination that raised them fails. The other combinations continue."""
+"""These errors affect only the combination that raised them. The other combinations continue."""
 _TRIES = 3
 """Number of attempts for a combination whose worker crashes."""
 _IDLE_S = 60.0
@@ -70,7 +70,7 @@ def run_combination(combination: Combination, case: Case) -> Row:
 
 
 def run_on_worker(combination: Combination, case: Case, libraries: Mapping[str, str]) -> Row:
-    """Return the row of a combination. Raises ServiceError if this machine has other versions of the libraries."""
+    """Return the row of a combination. Raises ServiceError if this machine has different library versions."""
     here = library_versions()
     if here != libraries:
         others = [name for name in here if here[name] != libraries[name]]
@@ -90,7 +90,7 @@ def sweep(
 ) -> pa.Table:
     """Run the combinations that are not finished in the folder yet. Return the table of all combinations.
 
-    The table is also written to `results.parquet` in the folder. `address` is that of a Ray cluster: `local` starts one
+    The table is also written to `results.parquet` in the folder. `address` selects a Ray cluster: `local` starts one
     on this machine and stops it at the end, `auto` uses the one that is running. The default is the environment
     variable RAY_ADDRESS, or else `local`. `listener` gets each finished combination. `notice` gets a line of text for
     each crash, and for each reason to run finished combinations again.

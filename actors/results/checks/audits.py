@@ -1,4 +1,4 @@
-"""Audits of several ledgers in parallel. Each one is the command `gridaccord audit` in its own process."""
+"""Audits of several ledgers in parallel. Each audit runs the command `gridaccord audit` in its own process."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ Audits = dict[str, Future[AuditReport]]
 def audits(chains: Sequence[ChainFile]) -> Iterator[Audits]:
     """Run the audits in parallel, one on each core. On exit, cancel the audits that still wait for a core.
 
-    They leave out the bills, which `check_energy` checks for all regions.
+    The audits skip the bills, which `check_energy` checks for all regions.
     """
     pool = ThreadPoolExecutor(os.cpu_count() or 1, "audit")
     try:

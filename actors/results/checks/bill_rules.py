@@ -36,10 +36,11 @@ def metering_points(registered_by: Mapping[str, str], owners: Mapping[str, str])
 
 @dataclass(frozen=True, slots=True)
 class Street:
-    """The energy that the meters behind a feeder meter show in an interval, in Wh. It is None if a reading is missing.
+    """The energy in Wh that each meter behind a feeder meter shows in an interval, or None for a missing reading.
 
-    `check_wh` has the readings of accredited check meters, and `missing` what the region's validators suspect: the
-    missing energy of meters as a share of the shown energy. `is_short` is true if all meters together show too little.
+    `check_wh` has the readings of accredited check meters. For each meter that the region's validators suspect,
+    `missing` has the missing energy as a share of the energy shown. `is_short` is true if all meters together show too
+    little.
     """
 
     feeder_wh: int | None
@@ -50,7 +51,7 @@ class Street:
 
 
 def billed_wh(street: Street, rules: SuspectRules) -> dict[str, int | None]:
-    """Return the energy of each meter behind a feeder meter for its bill, if some of them are suspected."""
+    """Return the energy to bill for each meter behind a feeder meter, when some of these meters are suspected."""
     billed = {meter: street.check_wh.get(meter, shown) for meter, shown in street.shown_wh.items()}
     suspects = [meter for meter in billed if meter in street.missing and meter not in street.check_wh]
     if rules.substitute is Substitute.SCHEDULE:
@@ -69,7 +70,7 @@ def billed_wh(street: Street, rules: SuspectRules) -> dict[str, int | None]:
 
 
 def energy_wh(points_wh: Sequence[int | None], scheduled_w: int, duration_s: int, distrust_per_mille: int = 0) -> int:
-    """Return the energy of a resource from that of its metering points. None means that a point lacks a reading."""
+    """Return a resource's energy, given the energy at each metering point (None if the point lacks a reading)."""
     if points_wh:
         scheduled_w -= floor(abs(scheduled_w) * Fraction(distrust_per_mille, 1000))
     most_wh, scheduled_wh = (Fraction(power_w * duration_s, 3600) for power_w in (_MOST_W, scheduled_w))

@@ -1,7 +1,7 @@
 """The payment of a contract for an interval, as the documentation defines it.
 
 The verification compares the ledgers with these amounts. The functions share no arithmetic with the code that made the
-run: they read a formula into a tree and walk through it, and take the facts from bills, schedules and offers.
+run: they parse each formula into a tree and evaluate the tree with values from bills, schedules and offers.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ _LEVELS = (
         "%": lambda left, right: left - right * _quotient(left, right),
     },
 )
-"""Operators from the weakest to the strongest."""
+"""Operators from the lowest to the highest precedence."""
 _PPM = 10**6
 _SEARCHED_DAYS = 45
 _Tree = str | tuple["_Tree", ...]
@@ -186,7 +186,7 @@ def funded_micro(rights: Mapping[bytes, int], region: RegionHistory, interval: I
 
 
 def _marks(terms: Terms, history: Mapping[Interval, Settled], interval: Interval) -> dict[str, int]:
-    """Return the facts for the margin of a forward, if the formula uses them."""
+    """Return the values that determine the margin of a forward contract, if the formula uses them."""
     if "mark_price" not in terms.formula and "remaining_s" not in terms.formula:
         return {}
     means = {one: settled.mean_price for one, settled in history.items() if settled.scheduled}
@@ -206,7 +206,7 @@ def _marks(terms: Terms, history: Mapping[Interval, Settled], interval: Interval
 
 
 def _local(terms: Terms, at_s: int) -> datetime:
-    """Return the local time of a contract."""
+    """Convert a time to the contract's local time."""
     offset_s = max(((one.from_s, one.offset_s) for one in terms.offsets if one.from_s <= at_s), default=(0, 0))[1]
     return datetime(1970, 1, 1, tzinfo=UTC) + timedelta(seconds=at_s + offset_s)
 
@@ -228,7 +228,7 @@ def _month_wh(terms: Terms, history: Mapping[Interval, Settled], interval: Inter
 def _baseline_wh(
     terms: Terms, history: Mapping[Interval, Settled], interval: Interval, events: Sequence[tuple[int, int]]
 ) -> int:
-    """Return the mean use at the same time of day on the last days that count, or 0 if they are too few."""
+    """Return the mean consumption at this time of day on the latest eligible days, or 0 if there are too few."""
     event_days = {_local(terms, at_s).date() for from_s, until_s in events for at_s in range(from_s, until_s, 900)}
     now, name, found = _local(terms, interval.start_s), terms.resources[0], list[int]()
     for earlier in sorted(history, reverse=True):

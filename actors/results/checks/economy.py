@@ -46,7 +46,7 @@ def check_contracts(check: Check, region: RegionHistory, history: _History) -> N
 
 
 def check_deliveries(check: Check, region: RegionHistory, shipped: _Shipped) -> None:
-    """Check that a region has received only shipments that others sent to it, or its own ones back."""
+    """Check that a region has received only shipments that were sent to it or returned to it."""
     known = Counter(replace(one, region=sender) for sender, one in shipped if one.region == region.name)
     own = [one for sender, one in shipped if sender == region.name]
     known.update(one for one in own if one.cargo is Cargo.MONEY)
@@ -57,7 +57,7 @@ def check_deliveries(check: Check, region: RegionHistory, shipped: _Shipped) -> 
 
 
 def check_certificates(check: Check, region: RegionHistory, history: _History, shipped: _Shipped) -> None:
-    """Check the issue, the holders and the claims of all certificates that have not expired."""
+    """Check the issuance, the holders and the claims of all certificates that have not expired."""
     books = RegionIntervals.of(region.view)
     imported = [one for sender, one in shipped if sender == region.name and one.cargo is Cargo.CLAIMED]
     for (interval, name), miss_wh in (*_issued(region, history), *_held(region), *_claimed(region, imported)):
@@ -70,7 +70,7 @@ def _site(region: RegionHistory, resource: str) -> Site:
 
 
 def _issued(region: RegionHistory, history: _History) -> Iterator[_Miss]:
-    """Renewable units have certificates for their metered injection, and stores at most for their reissues."""
+    """Check that certificates match a renewable unit's metered injection, and do not exceed what a store reissued."""
     certificates, reissued_wh = Certificates.of(region.view), Counter[_Place]()
     for _, use in region.certificate_uses:
         reissued_wh[use.interval, use.resource] += use.energy_wh if isinstance(use, Reissue) else 0
@@ -87,7 +87,7 @@ def _issued(region: RegionHistory, history: _History) -> Iterator[_Miss]:
 
 
 def _held(region: RegionHistory) -> Iterator[_Miss]:
-    """Each owner holds the certificates that it got, less those that it has sold or claimed."""
+    """Check that each owner holds the certificates that it received, less those that it has sold or claimed."""
     certificates, left_wh = Certificates.of(region.view), Counter[tuple[Interval, str, str]]()
     for (interval, unit), lot in certificates.lots().items():
         left_wh[interval, unit, lot.owner] += lot.issued_wh + lot.short_wh - lot.reserve_wh
@@ -104,7 +104,10 @@ def _held(region: RegionHistory) -> Iterator[_Miss]:
 
 
 def _claimed(region: RegionHistory, imported: Sequence[Shipment]) -> Iterator[_Miss]:
-    """Claims stay within the metered use and the scheduled import, and reissues within the claims less losses."""
+    """Check that claims exceed neither the metered consumption nor the scheduled import.
+
+    Also check that a store reissues no more than it has claimed, less its losses.
+    """
     claimed_wh, reissued_wh, imported_wh = Counter[_Place](), Counter[_Place](), Counter[_Place]()
     for _, use in region.certificate_uses:
         if isinstance(use, Claim) and use.region in ("", region.name):

@@ -16,7 +16,7 @@ from coordinator.ledger.formats.records import DEVICE, Device
 
 
 def check_energy(check: Check, chain: ChainFile, region: RegionHistory, from_s: int = 0) -> None:
-    """Check the energy of the latest bills against the readings that were in the ledger before them.
+    """Check the energy of the latest bills against the readings that were in the ledger at billing time.
 
     Intervals before `from_s` are left out, because the ledger may lack their readings.
     """
@@ -69,9 +69,10 @@ class _Meters:
     def billed(
         self, interval: Interval, points: Mapping[str, Sequence[Point]]
     ) -> tuple[dict[str, int | None], dict[str, Sequence[str]]]:
-        """Return the energy of each meter for its bill.
+        """Return the energy to bill for each meter.
 
-        Also return the devices on which the energy depends, for meters behind a feeder meter with suspects.
+        If a meter behind a feeder meter is suspected, the billed energy there depends on other devices too. The second
+        result lists these devices for each affected meter.
         """
         all_meters = [meter for own in points.values() for point in own for meter in point]
         billed = {meter: self.registers.increase_wh(meter, interval) for meter in all_meters}

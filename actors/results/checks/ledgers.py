@@ -39,7 +39,7 @@ class LedgerChecks:
         agreeing = []
         for name, copy in copies.items():
             same = copy.genesis.chain_id == chain.genesis.chain_id and digest_at(copy, common) == own
-            self.tips.add_condition(same, None, "", f"{chain.name} of {name}", f"another block at height {common}")
+            self.tips.add_condition(same, None, "", f"{chain.name} of {name}", f"a different block at height {common}")
             agreeing += [name] if same else []
         return ChainProof(
             chain=chain.name,
@@ -59,7 +59,7 @@ class LedgerChecks:
 
 
 def digest_at(chain: ChainFile, height: int) -> str:
-    """Return the digest of a block's header in hexadecimal, or an empty text if the file does not have the block."""
+    """Return the digest of a block's header in hexadecimal, or an empty string if the file does not have the block."""
     with chain.reading() as connection:
         row = connection.execute("SELECT digest FROM blocks WHERE height = ?", (height,)).fetchone()
     return "" if row is None else bytes(row[0]).hex()

@@ -1,11 +1,11 @@
 """Checks of the market: is the outcome of each interval feasible, optimal and priced correctly?
 
-The checks use other methods than the coupling. They compare its cost with the central optimum, a B-theta program over
-the whole grid that the coupling never solves. Costs follow from the schedules and offers on the regions' chains, and
-flows are a DC power flow of the schedules. A region that cleared its own market is checked on its own grid.
+The checks do not reuse the methods of the coupling. They compare the coupling's cost with the central optimum, which
+comes from a separate B-theta program over the whole grid. Costs follow from the schedules and offers on the regions'
+chains, and flows are a DC power flow of the schedules. A region that cleared its own market is checked on its own grid.
 
 If the hub excluded a region, the other regions were coupled without the limits of that region's lines, and with a fixed
-exchange (`coordinator.market.coupling.excluded_region`). The checks do the same.
+exchange (`coordinator.market.coupling.excluded_region`). The checks make the same assumptions.
 """
 
 from __future__ import annotations
@@ -33,13 +33,13 @@ from topology.units import W_PER_MW
 
 _RELATIVE = 1e-6
 _LEAST_COST_EUR_PER_H = 1.0
-"""Lower costs are compared as if they were this high."""
+"""The smallest denominator for relative differences in cost."""
 _PRICE_EUR_PER_MWH = 1e-6
 _TOLERANCE_W = float(RULES.tolerance_w)
 _LOST_MICRO = RULES.value_of_lost_load_micro_per_mwh
 _VIOLATION_EUR_PER_MWH = RULES.line_violation_micro_per_mwh / MICRO
 _UNKEPT_EUR_PER_MWH = _VIOLATION_EUR_PER_MWH * (1 - _RELATIVE)
-"""From this shadow price on, a flow may exceed its limit, because respecting it would cost too much."""
+"""At or above this shadow price, a flow may exceed its limit, because respecting the limit would cost too much."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,12 +49,12 @@ class Part:
     name: str
     network: DcNetwork
     buses: IntArray
-    """The position in the whole grid of each bus of `network`."""
+    """For each bus of `network`, its position in the whole grid."""
     branches: IntArray
     regions: tuple[RegionHistory, ...]
     injection_w: IntArray
     exchange_w: IntArray
-    """The part of the injection that comes from other regions, negative if it goes there. It is fixed."""
+    """The fixed part of the injection that is imported from other regions. Exports are negative."""
     agreed_micro_per_h: int | None
 
 
@@ -94,8 +94,8 @@ class MarketChecks:
     def _coupled(self, ended: EndedInterval, silent: Collection[str]) -> None:
         """Check that every region is coupled, unless it was silent in this interval or the previous one.
 
-        The hub waits only briefly for a region that was silent in the interval before. Without events, as on a
-        node, nobody knows the faults, so nothing is wrong.
+        The hub waits only briefly for a region that was silent in the interval before. A node's folder has no record of
+        scenario events, so the faults are unknown and this check always passes there.
         """
         is_scenario = bool(self._record.events)
         names = self._record.hub.parameters.regions
@@ -137,7 +137,7 @@ class MarketChecks:
     def _limits(self, part: Part, outcome: IntervalOutcome) -> None:
         """Check that every flow is within its limit, unless respecting it would cost the line violation price or more.
 
-        Also check that only limits that are reached have a shadow price.
+        Also check that a limit has a shadow price only if the flow reaches it.
         """
         shadow = outcome.shadow_price[part.branches]
         for branch, beyond in enumerate(_excess_w(part).tolist()):
@@ -161,7 +161,7 @@ class MarketChecks:
             self.prices.add_deviation(miss, outcome.interval, region.name, row.resource)
 
     def _acceptance(self, part: Part, outcome: IntervalOutcome, optimum: float) -> None:
-        """Check that no resource could gain by another injection at its price."""
+        """Check that no resource could earn more with a different injection at its price."""
         tolerance = (RULES.gap_floor_micro_per_h + abs(optimum) * RULES.gap_parts_per_million) / MICRO
         for region, curve, row in _rows(part, outcome):
             price = per_mwh(row.price)
@@ -188,7 +188,7 @@ def _segments(curve: Curve) -> list[tuple[int, int]]:
 
 
 def cost_exact(curve: Curve, power_w: int) -> int:
-    """Return the cost of an injection by its offer, in W * micro-units per MWh.
+    """Return the cost of an injection according to an offer, in W * micro-units per MWh.
 
     Shed and curtailed power costs the value of lost load. The fixed injection alone costs the offer's fixed cost.
     """
@@ -201,7 +201,7 @@ def cost_exact(curve: Curve, power_w: int) -> int:
 
 
 def regret_eur_per_h(curve: Curve, power_w: int, price_eur_per_mwh: float) -> float:
-    """Return how much more the best injection would earn at this price than the given one. It is never negative."""
+    """Return the profit lost at this price by injecting `power_w` instead of the best power. It is never negative."""
     left, regret = power_w - curve.lowest_w, 0.0
     for width, price in _segments(curve):
         taken = min(width, left)
@@ -275,7 +275,7 @@ def _injected(
 
 
 def _excess_w(part: Part) -> FloatArray:
-    """Return how far each flow is above its limit, negative below it, from a DC power flow of the schedules."""
+    """Return how far each flow exceeds its limit (negative if it does not), using a DC power flow of the schedules."""
     network = part.network
     angle = PowerTransferFactors(network).angles_rad(part.injection_w.astype(np.float64))
     drop = angle[network.from_bus] - angle[network.to_bus]

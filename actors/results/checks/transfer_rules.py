@@ -123,7 +123,7 @@ def exchange_micro(
     left_out: Collection[str],
     duration_s: int,
 ) -> Counter[str]:
-    """Return the amount that each region receives for metered less scheduled exchange.
+    """Return the amount that each region receives for the difference between metered and scheduled exchange.
 
     The tie-lines of regions in `left_out` do not count.
     """
@@ -147,7 +147,7 @@ def exchange_micro(
 def _exchanged_wh(
     rules: MeterRules, ends_wh: tuple[int | None, int | None], most_wh: Fraction, scheduled_wh: Fraction
 ) -> Fraction:
-    """Return the energy that counts if the meters show `ends_wh`. Energy that leaves the first end is positive."""
+    """Return the energy to settle if the meters show `ends_wh`. Energy that leaves the first end is positive."""
     shown = [Fraction(end_wh) for end_wh in ends_wh if end_wh is not None and abs(end_wh) <= most_wh]
     if len(shown) < 2:
         return shown[0] if shown else scheduled_wh

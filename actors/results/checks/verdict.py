@@ -11,7 +11,7 @@ from coordinator.interval.statements.topics import Interval
 
 @dataclass(frozen=True, slots=True)
 class Failure:
-    """A condition that does not hold. `interval` is None and texts are empty where they do not apply."""
+    """A condition that does not hold. Fields that do not apply are empty, or None for `interval`."""
 
     check: str
     interval: Interval | None
@@ -39,7 +39,7 @@ class Check:
     def add_deviation(
         self, deviation: float, interval: Interval | None, region: str, element: str, tolerance: float | None = None
     ) -> None:
-        """Add a deviation to the results. If `tolerance` is given, it replaces that of the check."""
+        """Add a deviation to the results. If `tolerance` is given, it replaces the check's own tolerance."""
         self.checked += 1
         self.worst = max(self.worst, deviation)
         accepted = self.tolerance if tolerance is None else tolerance
@@ -51,7 +51,7 @@ class Check:
     def add_condition(
         self, condition: bool, interval: Interval | None, region: str, element: str, problem: str
     ) -> None:
-        """Add a condition to the results. `problem` describes the failure if it does not hold."""
+        """Add a condition to the results. `problem` describes the failure if the condition does not hold."""
         self.checked += 1
         if not condition:
             self.failures.append(Failure(self.name, interval, region, element, problem))

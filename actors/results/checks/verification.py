@@ -18,12 +18,12 @@ from actors.results.tables import FOLDER, PROOFS, Row, write_tables
 
 
 def verify(run: Path) -> Verification:
-    """Verify a run as its ledgers are now. Raises RunError if there is nothing to read."""
+    """Verify a run from the current state of its ledgers. Raises RunError if there is nothing to read."""
     return verify_record(read_run(run))
 
 
 def verify_record(record: RunRecord) -> Verification:
-    """Verify a run that was read before. Raises RunError if a ledger has disappeared meanwhile."""
+    """Verify a run that has already been read. Raises RunError if a ledger has disappeared meanwhile."""
     with audits(record.folder.chains) as under_way:
         market, money, ledgers = MarketChecks(record), MoneyChecks(record), LedgerChecks(record.folder, under_way)
         for part in (market, money, ledgers):
@@ -34,7 +34,7 @@ def verify_record(record: RunRecord) -> Verification:
 def write_verification(run: Path, verification: Verification) -> dict[str, int]:
     """Write the tables `chains`, `checks` and `failures`.
 
-    Return their numbers of rows, which the manifest gets as well.
+    Add their row counts to the manifest, and return the counts.
     """
     rows: dict[str, list[Row]] = {
         "chains": [

@@ -42,7 +42,7 @@ def test_a_csv_file_shows_its_last_complete_line(tmp_path: Path) -> None:
     adapter = CsvSettings(file=Path("meter.csv")).connect(tmp_path)
     assert adapter.read() == 7
     os.utime(file, (time.time() - 100,) * 2)
-    with pytest.raises(DeviceError, match="no line of the last 60 s"):
+    with pytest.raises(DeviceError, match="no line was added in the last 60 s"):
         adapter.read()
 
 

@@ -50,9 +50,9 @@ def test_the_example_fits_its_chain(consortium: Path) -> None:
     [
         ("load-town:", "load-mill:", "load-mill: this resource does not exist; beta has load-ridge, load-town"),
         ("/beta", "/alpha", "there is no ledger yet; start the node"),
-        ("chain: valley", "chain: hub", "the chain hub is no region"),
+        ("chain: valley", "chain: hub", "the chain hub is not a region"),
         ("chain: valley", "chain: hill", "does not validate the chain hill, so it has no readings; choose one of hub"),
-        ("injected:", "produced:", "produced is no register; use injected, withdrawn, or withdrawn.POINT"),
+        ("injected:", "produced:", "produced is not a register; use injected, withdrawn, or withdrawn.POINT"),
         (
             '{mqtt: {broker: {address: "127.0.0.1:7883"}, topic: town/register}}',
             "{}",
@@ -63,7 +63,7 @@ def test_the_example_fits_its_chain(consortium: Path) -> None:
             f"topic: x}}, public_key: {'a' * 64}",
             "the chain does not have this key; register it",
         ),
-        ('"127.0.0.1:7502"', "here", "'here' is no address; give HOST:PORT"),
+        ('"127.0.0.1:7502"', "here", "'here' is not an address; give HOST:PORT"),
         ("safe_w: 0", "safe_w: -1", "safe_w must be between lowest_w and highest_w"),
         ("highest_w: 30000000", "highest_w: 9", "offer: offers 0 to 30000000 W, the limits are 0 to 9 W; offer less"),
         ("price_per_mwh: 1.50", "price_per_mwh: 1e9", "devices.unit-breeze.offer: offer unit-breeze at bus"),

@@ -180,7 +180,7 @@ def test_a_reading_with_the_signature_of_its_meter_is_forwarded_unchanged(site: 
         replace(meter, device="c.withdrawn").read(interval, CHAIN)
     for wrong in (sign_column(SIGNERS["a.injected"], CHAIN, column).envelope.encode().hex(), "12.5"):
         source.message = lambda wrong=wrong: wrong
-        with pytest.raises(DeviceError, match="no signed reading of this meter"):
+        with pytest.raises(DeviceError, match="not a signed reading of this meter"):
             meter.read(interval, CHAIN)
 
 
