@@ -1,12 +1,12 @@
 """Simplex consensus as a pure state machine: `core.core.Core.step` takes one input and returns effects.
 
-An input is a message or another event. An effect is an action, such as to send or to store something. The program that
-runs the core and carries out the effects is its host. Nothing in this package reads a clock, a socket, a disk or a
-random number. The same core therefore runs in the simulator, inside a region, and between regions.
+An input is a message or another event. An effect is an action, such as sending or storing something. The program that
+runs the core and carries out the effects is called the host. Nothing in this package reads a clock, a socket, a disk or
+a random number. The same core therefore runs in the simulator, inside a region, and between regions.
 
 Hosts and light clients use the modules of this folder. The rules of the protocol are in `core/`.
 
-errors        invalid input, wrong use by the host, and faults that must stop the node
+errors        invalid input, misuse by the host, and faults that must stop the node
 wire          binary fields, decoded strictly
 header        block headers
 signing       the bytes that a vote signs, and how they are signed and verified
@@ -18,13 +18,14 @@ evidence      two votes that no honest validator would both sign
 messages      messages between validators
 journal       records that a validator must not lose
 config        settings of a chain and of a node
-effects       requests of the core to its host
+effects       requests from the core to its host
 inputs        messages and events that the host gives to the core
 host          a check for hosts: records are durable before a message is sent
 core/         the state machine, rule by rule
 
 The rest of this text is the specification of the protocol. Each rule (R) names the functions that implement it.
-Pitfalls (P) are mistakes of other implementations. `tests/coordinator/consensus/test_pitfalls.py` has a test for each.
+Pitfalls (P) are mistakes that other implementations have made. `tests/coordinator/consensus/test_pitfalls.py` has a
+test for each.
 
 Terms
     round        (chain_id, epoch, view). Views count from 1 in each epoch. View 0 stands for the last block before the
@@ -34,20 +35,21 @@ Terms
     block        A header. It contains no view, so the block can be proposed again in a later view.
     vote         A validator votes to notarize a block that it accepts, to nullify a view that it gives up, and to
                  finalize a notarized block. A vote signs (kind, chain_id, epoch, view, parent_view, digest). The parent
-                 view is that of the parent block.
+                 view is the view in which the parent block was notarized.
     certificate  q matching votes: a notarization, a nullification or a finalization.
-    certified    The application has checked the block and called it valid.
+    certified    The application has checked the block and found it valid.
     delivered    The core has given the final block to its host.
-    delta        The network delay that timeouts assume.
+    delta        The assumed network delay, from which timeouts are computed.
 
 Rules
     R1   view_entry.enter
-         A validator enters only higher views. It votes to nullify the view if it has no proposal after pause + 2 delta,
-         or if it is still in the view one delta later. The pause is the longest time that a leader may wait (R13). The
-         validator votes to nullify at once if the leader has long been silent while a quorum was active.
+         A validator never goes back to an earlier view. It votes to nullify the current view if no proposal arrives
+         within pause + 2 delta, or if the view is still open one delta later. The pause is the longest time that a
+         leader may wait (R13). The validator votes to nullify at once if the leader has been silent for a long time
+         while a quorum was active.
     R2   propose.try_propose
-         The leader builds on the block of the highest view that is final, or notarized and certified. Every view
-         between that view and the leader's own must be nullified. The leader requests missing certificates. If the
+         The leader builds on the latest block that is either final or both notarized and certified. Every view between
+         that block's view and the leader's own must be nullified. The leader requests missing certificates. If the
          application cannot build a block, the leader votes to nullify the view.
     R3   notarize.try_notarize
          A validator votes to notarize the leader's first proposal in the current view: once per view, and never after a
@@ -56,73 +58,78 @@ Rules
          nullify at once. If a block or certificate is missing, the validator requests it and waits.
     R4   certify.advance_notarized
          The notarization decides which block counts in a view, even if the validator has another proposal. Once the
-         notarized block is certified, the validator votes to finalize it, unless it voted to nullify the view, and
-         enters the next view. If the block is invalid, it votes to nullify the view, and nobody builds on the block.
-         The application checks notarized blocks even after the validator voted to nullify the view or left it. This
-         ends only when the view or a higher one is final.
+         notarized block is certified, the validator enters the next view. Before doing so, it votes to finalize the
+         block, unless it has voted to nullify the view. If the block is invalid, the validator votes to nullify the
+         view, and nobody builds on the block. The application checks notarized blocks even after the validator has left
+         the view or voted to nullify it. These checks stop only when the view or a higher one is final.
     R5   finalize.apply_certificate
          A nullification opens the next view. If the nullified view also has a notarized block, the application still
          checks that block (R4).
     R6   finalize.finalize
          A finalization settles its view and all views below. The final block and its ancestors are delivered in order.
     R7   nullify.nullify
-         A validator votes to nullify the view on a timeout, for an invalid block, or after the leader's own nullify
-         vote. It never does so after its own finalize vote in the view.
+         A validator votes to nullify the view if the view times out, the block is invalid, or the leader votes to
+         nullify. A validator that has voted to finalize in a view never votes to nullify that view.
     R8   nullify.on_retry
          A validator that is still in a view after its nullify vote sends the vote again, with the certificate that let
          it enter the view.
     R9   repair.help_forward, repair.nudge_leader
          If a validator receives a vote for a view that ended long ago, it answers with the best certificate that ends
-         the view. If the leader has not proposed in time, the validator sends it the certificate that began the view.
+         the view. If the leader has not proposed in time, the validator sends the leader the certificate that began the
+         view.
     R10  standstill, repair.ask, repair.may_answer
-         If nothing becomes final for a long time, a validator sends its highest finalization, its newest certificates
-         and its own votes again. It limits the rate of these messages, of requests and of replies.
+         If nothing becomes final for a long time, a validator resends its highest finalization, its newest certificates
+         and its own votes. These messages are rate-limited, as are requests and replies.
     R11  State.delta_ns
          Delta grows with each view since the last final one. Only a new finalization resets it.
     R12  propose.propose_again, boundary.try_begin_epoch
          The last block of an epoch is proposed again in each view until it is final. Only then does the next epoch
          build on it.
     R13  propose.is_time_to_build
-         A leader keeps a minimum time between blocks. If it has no transactions, it waits longer, for the heartbeat.
+         A leader waits a minimum time between blocks. If it has no transactions, it waits until an empty block (a
+         heartbeat) is due.
 
 Safety, if at most f validators are faulty
-    1. No view is both finalized and nullified. The two quorums would share an honest validator, and R4 and R7 let it
-       cast only one of the two votes. This holds across restarts, because a vote is durable before it is sent.
+    1. No view is both finalized and nullified. The two quorums would share an honest validator, but under R4 and R7
+       that validator casts only one of the two votes. This holds across restarts, because a vote is durable before it
+       is sent.
     2. A view has at most one notarized block, because an honest validator votes to notarize only once per view (R3).
     3. A finalized block is notarized in its view, because an honest validator votes to finalize only after a
-       notarization (R4). By 2, no other block is notarized there.
+       notarization (R4). By step 2, no other block is notarized in that view.
     4. If a block is notarized in view v with parent view p, its parent is final or notarized in p, and every view
-       between p and v is nullified. An honest validator of the quorum has checked both (R3).
+       between p and v is nullified. An honest validator in the quorum has checked both conditions (R3).
     5. If block b is final in view v, every block notarized in a later view is b or descends from b. The proof is by
-       induction. By 4, the parent view of the later block cannot be below v, because v is not nullified (1). In v only
-       b is notarized (2). Two final blocks are therefore on one chain, which is agreement. The last block of an epoch
-       (R12) counts as its own descendant when it is proposed again. It is delivered once.
-    By the same argument, an epoch ends with one block, and the next epoch builds on this block.
+       induction. By step 4, the parent view of the later block cannot be below v, because v is not nullified (step 1).
+       The only block notarized in v is b (step 2). Any two final blocks are therefore on the same chain, so validators
+       agree. When the last block of an epoch is proposed again (R12), it counts as its own descendant, but it is
+       delivered only once.
+    By the same argument, an epoch has exactly one last block, and the next epoch builds on that block.
 
 Liveness, once the network delay is bounded
     Delta grows until it is longer than the real delay (R11). Lost votes are sent again (R8, R10), and validators that
     lag receive help (R9). Missing ancestors are fetched from the proposer and then from anybody (R3, P3). The block of
     an honest leader is then notarized after 2 network delays and final after 3.
 
-Functions name the source of a rule: the paper below, or another implementation of Simplex. There are three of these:
-TON, whose rules have numbers, commonware (`consensus/src/simplex`) and Ava Simplex. A number after # is that of an
-issue or pull request there.
+Docstrings cite the source of each rule: the paper below, or one of three other implementations of Simplex. These are
+TON (cited by rule number), commonware (`consensus/src/simplex`) and Ava Simplex. A number such as #1078 refers to an
+issue or pull request of the cited project.
 
-`effects` states what must be durable before a message is sent, and `host.DurabilityCheck` checks it. `core.rejoin`
-describes how a validator returns after its journal lost records.
+The module `effects` specifies what must be durable before a message is sent, and `host.DurabilityCheck` enforces this.
+`core.rejoin` describes how a validator resumes voting after its journal has lost records.
 
 Differences from the paper (Chan, Pass: Simplex Consensus, 2023)
     - A nullification takes the place of the paper's dummy block. A proposal needs nullifications only for the views
       that it skips. Leaders take turns in a fixed order, not at random.
-    - Validators do not relay every certificate. Votes go to all. Certificates go out on retry, to peers that lag, on
-      request, to a leader that has not proposed yet, and with a proposal. Liveness therefore rests on R8 to R10.
-    - A certificate has one signature for each voter. Everybody can verify it, but another quorum gives another
-      certificate for the same vote.
-    - Notarize and finalize votes both wait until the application has checked the block. Its answer is the same on all
+    - Validators do not relay every certificate. Votes go to all validators. Certificates are sent with retries, with
+      proposals and on request. They also go to lagging peers and to a leader that has not proposed yet. Liveness
+      therefore rests on R8 to R10.
+    - A certificate has one signature for each voter. Anyone can verify a certificate, but it is not unique: different
+      quorums produce different certificates for the same vote.
+    - Notarize and finalize votes both wait until the application has checked the block. The verdict is the same on all
       nodes.
     - A view has two timeouts: one for the proposal, and one for a notarized and certified block. Timeouts grow, and
       silent leaders are skipped. A leader may vote to nullify its own view, so a notarized block may never become
       final.
-    - The paper has no payloads apart from the blocks, no epochs, no pauses between blocks, no journal, no rejoining
+    - The paper has no separately sent payloads, no epochs, no pauses between blocks, no journal, no rejoining
       after lost records, and no requests for missing data.
 """

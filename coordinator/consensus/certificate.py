@@ -1,6 +1,6 @@
 """Certificates: the signatures of a quorum on the same vote.
 
-Everybody who knows the validators of the epoch can verify them.
+Anyone who knows the validators of the epoch can verify a certificate.
 
 Encoding: version, kind, chain_id, epoch, view, parent_view, digest, n, a bitmap of ceil(n / 8) bytes (lowest index in
 the lowest bit), then one 64-byte signature per set bit in ascending order.
@@ -110,17 +110,19 @@ def verify_certificate(
 ) -> None:
     """Raise InvalidCertificate unless a quorum of these validators signed the certificate.
 
-    `is_known(signer, signature)` returns True for a signature of this very vote that the caller has verified before.
+    `is_known(signer, signature)` returns True if the caller has already verified that signature for this same vote.
     """
     if certificate.chain_id != validators.chain_id:
-        raise InvalidCertificate("it is of another chain")
+        raise InvalidCertificate("it belongs to another chain")
     if certificate.epoch != validators.epoch:
-        raise InvalidCertificate(f"it is of epoch {certificate.epoch}, the validators are of epoch {validators.epoch}")
+        raise InvalidCertificate(
+            f"it is for epoch {certificate.epoch}, but the validators are for epoch {validators.epoch}"
+        )
     if certificate.size != validators.size:
-        raise InvalidCertificate(f"it counts {certificate.size} validators, the epoch has {validators.size}")
+        raise InvalidCertificate(f"it counts {certificate.size} validators, but the epoch has {validators.size}")
     signers = certificate.signers
     if len(signers) != len(certificate.signatures) or list(signers) != sorted(set(signers)):
-        raise InvalidCertificate("its signers do not ascend or do not match its signatures")
+        raise InvalidCertificate("its signers are not in ascending order or do not match its signatures")
     if len(signers) < validators.quorum or signers[-1] >= validators.size:
         raise InvalidCertificate(f"{len(signers)} signers are not a quorum of {validators.quorum}")
     message = vote_bytes(

@@ -14,12 +14,12 @@ _SECOND_NS = 1_000_000_000
 class Config:
     """Settings of a chain and of a node. Everything but `delta_ns` and `epoch_length` has a default.
 
-    Timeouts depend on an assumed network delay. This delay is `delta_ns` at first, and grows by the ratio `growth` with
-    each view without a final block, up to `delta_cap_ns`. A leader without transactions waits for `heartbeat_ns`, and
-    two blocks are at least `minimum_interval_ns` apart.
+    Timeouts depend on an assumed network delay. This delay is `delta_ns` at first, and grows by the ratio `growth` for
+    each view that ends without a final block, up to `delta_cap_ns`. A leader without transactions waits for
+    `heartbeat_ns`, and two blocks are at least `minimum_interval_ns` apart.
 
     A leader is skipped after a silence of `skip_timeout_ns`. If nothing becomes final for `standstill_ns`, the node
-    sends its messages again. If one of these two settings is 0, it is computed from the other delays. This software
+    sends its messages again. If either of these two settings is 0, it is computed from the other delays. This software
     supports the protocol versions from `lowest_version` to `highest_version`.
     """
 

@@ -1,4 +1,4 @@
-"""Effects: requests of the core to its host. Each type states what the host must do.
+"""Effects: requests from the core to its host. Each type states what the host must do.
 
 Some effects must be durable (safe on the disk) before the host sends anything. One sync may cover several of them.
 `host.DurabilityCheck` checks this order:
@@ -45,7 +45,8 @@ class Timer:
 class Persist:
     """Append a record to the journal.
 
-    It must be durable before the next message, and at the end of the step (P6 in test_pitfalls.py).
+    The record must be durable before the next message is sent, and at the latest by the end of the step (P6 in
+    test_pitfalls.py).
     """
 
     record: Record
@@ -74,7 +75,7 @@ class Send:
 class SendPayload:
     """Send `recipients` the payload that the application has just built.
 
-    Nothing needs to be durable before, because a payload carries no vote.
+    Nothing needs to be durable first, because a payload carries no vote.
     """
 
     payload: bytes
@@ -99,10 +100,10 @@ class StorePayload:
 
 @dataclass(frozen=True, slots=True)
 class Build:
-    """Ask the application for a block on `parent`, to propose it in `view`. Reply with Built or BuildFailed.
+    """Ask the application to build a block on `parent` for the proposal in `view`. Reply with Built or BuildFailed.
 
     The header must have exactly this version, epoch, height, validators_root and parent digest, and a time of at least
-    `time_ms`. The application determines the other roots. The parent is final, or the application has called it valid.
+    `time_ms`. The application determines the other roots. The parent is final, or the application has found it valid.
     """
 
     view: int
@@ -118,9 +119,9 @@ class Build:
 class Certify:
     """Ask the application whether the block is valid. Reply with Certified(digest, ok).
 
-    The payload is durable already. The parent is final, or the application has called it valid. The answer must never
+    The payload is durable already. The parent is final, or the application has found it valid. The answer must never
     change, and depends only on the block and its ancestors. False must therefore never mean "not yet". The core may ask
-    again after a restart, because the application may have lost what it had executed.
+    again after a restart, because the application may have lost the results of execution.
     """
 
     header: Header
@@ -130,9 +131,10 @@ class Certify:
 class Deliver:
     """Take the next final block. Blocks come in order of height, each exactly once per run.
 
-    The payload is durable already. `certificate` finalizes this block. It is None if the certificate of a descendant
-    made the block final. The host must make the block durable like a record, because the core continues from the last
-    delivered block after a restart. The application may not have checked the block before.
+    The payload is durable already. `certificate` finalizes this block, or is None if the block became final through the
+    certificate of a descendant. The host must make the block durable just as it does journal records, because the core
+    continues from the last delivered block after a restart. The block can be one that the application has not checked
+    yet.
     """
 
     header: Header
@@ -141,7 +143,7 @@ class Deliver:
 
 @dataclass(frozen=True, slots=True)
 class ServeBlock:
-    """Send a peer Blocks((header,), None), if the store has a final block with this digest."""
+    """Send `Blocks((header,), None)` to a peer if the store has a final block with this digest."""
 
     to: bytes
     digest: bytes
@@ -149,7 +151,7 @@ class ServeBlock:
 
 @dataclass(frozen=True, slots=True)
 class ServePayload:
-    """Send a peer Payload(bytes), if the store has a payload with this digest."""
+    """Send `Payload(bytes)` to a peer if the store has a payload with this digest."""
 
     to: bytes
     digest: bytes
@@ -157,10 +159,10 @@ class ServePayload:
 
 @dataclass(frozen=True, slots=True)
 class ServeRange:
-    """Send a peer Blocks: headers of final blocks, and the certificate that finalizes the last of them.
+    """Send a `Blocks` message to a peer: headers of final blocks, and the certificate that finalizes the last of them.
 
     Take at most `limit` headers, ascending from `from_height`. Then drop headers from the end until the last one has a
-    certificate of its own. If none has one, send nothing.
+    certificate of its own. If no header has its own certificate, send nothing.
     """
 
     to: bytes
@@ -182,7 +184,7 @@ class EpochBegun:
 class PeerFault:
     """A peer broke the protocol, is on another chain, or does not support the protocol version.
 
-    `evidence`, if there is any, proves the fault to everybody: keep it and put it on the chain.
+    `evidence`, if there is any, proves the fault to anyone. Keep the evidence and submit it to the chain.
     """
 
     peer: bytes

@@ -1,4 +1,4 @@
-"""Errors of the consensus core: invalid input, wrong use by the host, and faults that must stop the node."""
+"""Errors of the consensus core: invalid input, misuse by the host, and faults that must stop the node."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ class LocalMisuse(RuntimeError):
 class UnsupportedVersion(LocalMisuse):
     """A quorum activated a protocol version that this software does not support.
 
-    Upgrade the software before the epoch with this version begins.
+    Upgrade the software before the first epoch that uses the new version.
     """
 
 
@@ -38,7 +38,10 @@ class InvalidEvidence(ValueError):
 
 
 class ConflictingFinalizations(SafetyViolation):
-    """Two valid certificates finalize different blocks of the same height. `signers` signed both."""
+    """Two valid certificates finalize different blocks of the same height.
+
+    `signers` lists the validators that signed both certificates.
+    """
 
     def __init__(self, message: str, signers: tuple[int, ...]) -> None:
         super().__init__(message)

@@ -122,7 +122,7 @@ def verify_evidence(evidence: Evidence, validators: ValidatorSet, scheme: Scheme
     Its signer must be a validator of the epoch and must have signed both votes, and the votes must break a rule.
     """
     if (evidence.chain_id, evidence.epoch) != (validators.chain_id, validators.epoch):
-        raise InvalidEvidence("it is of another chain or epoch than these validators")
+        raise InvalidEvidence("it belongs to another chain or epoch")
     if evidence.signer >= validators.size:
         raise InvalidEvidence(f"there is no validator {evidence.signer} in epoch {evidence.epoch}")
     if evidence.kind is None:
@@ -134,5 +134,5 @@ def verify_evidence(evidence: Evidence, validators: ValidatorSet, scheme: Scheme
 
 
 def expired(evidence: Evidence, epoch: int, window: int) -> bool:
-    """Return True if evidence does not count in `epoch`: it is more than `window` epochs old, or of a later epoch."""
+    """Return True if the evidence is from more than `window` epochs before `epoch`, or from after `epoch`."""
     return not epoch - window <= evidence.epoch <= epoch

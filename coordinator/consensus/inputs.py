@@ -13,7 +13,7 @@ from coordinator.consensus.messages import Message
 
 @dataclass(frozen=True, slots=True)
 class Recovered:
-    """The records of the journal, in order. The host gives them once, before Start.
+    """The records of the journal, in order. The host passes them to the core once, before Start.
 
     The core accepts no other input before Start (P15 in test_pitfalls.py).
     """
@@ -26,10 +26,10 @@ class Start:
     """Start the core. If the node has run before, Recovered must come first.
 
     Set `rejoin_nonce` to a new random number if the journal may have lost records, for example because a backup was
-    restored. Replies of peers contain this number, so the node can tell them from replies to an earlier start. The node
-    then follows the chain, but votes only in views above all those in which it may have voted before.
+    restored. Peers echo this number, so the node can ignore replies to requests that it sent before the loss. The node
+    then follows the chain, but does not vote until it is past every view in which it might already have voted.
 
-    If the node restarts before it may vote again, it continues to rejoin by itself. It does not need a new number.
+    If the node restarts while it is still rejoining, it resumes the rejoin automatically and needs no new number.
     """
 
     rejoin_nonce: int | None = None
@@ -45,7 +45,7 @@ class Received:
 
 @dataclass(frozen=True, slots=True)
 class TimerFired:
-    """A timer that SetTimer has set is due."""
+    """A timer requested with SetTimer is due."""
 
     timer: Timer
 

@@ -1,11 +1,11 @@
 """The journal: records that let a validator resume after a restart, without contradicting its earlier votes.
 
-The votes alone are enough for this. The journal also holds certificates and the verdicts on blocks. Without them,
-validators that all restart at once could not continue from a block that is notarized but not final yet.
+The votes alone are enough for this. The journal also holds certificates and the verdicts on blocks. Without these extra
+records, validators that all restart at once could not continue from a block that is notarized but not final yet.
 
 Each record can be decoded on its own. The host's storage adds lengths and checksums, and removes an incomplete last
-record. If a record in the middle is corrupt, votes are lost. Do not replay the records after it, but use
-`Start(rejoin_nonce)`: the validator then rejoins without voting twice.
+record. If a record in the middle is corrupt, votes are lost. Do not replay the records after the corrupt one. Instead,
+use `Start(rejoin_nonce)`: the validator then rejoins without voting twice.
 """
 
 from __future__ import annotations
@@ -51,10 +51,10 @@ class CertifiedRecord:
 
 @dataclass(frozen=True, slots=True)
 class FloorRecord:
-    """A limit after lost records: this node must not vote in `epoch` until a view above `view` is final.
+    """Written after a loss of records: this node must not vote in `epoch` until a view above `view` is final.
 
-    `nonce` identifies the start at which the node began to rejoin. `next_epoch_too` is True if the node may also have
-    lost votes of the next epoch.
+    `nonce` is the `rejoin_nonce` with which the node began to rejoin. `next_epoch_too` is True if the node may also
+    have lost votes of the next epoch.
     """
 
     epoch: int

@@ -48,9 +48,9 @@ class LightClient:
         if certificate.kind is not VoteKind.FINALIZE:
             raise InvalidCertificate(f"a {certificate.kind.name.lower()} certificate finalizes nothing")
         if certificate.digest != header.digest:
-            raise InvalidCertificate("it is of another block")
+            raise InvalidCertificate("it belongs to another block")
         if certificate.epoch != header.epoch:
-            raise InvalidCertificate(f"it is of epoch {certificate.epoch}, the header of epoch {header.epoch}")
+            raise InvalidCertificate(f"it is for epoch {certificate.epoch}, but the header is in epoch {header.epoch}")
         first = header.epoch * self._epoch_length
         if not first < header.height <= first + self._epoch_length:
             raise InvalidCertificate(f"height {header.height} is not in epoch {header.epoch}")
@@ -59,7 +59,7 @@ class LightClient:
         except KeyError as error:
             raise InvalidCertificate(str(error.args[0])) from None
         if header.validators_root != validators.root:
-            raise InvalidCertificate("the header commits to other validators than those of its epoch")
+            raise InvalidCertificate("the header does not commit to the validators of its epoch")
         verify_certificate(certificate, validators, self._scheme)
         self._compare(header, certificate)
 
@@ -75,9 +75,9 @@ class LightClient:
             raise InvalidCertificate(f"height {header.height} is not the last of epoch {header.epoch}")
         self.verify(header, certificate)
         if next_validators.chain_id != header.chain_id or next_validators.epoch != header.epoch + 1:
-            raise InvalidCertificate("the next validators are of another chain or epoch")
+            raise InvalidCertificate("the next validators belong to another chain or epoch")
         if next_validators.root != header.next_validators_root:
-            raise InvalidCertificate("the header commits to other next validators")
+            raise InvalidCertificate("the header commits to different validators for the next epoch")
         self._sets.append(next_validators)
 
     def _compare(self, header: Header, certificate: Certificate) -> None:

@@ -46,7 +46,7 @@ class Vote:
 class Proposal:
     """The block that the leader proposes in a view.
 
-    `signature` is that of the leader's notarize vote for the block. `justification` has certificates that prove the
+    `signature` comes from the leader's notarize vote for the block. `justification` has certificates that prove the
     block's ancestry.
     """
 
@@ -87,7 +87,7 @@ class GetPayload:
 
 @dataclass(frozen=True, slots=True)
 class GetRange:
-    """Request for finalized headers from a height on."""
+    """Request for finalized headers, starting at a given height."""
 
     from_height: int
 
@@ -124,7 +124,7 @@ class Hello:
 
 @dataclass(frozen=True, slots=True)
 class ViewRequest:
-    """Question of a validator that lost records: which view is the peer in? The reply has the same `nonce`."""
+    """Request for a peer's current view, sent by a validator that lost records. The reply has the same `nonce`."""
 
     epoch: int
     nonce: int
@@ -132,7 +132,10 @@ class ViewRequest:
 
 @dataclass(frozen=True, slots=True)
 class ViewReply:
-    """Reply with the sender's view. The certificate of the previous view proves it. View 1 needs no certificate."""
+    """Reply with the sender's view.
+
+    The previous view's certificate proves that the sender has reached this view. View 1 needs no certificate.
+    """
 
     epoch: int
     nonce: int

@@ -1,8 +1,9 @@
 """The bytes that a vote signs, and the schemes that sign and verify them.
 
 All nodes must agree on which signatures are valid. Otherwise one node would accept a certificate that others reject.
-All nodes therefore verify with libsodium. It refuses keys and nonces of small order, and encodings that are not
-canonical. It accepts only the fourth of the 12 test cases of ed25519-speccheck. It also takes half the time of OpenSSL.
+All nodes therefore verify with libsodium. This library refuses keys and nonces of small order, and encodings that are
+not canonical. It accepts only the fourth of the 12 test cases of ed25519-speccheck. It is also twice as fast as
+OpenSSL.
 
 Signatures must be deterministic: a validator that signs a recorded vote again after a restart must produce the same
 bytes.
@@ -58,7 +59,7 @@ class Scheme(Protocol):
 class Signer(Protocol):
     """Signs with the key of one validator. The same message always gives the same signature.
 
-    It may raise an exception for a message that it must not sign.
+    A signer may raise an exception for a message that it must not sign.
     """
 
     @property

@@ -32,7 +32,7 @@ class ValidatorSet:
     epoch: int
     public_keys: tuple[bytes, ...]
     root: bytes = field(init=False, repr=False, compare=False)
-    """SHA-256 of a fixed prefix, the number of keys and the keys. Each block header contains it."""
+    """SHA-256 of a fixed prefix, the number of keys and the keys. Each block header contains this hash."""
     _index: dict[bytes, int] = field(init=False, repr=False, compare=False)
 
     def __post_init__(self) -> None:

@@ -1,4 +1,4 @@
-"""Binary fields: big-endian integers, hashes, and bytes that follow their length.
+"""Binary fields: big-endian integers, hashes, and length-prefixed byte strings.
 
 Decoding is strict: no byte may be missing or left over. Each length in a message is compared with the number of
 remaining bytes before any memory is allocated. The memory for decoding is therefore at most a small multiple of the
@@ -67,7 +67,7 @@ class Reader:
         return self.take(HASH_BYTES, field)
 
     def sized(self, limit: int, field: str) -> bytes:
-        """Return the next bytes, at most `limit`. Their number comes before them, in four bytes."""
+        """Read a four-byte length, which must not exceed `limit`, and return that many bytes."""
         size = self.u32(f"length of {field}")
         if size > limit:
             raise DecodeError(f"{self._what}: {field} of {size} bytes is longer than the limit of {limit}")

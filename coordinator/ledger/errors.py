@@ -22,18 +22,18 @@ class InvalidTransaction(ValueError):
 
 
 class SequenceTaken(InvalidTransaction):
-    """Another transaction of the signer has the sequence number. Sign this one again with a later number."""
+    """The signer has already used this sequence number. Sign the transaction again with a later number."""
 
 
 class Contradiction(RuntimeError):
-    """A transaction contains a proof that contradicts the state, so no block on this state may contain it.
+    """A transaction contains a proof that contradicts the state, so the next block cannot include the transaction.
 
-    Usually the node lags, and a later state agrees with the proof.
+    Usually this means that the node is lagging, and a later state will agree with the proof.
     """
 
 
 class InvalidBlock(ValueError):
-    """A block does not follow from its parent. `field` names the wrong part of the block."""
+    """A block does not follow from its parent. `field` names the part of the block that is wrong."""
 
     def __init__(self, field: str, reason: str) -> None:
         super().__init__(f"{field}: {reason}")
@@ -66,17 +66,20 @@ class StoreFull(StoreError):
 
 
 class SigningRefused(RuntimeError):
-    """The sign guard, which remembers a key's votes, refuses a vote: it conflicts with an earlier one or is too old."""
+    """The sign guard refuses a vote that is too old or conflicts with an earlier vote by the same key."""
 
 
 class JournalCorrupt(StoreError):
-    """The journal is missing or damaged, or belongs to another key or chain. An incomplete last record is no damage."""
+    """The journal is missing or damaged, or belongs to another key or chain.
+
+    An incomplete last record does not count as damage.
+    """
 
 
 class GuardCorrupt(StoreError):
     """The sign guard's file is missing or damaged, or belongs to another key or chain.
 
-    An incomplete last record is no damage.
+    An incomplete last record does not count as damage.
     """
 
 
@@ -93,4 +96,4 @@ class CheckpointError(ValueError):
 
 
 class OpeningError(ValueError):
-    """An opening, which proves that a hash tree contains some leaves, is malformed or does not lead to the root."""
+    """An opening (a proof that a hash tree contains certain leaves) is malformed or does not lead to the root."""

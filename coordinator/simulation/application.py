@@ -1,13 +1,13 @@
 """The state machine of simulated chains: a registry of validators, and the books.
 
-Some operations in blocks change the registry. All others change the books, which are simple notes, or accounts with
-escrow.
+Some operations in blocks change the registry. All other operations change the books: the application's data, which is
+either a count of notes or a set of accounts with escrow.
 
 Execution is a pure function of the parent's state and the block. Each block is therefore executed once for all nodes of
-a run. At the end of the run, all blocks are executed again from genesis, with the same result.
+a run. At the end of the run, all blocks are executed again from genesis, and must give the same result.
 
-The registry at the end of epoch e determines the validators of epoch e + 2. During epoch e + 1, headers commit to them
-as `next_validators_root`.
+The registry at the end of epoch e determines the validators of epoch e + 2. During epoch e + 1, headers commit to these
+validators as `next_validators_root`.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ from coordinator.ledger.formats.receipt import DONE, END_OF_BLOCK, Event, Receip
 from coordinator.simulation.options import Options
 
 Seat = tuple[int, int]
-"""A validator: the node's number, and how often its key has been replaced (the generation of the key)."""
+"""A validator: the node's number, and how many times its key has been replaced (the generation of the key)."""
 Seats = tuple[Seat, ...]
 Operations = tuple[bytes, ...]
 
@@ -45,7 +45,7 @@ _VERSION = 1
 
 
 class Books(Protocol):
-    """The part of a chain's state that operations change, apart from the validators. It is an immutable value."""
+    """The application data in a chain's state, excluding the validators. Operations produce a new, immutable value."""
 
     def root(self) -> bytes:
         """Return the hash that the header commits to."""
@@ -73,7 +73,7 @@ class Notes:
 class Registry:
     """The validators of three epochs: `current` for the next block, `coming` and `pending` for the epochs after that.
 
-    `generations` has the number of the newest key of every node, validator or not.
+    `generations` holds the latest key generation of each node, whether or not the node is a validator.
     """
 
     current: Seats
@@ -112,7 +112,7 @@ class Registry:
 
 @dataclass(frozen=True, slots=True)
 class ChainState:
-    """The state after a block. `history` covers all headers up to this block. `events` has only those of this block."""
+    """The state after a block. `history` covers all headers up to this block. `events` has only this block's events."""
 
     header: Header
     registry: Registry
@@ -122,12 +122,12 @@ class ChainState:
 
 
 def encode_operations(operations: Operations) -> bytes:
-    """Encode operations as a payload. The length of each operation comes before it."""
+    """Encode operations as a payload. Each operation is prefixed with its length."""
     return b"".join(len(operation).to_bytes(4, "big") + operation for operation in operations)
 
 
 def decode_operations(payload: bytes) -> Operations:
-    """Decode a payload. A truncated one raises no error: its block is invalid because the roots do not match."""
+    """Decode a payload. A truncated payload raises no error: its block is invalid because the roots do not match."""
     operations, offset = [], 0
     while offset + 4 <= len(payload):
         end = offset + 4 + int.from_bytes(payload[offset : offset + 4], "big")
@@ -299,7 +299,10 @@ def _state_root(registry: Registry, books: Books) -> bytes:
 
 
 def _applies(parent: ChainState, operation: bytes) -> bool:
-    """Return whether an operation applies. A block has at most one registry change, so the parent's registry counts."""
+    """Return whether an operation applies.
+
+    A block has at most one registry change, so it is enough to check against the parent's registry.
+    """
     if operation.startswith((ROTATE, SWAP)):
         return parent.registry.changed(operation) is not None
     return operation != INVALID
@@ -308,7 +311,7 @@ def _applies(parent: ChainState, operation: bytes) -> bool:
 def draw_change(rng: random.Random, registry: Registry) -> bytes:
     """Draw an operation that changes the validators.
 
-    It replaces the key of a validator, or gives the seat of a validator to a spare node.
+    The operation replaces the key of a validator, or gives the seat of a validator to a spare node.
     """
     seat = rng.randrange(len(registry.pending))
     seated = [node for node, _ in registry.pending]

@@ -1,8 +1,8 @@
 """Byzantine nodes: each runs the honest core on the real traffic, but alters, withholds and adds messages.
 
-They share the messages that they receive (`Cabal`), but each node signs only with its own key. A node's styles are the
-ways in which it misbehaves. They are drawn from the seed. A silent node never sends anything. With any other style, a
-node misbehaves only now and then, at random.
+These nodes share the messages that they receive (`Cabal`), but each node signs only with its own key. A node's styles
+are the ways in which it misbehaves. The styles are drawn from the seed. A silent node never sends anything. With any
+other style, a node misbehaves only now and then, at random.
 """
 
 from __future__ import annotations
@@ -114,7 +114,7 @@ class ByzantineNode(UnwatchedNode):
         return style in self._styles and self.chain.world.rng.random() < 0.5
 
     def receive(self, sender: bytes, message: Message, label: str) -> None:
-        """Pass a message to the core, and attack if its value is new to the cabal."""
+        """Pass a message to the core, and attack if no Byzantine node has seen the message's value before."""
         seen = self._cabal.see(message)
         super().receive(sender, message, label)
         if seen is None or self.core is None or self.frozen:
@@ -208,7 +208,8 @@ class ByzantineNode(UnwatchedNode):
     def _rival(self, proposal: Proposal) -> list[Proposal]:
         """Return a proposal of another block on the same parent, or nothing if there is none.
 
-        There is none if the proposal repeats the last block of the epoch (R12): it is then its own parent.
+        No rival exists if the proposal repeats the last block of the epoch (R12), because that block then acts as its
+        own parent.
         """
         parent = self.chain.application.state(proposal.header.parent_digest)
         if self.core is None or parent is None:
@@ -271,7 +272,7 @@ class ByzantineNode(UnwatchedNode):
         return tuple(node.signer.public_key for node in self.chain.nodes if node is not self)
 
     def _flood(self, recipients: tuple[bytes, ...]) -> None:
-        """Send many requests, and votes for views far ahead."""
+        """Flood the recipients with requests and with votes for views far ahead."""
         if self.core is None:
             return
         epoch, view = self.position
@@ -285,7 +286,8 @@ class ByzantineNode(UnwatchedNode):
     def _garbage(self, message: Message) -> Message | None:
         """Return a damaged copy of a message, or None if nobody could decode it.
 
-        Headers or signers are missing, a signature or the epoch is wrong, or one byte of the encoding is changed.
+        In the copy, headers or signers are missing, a signature or the epoch is wrong, or one byte of the encoding is
+        changed.
         """
         rng = self.chain.world.rng
         choice = rng.randrange(5)

@@ -68,7 +68,7 @@ class Chain:
         return [node for node in self.nodes if node.is_honest]
 
     def set_genesis_books(self, books: Books) -> None:
-        """Replace the data that operations change (the books) at genesis. Call this before anything runs."""
+        """Replace the application data (the books) at genesis. Call this before anything runs."""
         self.application.set_genesis_books(books)
         self.oracle = Oracle(self.application, self.byzantine_nodes)
         for node in self.nodes:
@@ -96,7 +96,7 @@ class Chain:
         return self._numbers.get(key, ())
 
     def seat_of(self, number: int) -> int:
-        """Return the number of the node whose keys this node uses: normally its own number."""
+        """Return the seat whose keys a node uses. Normally the seat equals the node's own number."""
         return number
 
     def transmit(self, node: Node, recipients: tuple[bytes, ...], message: Message, extra_ns: int = 0) -> None:
@@ -119,10 +119,10 @@ class Chain:
         """Return whether the network may deliver a message. Some tests override this."""
         return True
 
-    # Reports of the nodes.
+    # Reports from the nodes.
 
     def stepped(self, node: Node, core: Core, label: str, effects: int) -> None:
-        """Count a completed step, write its trace line, and check it."""
+        """Count a completed step, write its trace line, and run the oracle's checks."""
         self.events += 1
         self.world.events += 1
         state = core.state
@@ -144,7 +144,7 @@ class Chain:
             self.oracle.on_vote(node, entry)
 
     def recovered(self, node: Node, records: tuple[Record, ...]) -> None:
-        """Check the votes that a restarted node found in its journal and counts again."""
+        """Check the votes that a restarted node has restored from its journal."""
         if node.is_honest:
             for record in records:
                 if isinstance(record, VoteRecord):
@@ -297,7 +297,7 @@ class Chain:
         return awake
 
     def seated(self, nodes: list[Node]) -> list[Node]:
-        """Return those of the nodes that are validators in the newest epoch that has begun."""
+        """Return the given nodes that are validators in the newest epoch that has begun."""
         registry = self.oracle.states[-1].registry
         seats = [node for node, _ in registry.current]
         return [node for node in nodes if node.seat in seats]

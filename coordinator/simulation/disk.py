@@ -13,8 +13,8 @@ These faults can happen, and a node must survive each of them:
     lost sync    the disk reported success but lost the newest frames. If the sign guard has a vote that the journal
                  lacks, the node must rejoin.
     bit flip     one bit of a durable frame changed. If a good frame follows the bad one, the journal is corrupt and
-                 the node must rejoin. If the last frame is bad, it looks torn. If it held a vote, the sign guard shows
-                 this, and the node must rejoin as well.
+                 the node must rejoin. If the last frame is bad, it looks torn. If that frame held a vote, the sign
+                 guard reveals the loss, and the node must rejoin in this case too.
     lost disk    everything is gone, including blocks and the guard. The operator knows this, and the node must rejoin
                  from genesis.
 
@@ -55,7 +55,7 @@ Entry = Record | StoredBlock
 
 @dataclass(frozen=True, slots=True)
 class Recovery:
-    """The result of reading a disk after a restart. If it is damaged, `records` ends before the damage."""
+    """The result of reading a disk after a restart. If the journal is damaged, `records` ends before the damage."""
 
     records: tuple[Record, ...]
     must_rejoin: bool
@@ -70,8 +70,8 @@ class DiskFull(Exception):
 class Disk:
     """The disk of one node.
 
-    A checkpoint moves blocks from the journal (`entries`) to `blocks`. There, only the loss of the whole disk affects
-    them.
+    A checkpoint moves blocks from the journal (`entries`) to `blocks`. After that, they can be lost only if the whole
+    disk is lost.
     """
 
     entries: list[Entry] = field(default_factory=list)
@@ -176,10 +176,10 @@ class Disk:
         return Recovery(records, self.rejoining, finding)
 
     def _lacks_votes(self, epoch_length: int) -> bool:
-        """Return whether the journal lacks a vote of the guard.
+        """Return whether the journal lacks a vote that the sign guard has.
 
-        Votes in final views do not count. Neither do votes up to the limit of a FloorRecord, which an earlier rejoin
-        wrote.
+        Votes in final views do not count. Neither do votes at or below the floor set by an earlier rejoin
+        (FloorRecord).
         """
         final = newest_final(self.all_blocks(), epoch_length)
         floors = [(entry.epoch, entry.view) for entry in self.entries if isinstance(entry, FloorRecord)]
@@ -211,7 +211,7 @@ def frame(entry: Entry) -> bytes:
 def parse(data: bytes) -> tuple[list[Entry], str]:
     """Return the entries before the first bad frame, and the finding: `clean`, `torn` or `corrupt`.
 
-    A bad frame is corrupt if a good one follows it anywhere; otherwise it is torn.
+    A bad frame is corrupt if a good frame follows anywhere after it; otherwise the bad frame is torn.
     """
     entries: list[Entry] = []
     offset = 0

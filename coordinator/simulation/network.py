@@ -2,7 +2,7 @@
 
 Before the network heals, the delay of a message is random, so messages overtake each other. Some messages are lost or
 arrive a second time much later. Links may be cut, or block all messages for some time. Once the network is healed,
-every message arrives within DELTA_NS, except from and to frozen nodes, which have stopped for good.
+every message arrives within DELTA_NS, except messages to or from frozen nodes, which have stopped for good.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ class Network:
         self.lost = 0
 
     def delays_ns(self, source: int, target: int, now_ns: int) -> tuple[int, ...]:
-        """Return the delay of each copy of a message in ns. There is none if the message is lost."""
+        """Return the delay of each copy of a message in ns. The result is empty if the message is lost."""
         if self._frozen[source] or self._frozen[target]:
             return ()
         if self.fixed_delay_ns is not None:
@@ -53,7 +53,7 @@ class Network:
     def _delay_ns(self, draw: Callable[[], float]) -> int:
         """Draw a delay with a long tail. Its median is about `slow_ns`.
 
-        The formula needs no function like `log`, whose results can differ between machines.
+        The formula avoids functions such as `log`, whose results can differ between machines.
         """
         share = draw()
         return min(int(self._options.slow_ns * share / (1.02 - share)), _LONGEST_DELTAS * DELTA_NS) + DELTA_NS // 50
@@ -89,7 +89,7 @@ class Network:
         return pairs
 
     def heal(self, frozen: list[int]) -> None:
-        """Deliver every message within DELTA_NS from now on, except from and to frozen nodes."""
+        """Deliver every message within DELTA_NS from now on, except messages to or from frozen nodes."""
         self._mend()
         self.healed = True
         for node in frozen:

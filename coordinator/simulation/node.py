@@ -1,8 +1,8 @@
-"""A simulated node: the product's core, and a host that carries out its effects (`coordinator.consensus.effects`).
+"""A simulated node: the real consensus core, and a host that carries out its effects (`coordinator.consensus.effects`).
 
-A node can crash before any effect of a step. It then loses unsynchronised data, its timers, and answers of the disk and
-the application that are on their way. The host runs the product's DurabilityCheck, synchronises only when it must, and
-writes checkpoints.
+A node can crash before any effect of a step. It then loses unsynchronised data, its timers, and any pending answers
+from the disk or the application. The host runs the real DurabilityCheck, synchronises only when it must, and writes
+checkpoints.
 """
 
 from __future__ import annotations
@@ -180,8 +180,8 @@ class Node:
     def _signer_in(self, epochs: tuple[EpochConfig, EpochConfig]) -> Any:
         """Return the signer of the key with which this node validates.
 
-        `epochs` are the epoch of the next block and the one after it. The first one in which the node is a validator
-        counts. If it is a validator in neither, return the signer of its newest key.
+        `epochs` are the epoch of the next block and the one after it. Use the key from the first of these epochs in
+        which the node is a validator. If the node is a validator in neither, return the signer of its newest key.
         """
         generations = self.state.registry.generations[self.seat]
         application = self.chain.application
@@ -208,7 +208,7 @@ class Node:
             self.run(Received(sender, message), label)
 
     def answer(self, incarnation: int, event: Input, label: str) -> None:
-        """Pass a timer or an answer of the application to the core, unless the process has restarted since."""
+        """Pass a timer or the application's answer to the core, unless the process has restarted in the meantime."""
         if incarnation == self.incarnation and self.core is not None and not self.frozen:
             self.run(event, label)
 
@@ -227,7 +227,7 @@ class Node:
         chain.stepped(self, core, label, len(effects))
 
     def carry_out(self, effects: tuple[Effect, ...], cut: int) -> None:
-        """Carry out effects in order. Crash before effect number `cut`, unless it is negative."""
+        """Carry out effects in order. Unless `cut` is negative, crash before effect number `cut`."""
         check, handlers = self.check, self._handlers
         for number, effect in enumerate(effects):
             if number == cut:
@@ -412,7 +412,7 @@ class Node:
             self.run(WorkWaiting(waiting), f"work:{waiting}")
 
     def is_recovered(self) -> bool:
-        """Return whether a damaged node has caught up and may vote again, in the next epoch too."""
+        """Return whether a damaged node has caught up and may vote again, both in this epoch and in the next."""
         core = self.core
         if core is None or not core.status.may_vote or self.height < self.recover_height:
             return False

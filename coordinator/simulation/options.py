@@ -1,8 +1,8 @@
 """The settings of a simulated chain. They are drawn from the seed and logged with it.
 
-If everything fails a little, a run misses bugs that only a few strong faults reveal. Most faults are therefore off in
-most seeds. Byzantine nodes differ as well. If all of them were silent, a run would miss safety bugs. If all of them
-still helped the others, it would miss liveness bugs.
+Some bugs appear only under a few severe faults, and a run with many mild faults would miss them. Each seed therefore
+turns most faults off. The behaviour of Byzantine nodes also varies between seeds. If these nodes were always silent,
+the simulator would miss safety bugs. If they always helped the honest nodes make progress, it would miss liveness bugs.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from dataclasses import asdict, dataclass, replace
 from enum import StrEnum
 
 DELTA_NS = 100_000_000
-"""The assumed network delay: timeouts start from it, and no message takes longer once the network is healed."""
+"""The assumed network delay, which sets the initial timeouts. No message takes longer once the network is healed."""
 
 
 class Fault(StrEnum):
@@ -28,7 +28,10 @@ ALL_FAULTS = tuple(Fault)
 
 
 class Style(StrEnum):
-    """A way in which a Byzantine node deviates. It runs the honest core and alters the messages that the core sends."""
+    """A way in which a Byzantine node deviates.
+
+    The node runs the honest core but alters the messages that the core sends.
+    """
 
     SILENT = "silent"  # sends nothing
     EQUIVOCATE = "equivocate"  # sends different proposals to different peers
@@ -37,11 +40,11 @@ class Style(StrEnum):
     LATE = "late"  # delays its messages
     MINORITY = "to-a-minority"  # sends to at most `max_faulty` peers
     GARBAGE = "garbage"  # also sends damaged messages
-    REPLAY = "replay"  # also sends messages of other nodes again
+    REPLAY = "replay"  # also resends other nodes' messages
     INVALID = "invalid-block"  # builds blocks that every honest node rejects
-    WITHHOLD = "withhold"  # keeps back payloads, and other messages that are not votes
+    WITHHOLD = "withhold"  # withholds payloads and other messages, except votes and proposals
     USURP = "usurp"  # proposes in views that other nodes lead
-    FLOOD = "flood"  # sends many requests, and votes for views far ahead
+    FLOOD = "flood"  # floods peers with requests and with votes for views far ahead
 
 
 def parse_faults(text: str) -> tuple[Fault, ...]:
@@ -123,7 +126,7 @@ class Options:
 def draw(rng: random.Random, faults: tuple[Fault, ...], validators: int | None = None) -> Options:
     """Draw the settings of one chain."""
     drawn = _draw(rng, faults, validators)
-    # This rate is not drawn, because one more draw would change the run of every seed.
+    # This rate is derived, not drawn, because an extra random draw would change the run that each seed produces.
     return replace(drawn, ledger_ahead=drawn.torn / 2)
 
 

@@ -1,13 +1,14 @@
-"""The oracle of one chain: rules that must hold after every event, written independently of the product's own code.
+"""The oracle of one chain: rules that must hold after every event, written independently of the production code.
 
 Validators vote to notarize a block that they accept, to nullify a view that they give up, and to finalize a notarized
 block. The votes of a quorum form a certificate.
 
-The oracle records the votes of honest nodes across restarts: when they are written, and when they become durable or are
-sent. From these votes it derives what is possible:
+The oracle records the votes of honest nodes across restarts. It sees each vote when the vote is written, and again when
+the vote becomes durable or is sent. From these votes the oracle derives what is possible:
 
-- A certificate is possible if the honest nodes that voted and all Byzantine nodes together make a quorum.
-- A notarize vote is correct only if the parent of its block can have been notarized, and every skipped view nullified.
+- A certificate is possible if the honest voters plus all Byzantine nodes make a quorum.
+- A notarize vote is correct only if a notarization is possible for the block's parent, and a nullification is possible
+  for every skipped view.
 - A delivered block needs a certificate that finalizes it or a higher block.
 """
 
@@ -90,7 +91,7 @@ class NodeVotes:
 
 @dataclass(slots=True)
 class Ballots:
-    """The numbers of the honest nodes that wrote each vote of one view."""
+    """The honest nodes (by node number) that wrote each vote in one view."""
 
     notarize: dict[Value, list[int]] = field(default_factory=dict)
     nullify: list[int] = field(default_factory=list)
@@ -106,7 +107,7 @@ class Ballots:
 
 @dataclass(frozen=True, slots=True)
 class Members:
-    """The validators of an epoch. Quorum and leader are computed here independently of the product."""
+    """The validators of an epoch. Quorum and leader are computed here independently of the production code."""
 
     epoch: int
     keys: tuple[bytes, ...]
@@ -182,7 +183,7 @@ class Oracle:
             self.on_certificate(record.certificate)
 
     def on_vote(self, node: Watched, vote: VoteRecord | Vote) -> None:
-        """Check a vote that became durable or was sent. It binds the node from now on, even after a restart."""
+        """Check a vote that became durable or was sent. The vote binds the node from now on, even after a restart."""
         key = (vote.epoch, vote.view, node.number)
         cast = self.votes.get(key)
         if cast is None:
@@ -321,7 +322,7 @@ class Oracle:
         fits = certificate.size == len(members.keys) and signers[-1] < len(members.keys)
         require(
             fits and certificate.chain_id == self._application.chain_id,
-            f"a {where} is of other validators or another chain",
+            f"a {where} belongs to another validator set or chain",
         )
         fields = (certificate.kind, certificate.chain_id, certificate.epoch, certificate.view, *certificate.value)
         signed = vote_bytes(*fields)
@@ -388,7 +389,7 @@ class Oracle:
         require(header.epoch == epoch, f"block {height} has epoch {header.epoch}, but it belongs to {epoch}")
         roots = (self.members(epoch).root, self.members(epoch + 1).root)
         stated = (header.validators_root, header.next_validators_root)
-        require(roots == stated, f"block {height} commits to other validators than were announced")
+        require(roots == stated, f"block {height} does not commit to the announced validators")
         self._headers[header.digest] = header
         self.finalized.append(header)
         self.states.append(after)

@@ -1,18 +1,19 @@
-"""Runs one seed of a single chain: a safety phase with faults, then a liveness phase without them.
+"""Simulates a single chain for one seed: a safety phase with faults, then a liveness phase without them.
 
-The unit of time is DELTA_NS, the network delay that timeouts assume.
+The unit of time is DELTA_NS, the assumed network delay.
 
-Safety phase: the faults of the options happen until SAFETY_DELTAS such delays have passed or SAFETY_EVENTS have
-happened.
+Safety phase: the faults selected in the options occur for SAFETY_DELTAS time units or SAFETY_EVENTS events, whichever
+comes first.
 
 Liveness phase: the network heals, which ends the random faults. With `core_only`, f nodes stop for good, where f is the
-largest number of faulty nodes that the chain tolerates. Byzantine nodes and nodes with a damaged disk stop first. All
-others run, and messages between them arrive within one DELTA_NS. Without `core_only`, every honest node runs and
-Byzantine nodes keep attacking. Within `bound_ns`, every running honest validator must then deliver HEIGHTS_AFTER blocks
-more than any honest node had at the start of the phase. A run lasts at least RUN_DELTAS or RUN_EVENTS.
+largest number of faulty nodes that the chain tolerates. Byzantine nodes and nodes with a damaged disk are the first to
+be chosen. All other nodes keep running, and messages between them arrive within one DELTA_NS. Without `core_only`,
+every honest node runs and Byzantine nodes keep attacking. Within `bound_ns`, every running honest validator must then
+get HEIGHTS_AFTER blocks beyond the greatest height that any honest node had when the phase began. The run then
+continues until it has lasted RUN_DELTAS time units or RUN_EVENTS events.
 
 `bound_ns` is the sum of three parts. Here, pause is the longest time that a leader waits before it proposes, delta is
-DELTA_NS, and cap is the largest delay to which nodes raise their assumption (`delta_cap_ns`).
+DELTA_NS, and cap is the upper limit on the assumed network delay (`delta_cap_ns`).
 
 - (f + 3) * (pause + 7 * cap), once. When the network heals, timeouts may have grown to their cap, up to f + 1 silent
   leaders may follow each other, and a lost vote is repeated only after four assumed delays.
@@ -71,7 +72,10 @@ class Outcome:
 
 
 def bound_ns(options: Options) -> int:
-    """Return how long the required progress may take after healing, in ns. The module's docstring explains it."""
+    """Return how long the required progress may take after healing, in ns.
+
+    See the module's docstring for the formula.
+    """
     pause_ns = max(options.heartbeat_ns, options.minimum_interval_ns)
     once_ns = (options.max_faulty + 3) * (pause_ns + 7 * options.delta_cap_ns)
     each_ns = (options.max_faulty + 2) * (pause_ns + 7 * DELTA_NS)
@@ -79,7 +83,7 @@ def bound_ns(options: Options) -> int:
 
 
 def options_of(seed: int, faults: tuple[Fault, ...], validators: int | None) -> Options:
-    """Return the settings that a seed draws."""
+    """Return the settings drawn from a seed."""
     options = draw(random.Random(f"options {seed}"), faults, validators)
     return replace(options, real_signatures=seed % _REAL_SIGNATURES_EVERY == _REAL_SIGNATURES_EVERY - 1)
 
@@ -120,7 +124,7 @@ class Simulation:
         self._done_ns = 0
 
     def run(self) -> Outcome:
-        """Run both phases. A failure is part of the outcome and not raised."""
+        """Run both phases. A failure is reported in the outcome rather than raised."""
         return self._outcome(*failure_of(self._phases))
 
     def _phases(self) -> None:
@@ -170,7 +174,7 @@ def failure_of(run: Callable[[], None]) -> tuple[str | None, str | None]:
     except LivenessFailure as error:
         return "liveness", str(error)
     except Exception as error:
-        # This includes errors of the product: a correct run raises nothing.
+        # This includes errors raised by the production code: a correct run raises nothing.
         return "safety", f"{type(error).__name__}: {error}"
     return None, None
 
@@ -196,7 +200,7 @@ def replay(chain: Chain) -> None:
         payload = best.disk.payloads[block.header.payload_digest]
         after = application.execute_anew(state, block.header, payload)
         if after is None or after.header.state_root != block.header.state_root:
-            raise SafetyFailure(f"I11: replaying block {block.header.height} gives another state")
+            raise SafetyFailure(f"I11: replaying block {block.header.height} gives a different state")
         state = after
 
 
@@ -206,7 +210,7 @@ def run_seed(
     validators: int | None = None,
     sink: Callable[[str], None] | None = None,
 ) -> Outcome:
-    """Run one seed of a single chain."""
+    """Simulate a single chain with one seed."""
     options = options_of(seed, faults, validators)
     if sink is not None:
         sink(f"# seed {seed} {options.line()}")

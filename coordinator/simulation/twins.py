@@ -1,13 +1,13 @@
 """Exhaustive search of small worlds: Twins scenarios (Bano et al. 2020), and a crash before every action of a node.
 
-A Twins scenario has four validators. One of them runs as two processes with the same key, so it contradicts itself. In
-each of the first views, the five processes are divided into two groups. For DIVIDED_DELTAS network delays after the
+A Twins scenario has four validators. One of them runs as two processes with the same key, so it can contradict itself.
+In each of the first views, the five processes are divided into two groups. For DIVIDED_DELTAS network delays after the
 first message of a view, messages of this view do not cross between the groups. This time is longer than the timeouts of
 the view.
 
-Leaders take turns, as in the product. The order of the leaders is fixed, and each scenario chooses which validator runs
-twice. It does not matter which of its two processes is which. If two scenarios differ only in this, only one of them is
-run.
+Leaders take turns, as in production. The order of the leaders is fixed, and each scenario chooses which validator is
+duplicated. Its two processes are interchangeable, so if swapping them turns one scenario into another, only one of the
+two scenarios is run.
 
     python -m coordinator.simulation.twins [--views 4] [--sample N] [--seed S] [--start I] [--stop J]
 """
@@ -46,9 +46,9 @@ _FAILURES = (SafetyFailure, LivenessFailure, SafetyViolation, LocalMisuse)
 
 @dataclass(frozen=True, slots=True)
 class Scenario:
-    """A Twins scenario: `seat` is the validator that runs twice.
+    """A Twins scenario: `seat` is the validator that runs as two processes.
 
-    In view v, bit i - 1 of `divisions[v - 1]` is set if process i is in another group than process 0.
+    In view v, bit i - 1 of `divisions[v - 1]` is set if process i and process 0 are in different groups.
     """
 
     seat: int
@@ -61,7 +61,7 @@ class Scenario:
         return self.divisions[view - 1] >> (process - 1) & 1
 
     def swapped(self) -> Scenario:
-        """Return the scenario with the two processes of the shared key swapped."""
+        """Return the scenario that results from swapping the two processes that share a key."""
         return Scenario(self.seat, tuple(self._exchanged(view) for view in range(1, len(self.divisions) + 1)))
 
     def _exchanged(self, view: int) -> int:
@@ -148,7 +148,7 @@ def run_crash(point: tuple[int, int], *, ledger_ahead: bool = False) -> int:
     """Run with a crash before one effect of one node, and return the number of events.
 
     With `ledger_ahead`, the crash keeps final blocks that are newer than the last synchronisation of the journal.
-    Without it, the crash may leave an incomplete record.
+    Otherwise, the crash may leave an incomplete record.
     """
     chain = _crash_run(point, ledger_ahead)
     target = CRASH_VIEWS + 2

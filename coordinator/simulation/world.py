@@ -25,7 +25,10 @@ class World:
         self._sequence = 0
 
     def at(self, time_ns: int, handler: Handler, *arguments: object) -> None:
-        """Call the handler at a time, or now if the time has passed. At equal times, the first one added runs first."""
+        """Call the handler at `time_ns`, or now if that time has passed.
+
+        Handlers due at the same time run in the order in which they were added.
+        """
         self._sequence += 1
         heapq.heappush(self._queue, (max(time_ns, self.now_ns), self._sequence, handler, arguments))
 
@@ -35,7 +38,7 @@ class World:
         heapq.heappush(self._queue, (self.now_ns + delay_ns, self._sequence, handler, arguments))
 
     def run(self, until_ns: int, is_over: Callable[[], bool]) -> None:
-        """Process events up to a time, or until `is_over` returns True after an event."""
+        """Process events up to `until_ns`, or until `is_over` returns True after an event."""
         queue = self._queue
         while queue and queue[0][0] <= until_ns:
             self.now_ns, _, handler, arguments = heapq.heappop(queue)

@@ -129,7 +129,7 @@ CHECKS = {
     ("bill", "entries", 0, "value"): "entry interval_region/parameters: a state path does not lead to the root",
     ("reading", "outcome", "receipt"): "receipt: ",
     ("reading", "outcome", "content"): "content: its path does not lead to the root in the receipt",
-    ("transaction", "outcome", "content"): "transaction: it is not the one of the receipt",
+    ("transaction", "outcome", "content"): "transaction: it does not match the receipt",
 }
 
 

@@ -1,6 +1,6 @@
 """The state machine of one validator. Each rule of the specification in `coordinator.consensus` is a function.
 
-Rules read and change a `State` and append effects to it. `core.Core` calls them.
+Rules read and change a `State` and append effects to it. `core.Core` calls the rules.
 
 round       one view: its proposal, votes and certificates
 state       everything that a validator holds in memory
@@ -14,7 +14,7 @@ certify     R4: check a notarized block, and vote to make it final
 finalize    R5, R6: act on certificates, and deliver final blocks in order
 propose     R2, R13: propose a block as the leader
 notarize    R3: check a proposal, and vote to accept it
-rejoin      return after lost records without voting twice
+rejoin      resume after a loss of records, without voting twice
 recovery    resume from the journal after a restart
 boundary    R12: from one epoch to the next
 core        one validator: `step(now_ns, input) -> effects`

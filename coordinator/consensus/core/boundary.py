@@ -1,6 +1,6 @@
 """R12: ends an epoch and begins the next one.
 
-`coordinator.consensus` explains rules (R), pitfalls (P), the kinds of votes, and sources such as commonware.
+See `coordinator.consensus` for the numbered rules (R) and pitfalls (P), the kinds of votes, and the cited sources.
 """
 
 from __future__ import annotations
@@ -12,11 +12,11 @@ from coordinator.consensus.epochs import EpochConfig
 from coordinator.consensus.errors import LocalMisuse, UnsupportedVersion
 
 REMEMBERED_EPOCHS = 8
-"""Number of past epochs whose last certificate is kept in memory. The host serves older ones from its store."""
+"""Number of past epochs whose last certificate is kept in memory. The host serves older certificates from its store."""
 
 
 def on_epoch_known(state: State, known: EpochConfig) -> None:
-    """Take the validators and version of a later epoch.
+    """Record the validators and version of a later epoch.
 
     Final blocks determine them one epoch ahead.
     """
@@ -49,7 +49,7 @@ def check_version(state: State, known: EpochConfig) -> None:
 def try_begin_epoch(state: State) -> None:
     """R12: begin the next epoch once the last block of this one is delivered.
 
-    This block always has a certificate of its own that finalizes it, because nothing is built on it before. Sources:
+    That block always has its own finalization certificate, because nothing is built on it until it is final. Sources:
     commonware marshal ("Re-proposals are only valid for the last block of the epoch"); Ava msm README.
     """
     if not state.is_over:
@@ -73,7 +73,7 @@ def try_begin_epoch(state: State) -> None:
 
 
 def remember_boundary(state: State) -> None:
-    """Keep the certificate that ends this epoch, for peers that are still in it."""
+    """Keep the certificate that ends this epoch, for peers that are still in the epoch."""
     if state.final_certificate is not None and state.final_digest == state.delivered.digest:
         state.boundaries[state.epoch] = state.final_certificate
     if len(state.boundaries) > REMEMBERED_EPOCHS:

@@ -1,6 +1,6 @@
 """R4: asks the application whether a notarized block is valid, then votes to finalize it and enters the next view.
 
-`coordinator.consensus` explains rules (R), pitfalls (P), the kinds of votes, and sources such as commonware.
+See `coordinator.consensus` for the numbered rules (R) and pitfalls (P), the kinds of votes, and the cited sources.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ def is_certified(state: State, digest: bytes) -> bool | None:
 def advance_notarized(state: State) -> None:
     """R4: act on the application's verdicts on notarized blocks.
 
-    This includes the blocks of views that this node left long ago (R5) or voted to nullify (P4).
+    This includes blocks from views that this node left long ago (R5), and from views that it voted to nullify (P4).
     """
     for view in list(state.uncertified):
         certificate = state.rounds[view].notarization
@@ -49,7 +49,7 @@ def advance_notarized(state: State) -> None:
 def adopt_proposed(state: State, view: int, digest: bytes) -> None:
     """Keep the header of a notarized block, if the view's proposal has it.
 
-    The notarization decides which block counts, not the proposal.
+    The notarization, not the proposal, decides which block counts.
     """
     proposal = state.rounds[view].proposal
     if proposal is not None and proposal.header.digest == digest:
@@ -99,7 +99,7 @@ def _request_verdict(state: State, block: Block, candidates: Sequence[bytes]) ->
 
 
 def on_certified(state: State, answer: Certified) -> None:
-    """Take the application's verdict. Ignore late verdicts on blocks that are delivered already."""
+    """Record the application's verdict. Ignore late verdicts on blocks that are delivered already."""
     block = state.blocks.get(answer.digest)
     if block is None:
         return
@@ -117,7 +117,7 @@ def set_verdict(state: State, block: Block, ok: bool) -> None:
 
 
 def on_payload_stored(state: State, stored: PayloadStored) -> None:
-    """Remember that a payload is durable. This node votes for its block only after that."""
+    """Remember that a payload is durable. Only then may this node vote for the payload's block."""
     remember_payload(state, stored.digest)
     for block in state.blocks.values():
         if block.header.payload_digest == stored.digest and not block.stored:

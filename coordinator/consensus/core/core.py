@@ -74,8 +74,8 @@ class Status:
 class Core:
     """One validator. It is not thread-safe, and uses no clock, network or disk.
 
-    `now_ns` is the host's time in UTC. It must never go back. `anchor` has the newest data of the host's block store.
-    If the node has run before, the first input is Recovered. Then comes Start, and then any other input.
+    `now_ns` is the host's time in UTC. It must never decrease. `anchor` holds the latest data from the host's block
+    store. If the node has run before, the first input is Recovered. Then comes Start, and then any other input.
     """
 
     def __init__(self, config: Config, signer: Signer, scheme: Scheme, anchor: Anchor) -> None:
@@ -113,7 +113,10 @@ class Core:
         return recovery.checkpoint(self.state)
 
     def step(self, now_ns: int, event: Input) -> tuple[Effect, ...]:
-        """Process one input. Return the effects, which the host carries out in order. `effects` describes them."""
+        """Process one input.
+
+        Return the effects, which the host carries out in order. See the module `effects` for details.
+        """
         state = self.state
         if now_ns < state.now_ns:
             raise LocalMisuse(f"the time went back from {state.now_ns} to {now_ns} ns; use a time that never decreases")

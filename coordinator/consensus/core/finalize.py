@@ -1,6 +1,6 @@
 """R5, R6: acts on certificates, and delivers final blocks to the host in order.
 
-`coordinator.consensus` explains rules (R), pitfalls (P), the kinds of votes, and sources such as commonware.
+See `coordinator.consensus` for the numbered rules (R) and pitfalls (P), the kinds of votes, and the cited sources.
 """
 
 from __future__ import annotations
@@ -18,15 +18,15 @@ PAYLOADS_AHEAD = 16
 """Number of payloads requested at once while catching up."""
 _RANGE_ATTEMPTS = 8
 _WALKED_BLOCKS = 8
-"""If more headers than this are missing, they are fetched by range, because one by one could be too slow."""
+"""If more headers than this are missing, they are fetched by range, because single requests could be too slow."""
 _WAITING_BLOCKS = 2 * MAX_HEADERS
 
 
 def finalize(state: State, certificate: Certificate) -> None:
-    """R6: settle the view of a finalization and all views below. This node need not have voted for it.
+    """R6: settle the view of a finalization and all views below. This node need not have voted for the block.
 
-    Only a finalization resets the timeouts (R11), and lets this node forget views. Source: Simplex (Chan, Pass 2023),
-    TON rule 5.
+    Only a finalization resets the timeouts (R11) and lets this node discard old views. Source: Simplex (Chan, Pass
+    2023), TON rule 5.
     """
     view = certificate.view
     if view <= state.final_view:
@@ -57,7 +57,7 @@ def tail(state: State) -> Header:
 
 
 def extend_chain(state: State) -> None:
-    """R6: queue the headers up to the last final block for delivery, from the last queued or delivered one on.
+    """R6: queue for delivery all final headers that have not been queued or delivered yet.
 
     Missing headers are requested: one by one if few are missing, else by range.
     """
@@ -98,7 +98,7 @@ def adopt_final_proposal(state: State, digest: bytes) -> None:
 def is_range_needed(state: State, gap: int) -> bool:
     """Return True if headers should be fetched forwards, by range, because many are missing.
 
-    If nobody can serve a range, they are fetched backwards, one by one.
+    If nobody can serve a range, the headers are fetched backwards, one by one.
     """
     request = state.requests.get(("range", tail(state).height + 1))
     return gap > _WALKED_BLOCKS and (request is None or request.attempts < _RANGE_ATTEMPTS)
@@ -141,7 +141,7 @@ def forget_blocks(state: State) -> None:
 
 
 def on_blocks(state: State, sender: bytes, blocks: Blocks) -> None:
-    """Take requested headers: a single one by its digest, or a range.
+    """Accept requested headers: either a single header requested by digest, or a range.
 
     A range is proved by the certificate that finalizes its last header.
     """
@@ -157,7 +157,7 @@ def on_blocks(state: State, sender: bytes, blocks: Blocks) -> None:
 
 
 def is_wanted(state: State, header: Header) -> bool:
-    """Return True if a header is of this epoch and above the delivered one."""
+    """Return True if a header belongs to this epoch and is above the last delivered block."""
     return header.epoch == state.epoch and state.delivered.height < header.height <= state.last_height
 
 
@@ -165,7 +165,7 @@ def _take_range(state: State, sender: bytes, headers: tuple[Header, ...], certif
     if certificate.kind is not VoteKind.FINALIZE or certificate.epoch != state.epoch:
         return
     if certificate.digest != headers[-1].digest:
-        state.fault(sender, "the certificate of its range is not of the last header")
+        state.fault(sender, "the certificate of its range does not belong to the last header")
         return
     last = tail(state)
     fresh = [header for header in headers if header.height > last.height]

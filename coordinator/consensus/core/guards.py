@@ -1,9 +1,9 @@
 """The conditions for safety, liveness and bounded memory, each a function of its own.
 
-Other modules call them as `guards.name`. Tests can therefore remove one condition at a time, and show that another test
-then fails.
+Other modules call them as `guards.name`. Tests can therefore remove one condition at a time, and show that some test
+fails without it.
 
-`coordinator.consensus` explains rules (R), pitfalls (P), the kinds of votes, and sources such as commonware.
+See `coordinator.consensus` for the numbered rules (R) and pitfalls (P), the kinds of votes, and the cited sources.
 """
 
 from __future__ import annotations
@@ -21,8 +21,8 @@ from coordinator.consensus.signing import VoteKind
 def may_vote(state: State, view: int) -> bool:
     """Return True if this node may vote in a view.
 
-    It must be a validator of this epoch. The view must not be final, and the epoch must not be over. If the journal
-    lost records, voting must be safe again.
+    The node must be a validator of this epoch. The view must not be final, and the epoch must not be over. If the
+    journal lost records, the node must have finished rejoining.
     """
     return state.me is not None and view > state.final_view and not state.is_over and is_above_floor(state)
 
@@ -30,7 +30,7 @@ def may_vote(state: State, view: int) -> bool:
 def is_above_floor(state: State) -> bool:
     """Return False if the journal lost records and it is not safe to vote yet.
 
-    Voting is safe once a view is final that is above all views in which this node may have voted.
+    Voting is safe once the last final view is higher than every view in which this node might have voted.
     """
     return state.rejoin is None and state.final_view > state.floor
 
@@ -55,17 +55,17 @@ def is_quorum(state: State, count: int) -> bool:
 
 
 def is_from_leader(state: State, sender: bytes, proposal: Proposal) -> bool:
-    """R3: return True if the leader of the view sent the proposal. Only the leader may propose in it."""
+    """R3: return True if the leader of the view sent the proposal. No other validator may propose in that view."""
     return sender == state.validators.leader_key(proposal.view)
 
 
 def is_second_proposal(current: Round, proposal: Proposal) -> bool:
-    """R3: return True if the view already has a different proposal. Its leader then contradicts itself."""
+    """R3: return True if the view already has a different proposal. If so, the leader has contradicted itself."""
     return current.proposal is not None and current.proposal.value != proposal.value
 
 
 def is_parent_below(state: State, proposal: Proposal) -> bool:
-    """R3: return True if the parent's view is below the proposal's, and not below the last final one."""
+    """R3: return True if the parent's view is below the proposal's view, but not below the last final view."""
     return state.final_view <= proposal.parent_view < proposal.view
 
 
@@ -107,21 +107,22 @@ def is_boundary(state: State, header: Header) -> bool:
 def fault_of_identity(state: State, header: Header) -> str | None:
     """Return the reason why a header does not belong to this epoch, or None if it does."""
     if header.chain_id != state.validators.chain_id or header.epoch != state.epoch:
-        return "it is of another chain or epoch"
+        return "it belongs to another chain or epoch"
     if header.version != state.version:
         return f"its version is {header.version}, the epoch's is {state.version}"
     if header.validators_root != state.validators.root:
-        return "it commits to other validators than the epoch's"
+        return "it does not commit to the validators of the epoch"
     coming = state.epochs.get(state.epoch + 1)
     if coming is not None and header.next_validators_root != coming.validators.root:
-        return "it commits to other next validators than were announced"
+        return "it does not commit to the validators announced for the next epoch"
     return None
 
 
 def is_vote_in_window(state: State, view: int) -> bool:
     """Return True if votes of a view are kept (P13).
 
-    The view must be above the last final one, not too far back, and at most one ahead.
+    The view must be above the last final view. It must also be less than `tally_views` behind the current view, and at
+    most one view ahead.
     """
     return max(state.final_view, state.view - state.config.tally_views) < view <= state.view + 1
 
@@ -129,8 +130,8 @@ def is_vote_in_window(state: State, view: int) -> bool:
 def is_certificate_in_window(state: State, certificate: Certificate) -> bool:
     """Return True if a certificate is kept. Its view must be above the last final one.
 
-    A notarization must not be too far ahead. A nullification or finalization may be, because it moves this node
-    forward.
+    A notarization must not be too far ahead. A nullification or finalization may be any distance ahead, because it
+    moves this node forward.
     """
     if certificate.view <= state.final_view:
         return False

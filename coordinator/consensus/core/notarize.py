@@ -1,6 +1,6 @@
 """R3: checks the proposal of a leader, and votes to notarize it.
 
-`coordinator.consensus` explains rules (R), pitfalls (P), the kinds of votes, and sources such as commonware.
+See `coordinator.consensus` for the numbered rules (R) and pitfalls (P), the kinds of votes, and the cited sources.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ _VIEWS_ASKED_AT_ONCE = 16
 
 
 def on_proposal(state: State, sender: bytes, proposal: Proposal) -> None:
-    """R3: accept the certificates of a proposal. `keep_proposal` then keeps the proposal itself.
+    """R3: accept the certificates attached to a proposal. `keep_proposal` then keeps the proposal itself.
 
     The certificates count even if the proposal does not. They are processed first, because they may let this node enter
     the view. Source: commonware #1078 (P10).
@@ -27,7 +27,7 @@ def on_proposal(state: State, sender: bytes, proposal: Proposal) -> None:
     if not repair.is_this_epoch(state, sender, proposal.epoch):
         return
     if not guards.is_from_leader(state, sender, proposal):
-        state.fault(sender, f"it proposes in view {proposal.view} and does not lead it")
+        state.fault(sender, f"it proposes in view {proposal.view}, which it does not lead")
         return
     for certificate in proposal.justification:
         voting.accept_certificate(state, sender, certificate)
@@ -35,7 +35,7 @@ def on_proposal(state: State, sender: bytes, proposal: Proposal) -> None:
 
 
 def keep_proposal(state: State, sender: bytes, proposal: Proposal) -> None:
-    """R3: keep the first proposal of a view, and count the notarize vote of the leader that comes with it.
+    """R3: keep the first proposal of a view, and count the leader's notarize vote, which the proposal carries.
 
     If the leader sends a second, different proposal, this node votes for neither, unless it has voted already.
     """
@@ -57,7 +57,7 @@ def keep_proposal(state: State, sender: bytes, proposal: Proposal) -> None:
 
 
 def try_notarize(state: State) -> None:
-    """R3: vote for the current view's proposal once its ancestry is proved and the application calls its block valid.
+    """R3: vote for the current view's proposal once its ancestry is proved and the application finds its block valid.
 
     If the proposal can never be valid, this node votes to nullify the view at once. If a block or certificate is
     missing, this node requests it from the proposer and waits (P9). Source: Simplex (Chan, Pass 2023); Ava Simplex #281
@@ -131,9 +131,9 @@ def vote(state: State) -> None:
 def is_timely(state: State, header: Header, parent_view: int) -> bool:
     """Return True if the header's time is close enough to this node's clock.
 
-    If the header's time is too far ahead, this node checks it again later in the view. The application does not check
-    this, because its verdict must be the same on all nodes. The result only decides whether this node votes to notarize
-    the block. If the last block of an epoch is proposed again, it keeps its old time and is always accepted.
+    If the header's time is too far ahead, this node checks it again later in the view. The application cannot make this
+    check, because clocks differ and its verdict must be the same on all nodes. The result affects only this node's
+    notarize vote. If the last block of an epoch is proposed again, it keeps its old time and is always accepted.
     """
     if propose.digest_at(state, parent_view) == header.digest:
         return True
@@ -151,7 +151,7 @@ def is_timely(state: State, header: Header, parent_view: int) -> bool:
 def on_payload(state: State, sender: bytes, message: Payload) -> None:
     """Store a payload that a block needs.
 
-    Also store payloads that the leaders of this view and the next one send early: up to two for each view.
+    The leaders of this view and the next may send payloads early. Store up to two such payloads per view.
     """
     digest = payload_digest(message.payload)
     if digest in state.stored_payloads or not is_payload_welcome(state, sender, digest):

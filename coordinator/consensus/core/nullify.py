@@ -1,6 +1,6 @@
 """R7, R8: votes to nullify a view, and repeats the vote until the view ends.
 
-`coordinator.consensus` explains rules (R), pitfalls (P), the kinds of votes, and sources such as commonware.
+See `coordinator.consensus` for the numbered rules (R) and pitfalls (P), the kinds of votes, and the cited sources.
 """
 
 from __future__ import annotations
@@ -34,9 +34,8 @@ def set_retry(state: State) -> None:
 def on_timeout(state: State, timer: Timer) -> None:
     """R7: vote to nullify the current view when it times out.
 
-    The first timeout, for the leader, counts only if there is no proposal. The second, for the view, always counts. A
-    node that lost records may not vote yet. It sets the timeout again, because it may be allowed to vote later in the
-    same view.
+    The leader timeout applies only if there is no proposal. The later view timeout always applies. A rejoining node
+    cannot vote yet, so it restarts the timer in case it finishes rejoining during this view.
     """
     if timer.view != state.view:
         return
@@ -49,7 +48,7 @@ def on_timeout(state: State, timer: Timer) -> None:
 
 
 def follow_leader(state: State) -> None:
-    """R7: vote to nullify the view if its leader has done so, because the leader has then given it up."""
+    """R7: vote to nullify the view if its leader has done so, because the leader has then abandoned the view."""
     if state.view == 0:
         return
     tally = state.round(state.view).tallies.get(VoteKind.NULLIFY)
@@ -60,8 +59,8 @@ def follow_leader(state: State) -> None:
 def on_retry(state: State, timer: Timer) -> None:
     """R8: if this node is still in a view that it voted to nullify, send its vote again.
 
-    Also send the certificate that let it enter the view. Without the retry, one lost vote would stall the view for
-    ever. Source: commonware voter `handle_timeout` (retry).
+    Also send the certificate that let this node enter the view. Without the retry, one lost vote would stall the view
+    forever. Source: commonware voter `handle_timeout` (retry).
     """
     if timer.view != state.view or state.is_over:
         return

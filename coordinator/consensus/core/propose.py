@@ -1,6 +1,6 @@
 """R2, R13: proposes a block if this node leads the current view.
 
-`coordinator.consensus` explains rules (R), pitfalls (P), the kinds of votes, and sources such as commonware.
+See `coordinator.consensus` for the numbered rules (R) and pitfalls (P), the kinds of votes, and the cited sources.
 """
 
 from __future__ import annotations
@@ -46,8 +46,8 @@ def try_propose(state: State) -> None:
 def find_parent(state: State, view: int) -> tuple[int, Header] | None:
     """R2: return the view and the header of the best parent, or None if this node must wait.
 
-    A parent is either final, or notarized and valid for the application. The best parent has the highest view. All
-    later views must be nullified. A missing certificate is requested from any peer.
+    A parent must be either final, or both notarized and found valid by the application. The best parent has the highest
+    view. All later views must be nullified. A missing certificate is requested from any peer.
     """
     for candidate in range(view - 1, state.final_view - 1, -1):
         digest = usable_digest(state, candidate)
@@ -80,8 +80,8 @@ def digest_at(state: State, view: int) -> bytes | None:
 def is_time_to_build(state: State, parent: Header) -> bool:
     """R13: return True if the leader may build now. Otherwise set a timer.
 
-    If transactions wait, the leader waits for the minimum interval between blocks. Otherwise it also waits for the
-    heartbeat, which is the interval between empty blocks.
+    The leader always waits for the minimum interval between blocks. If no transactions are pending, it also waits until
+    an empty block (a heartbeat) is due.
     """
     config = state.config
     pause_ns = config.minimum_interval_ns
@@ -104,7 +104,7 @@ def template(state: State, view: int, parent: Header) -> Build:
 
 
 def on_built(state: State, built: Built) -> None:
-    """Take the application's block. Send and store its payload at once.
+    """Accept the block that the application built. Send and store its payload at once.
 
     The vote waits until the payload is durable. Raise LocalMisuse if the block is not as requested.
     """
@@ -167,7 +167,7 @@ def signed_proposal(state: State, proposal: Proposal, signature: bytes) -> Propo
 def justification(state: State, parent_view: int, view: int) -> tuple[Certificate, ...]:
     """Return certificates that prove a proposal's ancestry: the parent's certificate and the newest nullifications.
 
-    A proposal has room for MAX_JUSTIFICATION certificates. Validators request the others.
+    A proposal has room for MAX_JUSTIFICATION certificates. Validators request any that do not fit.
     """
     certificates: list[Certificate | None] = []
     if parent_view == state.final_view:

@@ -1,6 +1,6 @@
-"""Replays the journal after a restart, and writes a shorter one without the records that are no longer needed.
+"""Replays the journal after a restart, and compacts it by dropping the records that are no longer needed.
 
-`coordinator.consensus` explains rules (R), pitfalls (P), the kinds of votes, and sources such as commonware.
+See `coordinator.consensus` for the numbered rules (R) and pitfalls (P), the kinds of votes, and the cited sources.
 """
 
 from __future__ import annotations
@@ -16,8 +16,9 @@ from coordinator.consensus.signing import VoteKind
 def replay(state: State, records: tuple[Record, ...]) -> None:
     """Restore votes first, then certificates and blocks. Write and send nothing.
 
-    The application checks valid blocks again, because it may have lost what it had executed (P8). An invalid block
-    stays invalid. Votes and certificates up to the last final view are skipped, because nobody votes there any more.
+    The application checks valid blocks again, because it may have lost the results of execution (P8). An invalid block
+    stays invalid. Votes and certificates up to the last final view are skipped, because nobody votes in those views any
+    more.
     """
     votes = [record for record in records if isinstance(record, VoteRecord)]
     state.later_votes = [vote for vote in votes if vote.epoch > state.epoch]
@@ -54,7 +55,7 @@ def restore_certificate(state: State, record: CertificateRecord) -> None:
 
 
 def recount_own_votes(state: State) -> None:
-    """Count own votes again (P5). Otherwise the chain could stall for ever after all validators restart."""
+    """Count this node's own votes again (P5). Otherwise the chain could stall forever after all validators restart."""
     if state.me is None:
         return
     for view in sorted(state.rounds):
@@ -91,7 +92,7 @@ def view_to_enter(state: State) -> int:
 
 
 def checkpoint(state: State) -> tuple[Record, ...]:
-    """Return a journal that restores this node's present state. The host can replace the old one with it."""
+    """Return a journal that restores this node's present state. The host can use it to replace the old journal."""
     records: list[Record] = []
     if state.rejoin_nonce is not None:
         records.append(FloorRecord(state.epoch, state.floor, state.rejoin_nonce, state.rejoin_next_epoch_too))

@@ -1,9 +1,9 @@
-"""Lets a validator return after it may have lost journal records.
+"""Lets a validator that may have lost journal records resume voting safely.
 
 The validator follows the chain, but votes only in views in which it cannot have voted before. The floor is the highest
-view in which it may have voted. It votes again once a view above the floor is final.
+view in which it may have voted. The validator votes again once a view above the floor is final.
 
-`coordinator.consensus` explains rules (R), pitfalls (P), the kinds of votes, and sources such as commonware.
+See `coordinator.consensus` for the numbered rules (R) and pitfalls (P), the kinds of votes, and the cited sources.
 """
 
 from __future__ import annotations
@@ -17,13 +17,13 @@ from coordinator.consensus.messages import ViewReply, ViewRequest
 from coordinator.consensus.validators import ValidatorSet
 
 NEVER = (1 << 64) - 1
-"""The value of the floor as long as it is not known, so that the node does not vote."""
+"""Placeholder for a floor that is not known yet. It is so high that the node cannot vote."""
 
 
 def begin(state: State, nonce: int) -> None:
     """Ask the peers for their views.
 
-    Before that, write to the journal that records were lost, so that a crash cannot make this node forget it.
+    First note the loss of records in the journal, so that this node still knows about the loss after a crash.
     """
     state.floor = NEVER
     state.rejoin_nonce = nonce
@@ -35,8 +35,8 @@ def begin(state: State, nonce: int) -> None:
 def resume(state: State) -> None:
     """Ask the peers for their views.
 
-    After a further restart, the nonce stays the same. A reply from before that restart still counts, because the peer
-    sent it after the records were lost.
+    If the node restarts while rejoining, the nonce stays the same. A reply from before that restart still counts,
+    because the peer sent it after the records were lost.
     """
     assert state.rejoin_nonce is not None, "only a node that lost records asks"
     state.rejoin = Rejoin(state.rejoin_nonce, {}, state.now_ns)
@@ -44,20 +44,20 @@ def resume(state: State) -> None:
 
 
 def has_other_members(validators: ValidatorSet, coming: ValidatorSet) -> bool:
-    """Return True if the next epoch has other validators, whatever their order."""
+    """Return True if the next epoch has a different set of validators, ignoring their order."""
     return sorted(validators.public_keys) != sorted(coming.public_keys)
 
 
 def begin_next_epoch(state: State, must_ask: bool) -> None:
-    """Enter the next epoch as a node that lost records. The node may have voted there as well.
+    """Enter the next epoch as a node that lost records. The node may already have voted in that epoch too.
 
     Before the loss, this node may have been the first to know that the old epoch was over, and may have voted in view 1
-    of the next one. It cannot have voted in a later view or epoch, because these begin only after a quorum has voted in
-    view 1. If that had happened, no quorum could have answered this node from the old epoch. If a quorum has answered,
-    the floor in the next epoch is therefore 1, and later epochs need none.
+    of the next epoch. Any later view or epoch can begin only after a quorum has voted in view 1, and so has left the
+    old epoch. If a quorum has answered this node from the old epoch, this node therefore cannot have voted beyond view
+    1. The floor in the next epoch is then 1, and later epochs need no floor.
 
-    This argument needs the same validators in both epochs. If they differ, or if a quorum has not answered yet, this
-    node asks again.
+    This argument holds only if both epochs have the same validators. If the validators differ, or if a quorum has not
+    answered yet, this node asks again.
     """
     nonce, next_epoch_too = state.rejoin_nonce, state.rejoin_next_epoch_too
     state.rejoin, state.rejoin_nonce = None, None
@@ -73,8 +73,8 @@ def begin_next_epoch(state: State, must_ask: bool) -> None:
 def restore(state: State, record: FloorRecord) -> None:
     """Restore the floor from the journal.
 
-    If the record is of another epoch, this node may have crashed before it wrote the record of the present epoch. It
-    then asks its peers again, if it may have lost votes of the present epoch.
+    If the record belongs to another epoch, this node may have crashed before writing the current epoch's record. If
+    votes from the current epoch could be lost, the node asks its peers again.
     """
     if record.epoch == state.epoch:
         state.floor, state.rejoin_nonce, state.rejoin_next_epoch_too = record.view, record.nonce, record.next_epoch_too
@@ -98,7 +98,7 @@ def ask_views(state: State) -> None:
 
 
 def on_view_request(state: State, sender: bytes, request: ViewRequest) -> None:
-    """Send a peer this node's view and the certificate that proves it."""
+    """Reply with this node's view and a certificate proving that the view has begun."""
     if not repair.may_answer(state, sender):
         return
     view, certificate = provable_view(state)
@@ -106,7 +106,9 @@ def on_view_request(state: State, sender: bytes, request: ViewRequest) -> None:
 
 
 def provable_view(state: State) -> tuple[int, Certificate | None]:
-    """Return the highest view that this node can prove, and the certificate of the previous view, which proves it.
+    """Return the highest view that this node can prove has begun.
+
+    Also return the proof: the previous view's certificate.
 
     View 1 needs no proof.
     """
@@ -119,14 +121,14 @@ def provable_view(state: State) -> tuple[int, Certificate | None]:
 
 
 def on_view_reply(state: State, sender: bytes, reply: ViewReply) -> None:
-    """Take a peer's view. Once a quorum of peers has replied, the floor is one above their highest view.
+    """Record a peer's view. Once a quorum of peers has replied, the floor is one above their highest view.
 
     This node can have voted in view w only after a quorum had voted in view w - 1. Any quorum of replies includes an
-    honest validator that voted there, and that is now in view w - 1 or later. So w is at most one above the highest
-    view in the replies. Each view needs a proof, so faulty peers cannot raise the floor.
+    honest validator that voted in view w - 1 and is now in that view or a later one. So w is at most one above the
+    highest view in the replies. Each reported view needs a proof, so faulty peers cannot raise the floor.
 
     A peer in an earlier epoch counts as a peer in view 0. A peer in a later epoch does not count, because this node has
-    to follow it there and ask again.
+    to catch up to that epoch and ask again.
     """
     rejoining = state.rejoin
     if rejoining is None or reply.nonce != rejoining.nonce or reply.epoch > state.epoch:

@@ -1,6 +1,6 @@
-"""R9: requests missing data, and answers peers that request data or lag, at a limited rate.
+"""R9: requests missing data, answers requests from peers, and helps lagging peers, all at a limited rate.
 
-`coordinator.consensus` explains rules (R), pitfalls (P), the kinds of votes, and sources such as commonware.
+See `coordinator.consensus` for the numbered rules (R) and pitfalls (P), the kinds of votes, and the cited sources.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ from coordinator.consensus.messages import (
 from coordinator.consensus.signing import VoteKind
 
 ANSWERS_PER_DELTA = 64
-"""Number of answers that one peer gets within one network delay."""
+"""Maximum number of answers that one peer gets within one network delay."""
 _REMEMBERED_PEERS = 4096
 _REMEMBERED_REQUESTS = 512
 _BEHIND_VIEWS = 4
@@ -93,12 +93,12 @@ def ask_block(state: State, digest: bytes, candidates: Sequence[bytes]) -> None:
 
 
 def ask_payload(state: State, digest: bytes, candidates: Sequence[bytes], delay_ns: int) -> None:
-    """Request a payload after a delay. Usually the leader's own copy arrives before that."""
+    """Request a payload after a delay. Usually the leader's own copy arrives during the delay."""
     ask(state, ("payload", digest), GetPayload(digest), candidates, delay_ns)
 
 
 def may_answer(state: State, peer: bytes) -> bool:
-    """Return True if a peer may get another answer within this network delay. Outgoing traffic stays bounded."""
+    """Return True if a peer may get another answer within this network delay. This bounds outgoing traffic."""
     since, count = state.answers.get(peer, (state.now_ns, 0))
     if state.now_ns - since >= state.config.delta_ns:
         since, count = state.now_ns, 0
@@ -109,7 +109,7 @@ def may_answer(state: State, peer: bytes) -> bool:
 
 
 def may_answer_stale(state: State, peer: bytes) -> bool:
-    """Return True if a peer may get help that it did not ask for: once per network delay."""
+    """Return True if a peer may get unsolicited help, which is allowed once per network delay."""
     last = state.stale_answers.get(peer)
     if last is not None and state.now_ns - last < state.config.delta_ns:
         return False
@@ -122,8 +122,8 @@ def may_answer_stale(state: State, peer: bytes) -> bool:
 def best_certificate(state: State, view: int) -> Certificate | None:
     """R9: return the best certificate that ends a view, or None.
 
-    The best one is the highest finalization, else the view's notarization, else its nullification. Source: Ava Simplex
-    #306, #599.
+    The order of preference is the highest finalization, the view's notarization, and the view's nullification. Source:
+    Ava Simplex #306, #599.
     """
     if state.final_certificate is not None and state.final_view >= view:
         return state.final_certificate
@@ -134,7 +134,7 @@ def best_certificate(state: State, view: int) -> Certificate | None:
 
 
 def answer_stale(state: State, sender: bytes, current: Round) -> None:
-    """R9: help the sender of a vote for a view that this node left more than a network delay ago (P12)."""
+    """R9: help a peer that is still voting in a view that this node left more than a network delay ago (P12)."""
     cleared = current.ended_at_ns
     if cleared is not None and state.now_ns - cleared >= state.config.delta_ns:
         help_forward(state, sender, current.view)
@@ -143,7 +143,7 @@ def answer_stale(state: State, sender: bytes, current: Round) -> None:
 def on_vote_outside(state: State, sender: bytes, view: int) -> None:
     """R9: react to a vote that is too far from this node's view to be kept.
 
-    If the sender lags, help it. If this node lags, ask the sender.
+    If the sender lags, help it. If this node lags, ask the sender for certificates.
     """
     if view > state.view:
         ask(state, (_OWN_VIEW_KEY, state.view), Want(state.epoch, state.view), (sender,))
@@ -160,11 +160,11 @@ def help_forward(state: State, peer: bytes, view: int) -> None:
 
 
 def nudge_leader(state: State, view: int) -> None:
-    """R9: send the leader the certificate that began the view, if it has not proposed in time.
+    """R9: if the leader has not proposed in time, send it the certificate that began the view.
 
     The leader may not know that the view has begun. In the Simplex paper, everybody relays every certificate instead.
     Without such messages, faulty validators that send votes to only a few nodes could keep honest nodes in different
-    views for ever. Source: commonware #4332, #1078.
+    views forever. Source: commonware #4332, #1078.
     """
     if view != state.view or state.is_over or state.validators.leader(view) == state.me:
         return
@@ -177,7 +177,7 @@ def nudge_leader(state: State, view: int) -> None:
 def entry_certificate(state: State, view: int) -> Certificate | None:
     """R8: return the best certificate that let this node enter a view, or None.
 
-    The best one is the finalization of the view before, else its nullification, else its notarization.
+    The certificate belongs to the previous view. The order of preference is finalization, nullification, notarization.
     """
     if state.final_view == view - 1:
         return state.final_certificate
@@ -190,8 +190,8 @@ def entry_certificate(state: State, view: int) -> Certificate | None:
 def on_want(state: State, sender: bytes, want: Want) -> None:
     """Answer Want with the highest finalization.
 
-    If that is of an earlier view than the requested one, send the notarization and the nullification of the requested
-    view, because the peer may lack either.
+    If the requested view is not final yet, send its notarization and its nullification instead, because the peer may
+    lack either.
     """
     if not is_this_epoch(state, sender, want.epoch) or not may_answer(state, sender):
         return
@@ -208,10 +208,10 @@ def on_want(state: State, sender: bytes, want: Want) -> None:
 
 
 def is_this_epoch(state: State, sender: bytes, epoch: int) -> bool:
-    """Return True if a message is of this epoch. Messages of other epochs do not count (P13).
+    """Return True if a message belongs to this epoch. Messages from other epochs do not count (P13).
 
-    If the message is of an older epoch, its sender gets the certificate that ended that epoch. If it is of a later
-    epoch, this node asks the sender for a certificate.
+    If the message is from an older epoch, its sender gets the certificate that ended that epoch. If the message is from
+    a later epoch, this node asks the sender for a certificate.
     """
     if epoch == state.epoch:
         return True
@@ -226,7 +226,7 @@ def is_this_epoch(state: State, sender: bytes, epoch: int) -> bool:
 def answer_old_epoch(state: State, sender: bytes, epoch: int) -> None:
     """R12: send the certificate that ended an epoch.
 
-    If it is not in memory any more, the host sends it from its store.
+    If the certificate is no longer in memory, the host sends it from the block store.
     """
     if not may_answer_stale(state, sender):
         return
@@ -276,11 +276,11 @@ def own_hello(state: State) -> Hello:
 def on_hello(state: State, sender: bytes, hello: Hello) -> None:
     """Compare the progress of a peer with that of this node.
 
-    If this node is ahead, it sends a certificate that helps the peer (source: README of Ava Simplex). If it is behind,
-    it asks the peer for one.
+    If this node is ahead, it sends a certificate that helps the peer (source: README of Ava Simplex). If this node is
+    behind, it asks the peer for a certificate.
     """
     if hello.chain_id != state.validators.chain_id:
-        state.fault(sender, "it is of another chain: disconnect")
+        state.fault(sender, "it belongs to another chain: disconnect")
         return
     if hello.epoch == state.epoch and not hello.lowest_version <= state.version <= hello.highest_version:
         state.fault(sender, f"it does not speak protocol version {state.version} of this epoch: it must be upgraded")

@@ -1,4 +1,4 @@
-"""The state of one view: the first proposal, this node's own votes, the votes of all, and the certificates.
+"""The state of one view: the first proposal, this node's own votes, all validators' votes, and the certificates.
 
 `coordinator.consensus` explains the kinds of votes.
 """
@@ -20,7 +20,7 @@ NO_VALUE: Value = (0, bytes(32))
 
 @dataclass(slots=True)
 class Ballot:
-    """A validator's vote. `verified` is True once its signature is checked, and for this node's own vote."""
+    """A validator's vote. `verified` is True if the signature has been checked or the vote is this node's own."""
 
     value: Value
     signature: bytes

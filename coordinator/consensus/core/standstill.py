@@ -1,6 +1,6 @@
 """R10: sends certificates, votes and proposals again if nothing has become final for a long time.
 
-`coordinator.consensus` explains rules (R), pitfalls (P), the kinds of votes, and sources such as commonware.
+See `coordinator.consensus` for the numbered rules (R) and pitfalls (P), the kinds of votes, and the cited sources.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ def on_standstill_timer(state: State) -> None:
 
 
 def send_everything_again(state: State) -> None:
-    """Send the highest finalization, and the certificates, own votes and proposals of the newest views above it.
+    """Resend the highest finalization, the newest certificates above it, and this node's recent votes and proposals.
 
     Only recorded votes are sent again; no new ones are cast (P1).
     """
@@ -55,7 +55,7 @@ def send_everything_again(state: State) -> None:
 
 
 def send_own_votes(state: State, view: int) -> None:
-    """Send own votes of a view again. The leader's notarize vote is part of its proposal."""
+    """Resend this node's votes in a view. The leader's notarize vote is part of its proposal."""
     current = state.rounds[view]
     for kind, value in current.own_votes():
         proposal = current.proposal

@@ -3,7 +3,7 @@
 The core delivers a block when it gives the block to its host as final. To bound the memory, the state holds only the
 last final view and later ones, and only blocks above the last delivered one.
 
-`coordinator.consensus` explains rules (R), pitfalls (P), the kinds of votes, and sources such as commonware.
+See `coordinator.consensus` for the numbered rules (R) and pitfalls (P), the kinds of votes, and the cited sources.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from coordinator.consensus.messages import Message
 from coordinator.consensus.signing import Scheme, Signer
 
 STORED_PAYLOADS = 1024
-"""Number of stored payloads whose digests are remembered. If one is forgotten, its payload is requested again."""
+"""Number of stored payloads whose digests are remembered. If a digest is forgotten, its payload is requested again."""
 
 
 class Block:
@@ -40,12 +40,12 @@ class Block:
         self.asked = False
         """True once the application has been asked whether the block is valid."""
         self.own = False
-        """True if this node's application built the block. The core then does not ask it whether the block is valid."""
+        """True if this node's application built the block. Such a block needs no validity check."""
 
 
 @dataclass(slots=True)
 class Request:
-    """A request for missing data: when it may be sent again, and how often it was sent."""
+    """A request for missing data: when it may be sent again, and how many times it has been sent."""
 
     next_at_ns: int
     interval_ns: int
@@ -54,7 +54,7 @@ class Request:
 
 @dataclass(slots=True)
 class Rejoin:
-    """A request for the views of all peers. A validator sends it if it may have lost records of its votes.
+    """A request for the views of all peers. It comes from a validator that may have lost records of its votes.
 
     Requests and replies contain `nonce`, so that old replies do not count. `views` has the replies by peer.
     """
@@ -66,10 +66,10 @@ class Rejoin:
 
 @dataclass(frozen=True, slots=True)
 class Anchor:
-    """The newest data of the host's block store.
+    """The latest data in the host's block store, from which the core starts.
 
-    `header` is that of the last delivered block, or of genesis. `certificate` is the newest one that finalized a block.
-    `epochs` has the configuration of the next block's epoch, and those of later epochs that the application knows.
+    `header` belongs to the last delivered block, or to genesis. `certificate` is the latest finalization.
+    `epochs` has the configuration of the next block's epoch, and of any later epochs known to the application.
     """
 
     header: Header
@@ -131,10 +131,10 @@ class State:
         """The node may vote only once a view above the floor is final. The floor is -1 unless records were lost."""
         self.blocks: dict[bytes, Block] = {}
         self.direct: dict[bytes, Certificate] = {}
-        """Certificates that finalize blocks that are not delivered yet, by digest."""
+        """Finalization certificates of undelivered blocks, by block digest."""
         self.to_deliver: deque[Header] = deque()
         self.uncertified: dict[int, None] = {}
-        """Views whose notarized block the application has not checked yet, in the order of the notarizations."""
+        """Views with a notarized block that still awaits the application's check, in order of notarization."""
         self.formed: deque[Certificate] = deque()
         self.requests: dict[tuple[str, bytes | int], Request] = {}
         self.repair_at_ns: int | None = None
@@ -154,7 +154,7 @@ class State:
     def set_recipients(self) -> None:
         """Send broadcasts to the validators of this epoch and of the next one.
 
-        The next validators receive them early, so that they are ready when their epoch begins.
+        The next epoch's validators receive broadcasts early, so that they are ready when their epoch begins.
         """
         coming = self.epochs.get(self.epoch + 1)
         keys = dict.fromkeys(self.others)
@@ -179,9 +179,9 @@ class State:
     def delta_ns(self) -> int:
         """R11: the assumed network delay. It grows with each view since the last final one.
 
-        Two views do not count, because two are open at any time even in a healthy network. Only a new finalization
-        resets the delay. Source: rule 6 of TON (T0 * alpha^(views since last finality)). TON 4.2 calls it a bug to
-        reset the delay without a finalization.
+        The first two views are not counted, because even a healthy network has two views in progress. Only a new
+        finalization resets the delay. Source: rule 6 of TON (T0 * alpha^(views since last finality)). TON 4.2 calls it
+        a bug to reset the delay without a finalization.
         """
         deltas = self.config.deltas_ns
         since = views_without_finality(self)
@@ -229,6 +229,6 @@ class State:
 def views_without_finality(state: State) -> int:
     """Return the number of views since the last final one.
 
-    Two views do not count, because two are open even in a healthy network.
+    The first two views are not counted, because even a healthy network has two views in progress.
     """
     return max(0, state.view - state.final_view - 2)

@@ -1,6 +1,6 @@
 """R1: enters a view, and sets its timeouts or skips its leader.
 
-`coordinator.consensus` explains rules (R), pitfalls (P), the kinds of votes, and sources such as commonware.
+See `coordinator.consensus` for the numbered rules (R) and pitfalls (P), the kinds of votes, and the cited sources.
 """
 
 from __future__ import annotations
@@ -46,7 +46,7 @@ def arm(state: State) -> None:
 
 
 def deadlines_ns(state: State) -> tuple[int, int]:
-    """Return the time at which to give up the leader, and the time at which to give up the view.
+    """Return the deadline for the leader's proposal, and the deadline for the whole view.
 
     A leader without transactions may wait (R13), so both times include this pause.
     """

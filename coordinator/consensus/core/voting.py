@@ -1,6 +1,6 @@
 """Casts this node's votes, counts all votes, forms certificates, and detects conflicting votes.
 
-`coordinator.consensus` explains rules (R), pitfalls (P), the kinds of votes, and sources such as commonware.
+See `coordinator.consensus` for the numbered rules (R) and pitfalls (P), the kinds of votes, and the cited sources.
 """
 
 from __future__ import annotations
@@ -61,7 +61,10 @@ def own_vote(state: State, current: Round, kind: VoteKind, value: Value) -> Vote
 
 
 def count_vote(state: State, current: Round, signer: int, vote: Vote) -> bool:
-    """Count a validator's vote, and report evidence if it conflicts with an earlier one. Return True if it is new."""
+    """Count a validator's vote, and report evidence if it conflicts with an earlier one.
+
+    Return True if the vote is new.
+    """
     tally = current.tally(vote.kind)
     is_new = tally.add(signer, vote.value, vote.signature)
     if not is_new and tally.ballots[signer].value != vote.value:

@@ -1,6 +1,6 @@
 """The encodings of everything that is signed, hashed or stored, and the hash trees over them.
 
-Each receipt and each record of the state has exactly one valid encoding. Decoders refuse all others.
+Each receipt and each record of the state has exactly one valid encoding. Decoders refuse all other encodings.
 
 codec        encodes records by the types of their fields
 messages     strict decoding of protobuf messages

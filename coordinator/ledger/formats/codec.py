@@ -7,7 +7,7 @@
 
     Account.decode(Account(5, 7).encode())
 
-Every validator hashes its own results, so equal values must have equal bytes. Protobuf does not promise that.
+Validators compare hashes of their results, so equal values must encode to equal bytes. Protobuf does not promise that.
 `decode` accepts only the encoding that `encode` writes, and raises DecodeError for all other bytes. It needs
 memory in proportion to the length of its input.
 
@@ -101,7 +101,10 @@ class Record:
 
     @classmethod
     def decode(cls, data: bytes) -> Self:
-        """Return the record that these bytes encode. Raises DecodeError if they are malformed or too long."""
+        """Return the record that these bytes encode.
+
+        Raises DecodeError if they are malformed or if bytes are left over.
+        """
         reader = Reader(data)
         try:
             record = cls.read(reader)
@@ -149,7 +152,7 @@ def check_ascending(keys: Iterable[Any], name: str) -> None:
 
 @dataclass(frozen=True, slots=True)
 class Size:
-    """The least and greatest length of a text or bytes (in bytes), or of a tuple."""
+    """The minimum and maximum length of a field: in bytes for `str` and `bytes`, in items for a tuple."""
 
     least: int
     most: int
@@ -300,7 +303,10 @@ def _pair(items: list[Form]) -> Form:
 
 
 def _list(item: Form, size: Size) -> Form:
-    """Return the form of a list. One call reads or writes all its numbers, because a meter sends thousands."""
+    """Return the form of a list.
+
+    Lists of numbers are read and written in a single `struct` call, because a meter sends thousands of numbers.
+    """
 
     def write(values: Sequence[Any]) -> bytes:
         if item.number:

@@ -29,7 +29,7 @@ assert len(DOMAIN) == 16
 
 
 class SignedType(IntEnum):
-    """The type of a payload. A number never gets a new meaning."""
+    """The type of a payload. The numeric values are never reassigned."""
 
     TRANSACTION = 1
     READINGS = 2
@@ -68,7 +68,7 @@ def seal(signer: Signer, chain_id: bytes, signed_type: SignedType, payload: byte
 
 
 def decode_envelope(data: bytes, signed_type: SignedType) -> Envelope:
-    """Decode an envelope. Raises DecodeError if it is malformed or has another type."""
+    """Decode an envelope. Raises DecodeError if it is malformed or has the wrong type."""
     return checked_envelope(parse(pb.Envelope, data, ENVELOPE_MAX), signed_type)
 
 
@@ -84,7 +84,7 @@ def checked_envelope(message: pb.Envelope, signed_type: SignedType) -> Envelope:
 
 
 class Holder(IntEnum):
-    """The kind of holder that a key is registered for. A number never gets a new meaning."""
+    """The kind of holder that a key is registered for. The numeric values are never reassigned."""
 
     PARTICIPANT = 1
     DEVICE = 2
@@ -94,8 +94,9 @@ class Holder(IntEnum):
 class KeyClaim(Record):
     """The statement that a new key signs: whose key it is, who registers it, and the account that a device belongs to.
 
-    The signature covers all fields. Nobody who intercepts it can therefore register the key under another name. A
-    participant signs only its name, for `ANY_CHAIN`, so that all validators can register it on all their chains.
+    The signature covers all fields. Someone who intercepts the claim therefore cannot register the key under another
+    name. A participant signs only its name, for `ANY_CHAIN`, so that all validators can register the participant on all
+    their chains.
     """
 
     kind: Holder

@@ -1,8 +1,8 @@
 """The history of a chain: the append-only Merkle tree of RFC 9162 over the digests of its headers.
 
-`Frontier` has all that is needed to append a header: the roots of the complete subtrees, one for each 1 bit of the size
-(a Merkle mountain range). `HistoryTree` creates proofs from stored nodes. A tree of n headers has fewer than 2n nodes,
-and a proof reads O(log n) of them. Both classes compute the tree hash of RFC 9162, section 2.1.
+`Frontier` has all that is needed to append a header: the roots of the complete subtrees, one for each set bit in the
+tree's size (a Merkle mountain range). `HistoryTree` creates proofs from stored nodes. A tree of n headers has fewer
+than 2n nodes, and a proof reads O(log n) nodes. Both classes compute the tree hash of RFC 9162, section 2.1.
 """
 
 from __future__ import annotations
@@ -84,7 +84,7 @@ class HistoryTree:
         return tuple(reversed([self._hash(*span) for span in _siblings(place, size)]))
 
     def prove_consistency(self, first: int, second: int) -> tuple[bytes, ...]:
-        """Prove that the tree of `first` leaves is a prefix of that of `second` leaves (RFC 9162, section 2.1.4.1)."""
+        """Prove that the tree of size `first` is a prefix of the tree of size `second` (RFC 9162, section 2.1.4.1)."""
         assert 0 < first <= second <= self.size, f"from {first} to {second} in a tree of {self.size}"
         return tuple(reversed([self._hash(*span) for span in _subproof(first, second)]))
 
@@ -150,7 +150,7 @@ def _climb(place: int, last: int, root1: bytes, root2: bytes, path: Sequence[byt
     old = new = path[0]
     for value in path[1:]:
         if last == 0:
-            raise OpeningError("a consistency proof has too many hashes; send only those that are missing")
+            raise OpeningError("a consistency proof has too many hashes; send only those that the verifier needs")
         if place & 1 or place == last:
             old, new = node_hash(value, old), node_hash(value, new)
             while not place & 1 and place:
@@ -159,7 +159,7 @@ def _climb(place: int, last: int, root1: bytes, root2: bytes, path: Sequence[byt
             new = node_hash(new, value)
         place, last = place >> 1, last >> 1
     if last:
-        raise OpeningError("a consistency proof has too few hashes; send every one that is missing")
+        raise OpeningError("a consistency proof has too few hashes; send all that the verifier needs")
     if old != root1 or new != root2:
         raise OpeningError("a consistency proof does not match both roots")
 

@@ -1,12 +1,13 @@
 """Merkle trees as in RFC 6962 section 2.1, with proofs for several leaves at once, and salts for the leaves.
 
-The hash of a leaf is SHA-256(0x00 || leaf), that of a node SHA-256(0x01 || left || right). Each level pairs the nodes
-of the level below. An odd last node moves up unchanged, which gives the same tree as the RFC. `MerkleTree.open` proves
-any set of leaves. In a tree of n leaves, the proof of a contiguous range has at most 2 log2 n hashes.
+The hash of a leaf is SHA-256(0x00 || leaf), and the hash of a node is SHA-256(0x01 || left || right). Each level pairs
+the nodes of the level below. An unpaired last node moves up unchanged, which gives the same tree as the RFC.
+`MerkleTree.open` proves any set of leaves. In a tree of n leaves, the proof of a contiguous range has at most 2 log2 n
+hashes.
 
-A `SaltTree` derives one 16-byte salt per leaf from a secret, top down. At most 2 log2 n seeds reveal the salts of a
-contiguous range. No other salt can be derived from them (Goldreich, Goldwasser, Micali, "How to construct random
-functions", J. ACM 33(4), 1986).
+A `SaltTree` derives one 16-byte salt per leaf from a secret, top down. Revealing the salts of a contiguous range takes
+at most 2 log2 n seeds. No other salt can be derived from those seeds (Goldreich, Goldwasser, Micali, "How to construct
+random functions", J. ACM 33(4), 1986).
 """
 
 from __future__ import annotations
@@ -79,9 +80,9 @@ def verify_opening(root: bytes, size: int, leaf_hashes: Mapping[int, bytes], pro
             known = _parents(known, width, remaining)
             width = (width + 1) // 2
     except StopIteration:
-        raise OpeningError("the proof has too few hashes; send every sibling that is missing") from None
+        raise OpeningError("the proof has too few hashes; send every sibling that the verifier needs") from None
     if next(remaining, None) is not None:
-        raise OpeningError("the proof has too many hashes; send only the siblings that are missing")
+        raise OpeningError("the proof has too many hashes; send only the siblings that the verifier needs")
     if known[0] != root:
         raise OpeningError("the leaves do not match the committed root; publish the leaves that were committed")
 
@@ -153,7 +154,7 @@ def _width(size: int, height: int) -> int:
 def _cover(chosen: set[int], size: int, depth: int) -> list[tuple[int, int]]:
     """Return (level, index) of the largest subtrees whose existing leaves are all chosen.
 
-    They are sorted from the leaves upwards, and from left to right.
+    The subtrees are sorted from the leaves upwards, and from left to right.
     """
     cover: list[tuple[int, int]] = []
     full = chosen

@@ -1,4 +1,4 @@
-"""Strict decoding of protobuf messages and of JSON: limited size, no surprises, and DecodeError for all else."""
+"""Strict decoding of protobuf messages and of JSON. Oversized, malformed or unexpected input raises DecodeError."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ def refuse_unknown(message: Message) -> None:
 
 
 def parse_json(name: str, data: bytes, size_max: int) -> object:
-    """Decode JSON without floats and without repeated keys. Raises DecodeError."""
+    """Decode JSON, refusing floats and repeated keys. Raises DecodeError."""
     if len(data) > size_max:
         raise DecodeError(f"{name} has {len(data)} bytes; use at most {size_max}")
     try:

@@ -1,9 +1,9 @@
 """Receipts: the outcome of each transaction, and events that can be proved to other chains.
 
-A block has one receipt per transaction, and a last one for its end-of-block rules. The encoded receipts are the leaves
-of a Merkle tree, and the block's header has its root. All validators compute this root themselves and must get the same
-one. Each receipt therefore has exactly one encoding. It names its chain, its height and its place in the block. Its
-`detail` is for people and is not hashed.
+A block has one receipt per transaction, plus a final receipt for its end-of-block rules. The encoded receipts are the
+leaves of a Merkle tree, and the block's header holds the tree's root. All validators compute this root themselves and
+must get the same value. Each receipt therefore has exactly one encoding. A receipt names its chain, its height and its
+place in the block. Its `detail` is for people and is not hashed.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ END_OF_BLOCK = bytes(HASH_SIZE)
 DONE = ""
 EVENT_PAYLOAD_MAX = BYTES_MAX
 EVENTS_MAX = 1024
-"""The most events that one transaction or end-of-block rule may emit."""
+"""The maximum number of events that one transaction or end-of-block rule may emit."""
 _RECEIPT_EVENTS_MAX = 64 * EVENTS_MAX
 
 
@@ -35,8 +35,8 @@ class Event(Record):
 class Receipt(Record):
     """The outcome of a transaction, or of the rules at the end of a block.
 
-    `code` is empty if the transaction was carried out. Otherwise it names the reason, and there are no events.
-    `transaction` is the digest of the transaction, or 32 zero bytes for the end of the block.
+    `code` is empty if the transaction was carried out. Otherwise `code` gives the reason for the rejection, and there
+    are no events. `transaction` is the digest of the transaction, or 32 zero bytes for the end of the block.
     """
 
     chain_id: Hash

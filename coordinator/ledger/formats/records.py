@@ -8,10 +8,9 @@ participant/<name>                  Participant: key, next sequence number, froz
 device/<name>                       Device: owner, account, key
 key/<32 bytes>                      KeyHolder: who signs with this key; retired keys stay, so that nobody reuses them
 reputation/<participant> 0x00 <counter>   a count, 8 bytes
-signal/<kind>/<participant>         the digest of the change of this kind that a validator signalled last; followed by
-                                    0x01 if the change was made without this validator
-validators/current, next, pending   Committee: of this epoch, the next, and the one after
-validators/previous                 Committee of the epoch before; absent in epoch 0
+signal/<kind>/<participant>         the validator's latest signal of this kind: the change's digest, the time, and
+whether the change was made without this validator's signal validators/current, next, pending   Committee: of this
+epoch, the next, and the one after validators/previous                 Committee of the epoch before; absent in epoch 0
 misconduct/<participant> 0x00 <offence>   misconduct.Offence: proven misconduct of a validator
 protocol                            Protocol: version of this epoch, the next, and the one after
 parameter/<name>                    a parameter of the chain, as text
@@ -41,7 +40,7 @@ PROTOCOL = b"protocol"
 PARAMETER = b"parameter/"
 ESCROW_ID_MAX = 64
 VALIDATOR = "-validator"
-"""An organization votes under its name with this ending."""
+"""The suffix that turns an organization's name into the name of its validator."""
 
 _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._:-]{0,47}", re.ASCII)
 _ASSET_NAME = re.compile(r"[A-Za-z0-9]{1,16}", re.ASCII)
@@ -84,9 +83,9 @@ def account_owner(key: bytes) -> tuple[str, str]:
 class Asset(Record):
     """A currency or another unit of money, with its totals in micro-units.
 
-    Only `issuer` may mint it: a participant, or "quorum" for a quorum of the validators. If `issuer` is empty, nobody
-    can. The totals have 128 bits, because an issuer could make smaller ones overflow by minting and burning in turn.
-    Nobody could then mint or burn the asset any more.
+    Only `issuer` may mint the asset. The issuer is a participant, or "quorum" for a quorum of the validators. If
+    `issuer` is empty, nobody can mint. The totals have 128 bits, because an issuer could overflow smaller integers by
+    repeatedly minting and burning. Nobody could then mint or burn the asset any more.
     """
 
     issuer: str
@@ -116,8 +115,9 @@ class Escrow(Record):
 class Participant(Record):
     """A participant, who can sign transactions. `next_sequence` is the sequence number of its next transaction.
 
-    A participant may send only a limited number of bytes. `used_bytes` is the part of this allowance that was used up
-    after its last transaction, in the block at `used_height`.
+    Each participant has an allowance of bytes for transactions, which refills with each block. `used_bytes` is how much
+    of the allowance was spent as of the participant's last transaction. `used_height` is the height of that
+    transaction's block.
     """
 
     public_key: Hash

@@ -1,6 +1,6 @@
 """The state of a chain: a map from keys to values with one root hash. It is a crit-bit tree (Morrison's PATRICIA).
 
-Each byte of a key counts as nine bits: a one that means "a byte follows", then the byte itself. An inner node names
+Each byte of a key counts as nine bits: a 1 bit that means "a byte follows", then the byte itself. An inner node names
 the first bit in which the keys below it differ. The shape therefore depends only on the set of keys, not on the order
 of writes, and keys are sorted by their bytes.
 
@@ -8,12 +8,12 @@ of writes, and keys are sorted by their bytes.
     inner  SHA-256(0x03 || bit || hash of the 0 side || hash of the 1 side)
     empty  32 zero bytes
 
-Each key has its own salt, which follows from the chain's secret. A proof shows the hashes of other entries, and without
-their salts nobody can guess the values of these entries and check the guess.
+Each key has its own salt, which is derived from the chain's secret. A proof shows the hashes of other entries, but not
+their salts. Nobody can therefore use these hashes to confirm a guess at an entry's value.
 
-A proof is the path that the bits of a key take. If it ends at the key's leaf, it proves inclusion. If it ends at
-another leaf, it proves absence, because the bits of an existing key lead to its own leaf. Trees are immutable and share
-their nodes. A write copies one path, and only copied nodes are hashed again when `root` is read.
+A proof is the path from the root that a key's bits select. If the path ends at the key's leaf, it proves inclusion. If
+it ends at another leaf, it proves absence, because the bits of an existing key lead to its own leaf. Trees are
+immutable and share their nodes. A write copies one path, and only copied nodes are hashed again when `root` is read.
 """
 
 from __future__ import annotations
@@ -60,10 +60,10 @@ _Node = _Leaf | _Inner
 
 @dataclass(frozen=True, slots=True)
 class StateProof(Record):
-    """The path of a key from the root: the bits at which it branches, the hashes beside it, and the leaf at its end.
+    """The path of a key from the root: the bits at which it branches, the sibling hashes, and the leaf at its end.
 
-    `leaf_key` is None in an empty tree. The proof has only the hash of the leaf's value, and no salt if it shows that
-    the key is absent, so that it does not reveal the value of another key.
+    `leaf_key` is None in an empty tree. The proof contains only the hash of the leaf's value. A proof of absence ends
+    at another key's leaf, and omits the salt to keep that key's value secret.
     """
 
     bits: Annotated[tuple[Uint32, ...], Size(0, DEPTH_MAX)]
@@ -83,7 +83,7 @@ class StateProof(Record):
 class StateTree:
     """An immutable map from keys to values with a root hash. `set` and `delete` return a new tree.
 
-    All salts follow from `secret`.
+    All salts are derived from `secret`.
     """
 
     __slots__ = ("_root", "secret")
@@ -128,7 +128,10 @@ class StateTree:
         return StateTree(_rebuilt(path, parent, rest), self.secret)
 
     def items(self, prefix: bytes = b"", after: bytes | None = None) -> Iterator[tuple[bytes, bytes]]:
-        """Yield the entries whose key starts with a prefix, sorted by key. `after` is such a key: begin behind it."""
+        """Yield the entries whose key starts with a prefix, sorted by key.
+
+        If `after` is given, yield only the keys that sort after it. `after` must itself start with `prefix`.
+        """
         if self._root is None:
             return
         stack = [_descend(self._root, prefix, len(prefix) * _BITS)[1]] if after is None else _behind(self._root, after)
@@ -142,13 +145,16 @@ class StateTree:
                 return
 
     def shares(self, other: StateTree, prefix: bytes) -> bool:
-        """Return True if both trees certainly have the same entries under a prefix. The result False proves nothing."""
+        """Return True if both trees certainly have the same entries under a prefix.
+
+        False means only that the entries might differ.
+        """
         return self.part(prefix) is other.part(prefix)
 
     def part(self, prefix: bytes) -> object:
         """Return an object that stands for all entries under a prefix.
 
-        If two trees return the same object, they have the same entries there.
+        If two trees return the same object, they have the same entries under that prefix.
         """
         return None if self._root is None else _descend(self._root, prefix, len(prefix) * _BITS)[1]
 
@@ -174,14 +180,14 @@ def verify_state(root: bytes, key: bytes, value: bytes | None, proof: StateProof
     """Raise OpeningError unless the proof shows that a key has this value, or is absent if `value` is None."""
     if proof.leaf_key is None:
         if root != EMPTY_ROOT or proof.bits or value is not None:
-            raise OpeningError("the proof is of an empty state, but this state is not empty")
+            raise OpeningError("the proof is for an empty state, but this state is not empty")
         return
     if value is None and (proof.leaf_key == key or proof.salt != NO_SALT):
         raise OpeningError("the proof shows that a key is in the state, not that this one is absent")
     if len(proof.salt) != SALT_SIZE:
         raise OpeningError(f"the salt must have {SALT_SIZE} bytes, so that no part of it can pass for the value")
     if value is not None and (proof.leaf_key != key or proof.leaf_value_hash != value_hash(proof.salt, value)):
-        raise OpeningError("the proof is of another entry")
+        raise OpeningError("the proof is for another entry")
     _verify_path(root, key, proof)
 
 
@@ -200,7 +206,10 @@ def _verify_path(root: bytes, key: bytes, proof: StateProof) -> None:
 
 
 def tree_of(entries: Iterable[tuple[bytes, bytes]], secret: bytes = b"") -> StateTree:
-    """Return the tree with these entries. Without the chain's secret, its root is another one."""
+    """Return the tree with these entries.
+
+    Its root matches the chain's state root only if `secret` is the chain's secret.
+    """
     tree = StateTree(secret=secret)
     for key, value in entries:
         tree = tree.set(key, value)
@@ -208,7 +217,10 @@ def tree_of(entries: Iterable[tuple[bytes, bytes]], secret: bytes = b"") -> Stat
 
 
 _PLACES = tuple((bit // _BITS, 1 << 8 - bit % _BITS) for bit in range(DEPTH_MAX))
-"""For each bit: the place of its byte in the key, and its mask. A byte has nine bits. The first says that it exists."""
+"""For each bit: the index of its byte in the key, and its mask.
+
+Each byte counts as nine bits, the first of which marks the byte as present.
+"""
 
 
 def _bit(key: bytes, bit: int) -> bool:
@@ -227,7 +239,10 @@ def _first_difference(left: bytes, right: bytes) -> int:
 
 
 def _nearest(node: _Node | None, key: bytes) -> _Leaf | None:
-    """Follow a key to a leaf. Here and in `_descend`, a call of `_bit` would double the time of the ledger's reads."""
+    """Follow a key to a leaf.
+
+    `_bit` is inlined here and in `_descend`, because calling it would make ledger reads take twice as long.
+    """
     size = len(key)
     while isinstance(node, _Inner):
         place, mask = _PLACES[node.bit]
@@ -246,7 +261,7 @@ def _descend(node: _Node, key: bytes, limit: int) -> tuple[list[_Inner], _Node]:
 
 
 def _behind(root: _Node, key: bytes) -> list[_Node]:
-    """Return the nodes that together have all keys behind this one. The last node has the lowest keys."""
+    """Return the nodes that together hold all keys greater than `key`. The last node has the lowest keys."""
     leaf = _nearest(root, key)
     assert leaf is not None
     difference = _first_difference(leaf.key, key)
@@ -256,7 +271,7 @@ def _behind(root: _Node, key: bytes) -> list[_Node]:
 
 
 def _rebuilt(path: Sequence[_Inner], old: _Node, new: _Node) -> _Node:
-    """Return a copy of a path from the root in which a new node replaces the old one at its end."""
+    """Copy a path from the root, replacing the node `old` at its end with `new`. Return the new root."""
     for parent in reversed(path):
         new = _Inner(parent.bit, parent.zero, new) if parent.one is old else _Inner(parent.bit, new, parent.one)
         old = parent

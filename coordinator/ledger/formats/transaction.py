@@ -1,8 +1,8 @@
 """Transactions: signed requests to the ledger.
 
-A transaction is identified by the digest of its signed bytes, whatever the encoding of its envelope. It cannot be
-replayed: the signature covers the chain and the type, and the sequence number must be the signer's next. No block above
-`valid_until_height` may contain it.
+A transaction is identified by the digest of its signed bytes, whatever the encoding of its envelope. A transaction
+cannot be replayed: the signature covers the chain and the type, and the sequence number must be the signer's next
+unused one. No block above `valid_until_height` may contain the transaction.
 """
 
 from __future__ import annotations

@@ -5,7 +5,7 @@ The packages `escrow` and `interval` add modules with their own transactions and
 view             how transactions read and write the state
 accounts         money: accounts, escrows, minting and burning
 registry         participants, devices, keys and validators
-agreements       what several participants do together
+agreements       actions that need the consent of several participants
 invariants       checks after each block that all money adds up
 state            applies blocks
 readings         signed meter readings, in columns

@@ -1,9 +1,9 @@
 """Money: accounts, escrows, minting and burning.
 
 Amounts and balances are int64 micro-units of an asset. A change that would overflow a balance is rejected. The totals
-of minted and burned money have 128 bits, which 2^64 amounts cannot fill.
+of minted and burned money have 128 bits, so even a sum of 2^64 amounts cannot overflow them.
 
-Every function that writes either completes or raises Rejected before it writes anything. After each call, and for each
+Each function here either completes or raises Rejected before it writes anything. After each call, and for each
 asset of a chain, accounts + escrows = minted - burned. The rounding account is an ordinary account, except that its
 balance may fall below zero without limit.
 """
@@ -63,7 +63,7 @@ def transfer(view: View, asset: str, payer: str, payee: str, amount: int) -> Non
 
 
 def mint(view: View, asset: str, owner: str, amount: int) -> None:
-    """Create money for an owner, because the issuer issues it or because it was burned on another chain."""
+    """Create money for an owner, either as a new issue or to match money burned on another chain."""
     _positive(amount)
     record = asset_of(view, asset)
     received = _credited(view, owner, asset, amount)
@@ -72,7 +72,7 @@ def mint(view: View, asset: str, owner: str, amount: int) -> None:
 
 
 def burn(view: View, asset: str, owner: str, amount: int) -> None:
-    """Remove money of an owner from the chain."""
+    """Remove some of an owner's money from the chain."""
     _positive(amount)
     record = asset_of(view, asset)
     paid = _debited(view, owner, asset, amount)
@@ -107,7 +107,7 @@ def release(view: View, escrow_id: bytes, payee: str) -> Escrow:
 
 
 def burn_escrow(view: View, escrow_id: bytes) -> Escrow:
-    """Remove an escrow from the chain, because another chain credits its money."""
+    """Remove an escrow from the chain, because the money is paid out on another chain."""
     escrow = _existing(view, escrow_id)
     _count_burned(view, escrow.asset, asset_of(view, escrow.asset), escrow.amount)
     view.delete(Escrow.key(escrow_id))

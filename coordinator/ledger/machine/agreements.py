@@ -5,7 +5,7 @@ chain stores the proposal until all parties have accepted it or it expires.
 
 Key                    entry
 agreement/<id>         Proposal
-expiry/<time_ms><id>   set for each proposal, in the order in which they expire
+expiry/<time_ms><id>   a marker for each proposal; these keys sort by expiry time
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ _AGREEMENT, _EXPIRY = b"agreement/", b"expiry/"
 class Agreement(Record):
     """What the parties agree on. `kind` selects the module that carries it out.
 
-    It can be accepted until the block time `until_ms`.
+    The agreement can be accepted until the block time `until_ms`.
     """
 
     parties: Annotated[tuple[str, ...], Size(1, PARTIES_MAX)]
@@ -40,7 +40,7 @@ class Agreement(Record):
 
     @property
     def id(self) -> bytes:
-        """The hash by which the other parties accept it."""
+        """The agreement's hash, which the other parties quote to accept it."""
         return hashlib.sha256(self.encode()).digest()
 
     def check(self) -> None:
@@ -115,7 +115,8 @@ def close(view: View, agreement: Agreement) -> None:
 def drop_impossible(view: View, signer: str, wanted: bytes) -> None:
     """Forget an agreement that could not be carried out when the last party accepted it.
 
-    Otherwise this party could make all validators try it again and again, with a short transaction each time.
+    Otherwise this party could make all validators retry the agreement again and again, at the cost of just one short
+    transaction per attempt.
     """
     proposal = view.find(_AGREEMENT + wanted, Proposal)
     if proposal is not None and {*proposal.agreement.parties} - {*proposal.accepted} == {signer}:
@@ -123,7 +124,7 @@ def drop_impossible(view: View, signer: str, wanted: bytes) -> None:
 
 
 def drop_expired(view: View, time_ms: int, most: int = 1000) -> None:
-    """Delete expired proposals. `most` limits their number, so that this work does not delay the block."""
+    """Delete expired proposals. `most` limits how many are deleted, so that this work does not delay the block."""
     for key, _ in islice(view.items(_EXPIRY), most):
         expiry, wanted = key[len(_EXPIRY) :][:8], key[len(_EXPIRY) + 8 :]
         if int.from_bytes(expiry, "big") >= time_ms:

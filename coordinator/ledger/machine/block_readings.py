@@ -19,7 +19,7 @@ _COMMITMENT_MAX = 2**20
 
 
 def committed_batches(block: Block, applied: Applied) -> list[tuple[int, pb.ReadingsCommitment]]:
-    """Return a block's commitments to readings, each with the place of its transaction. Leave out rejected ones."""
+    """Return a block's commitments to readings, each with its transaction's index. Omit rejected transactions."""
     found = []
     for place, signed in enumerate(decode_payload(block.payload)):
         if signed.transaction.kind == READINGS and applied.receipts[place].code == DONE:
@@ -48,8 +48,9 @@ def check_block_readings(
 ) -> None:
     """Raise InvalidReadings unless `batches` has every batch that the block commits to, and all of them are valid.
 
-    The keys of `batches` are the places of the transactions. `pending` must have the readings of all earlier blocks.
-    This function adds the block's own readings to `pending`. After an error, do not use `pending` again.
+    The keys of `batches` are the indices of the transactions in the block. `pending` must have the readings of all
+    earlier blocks. This function adds the block's own readings to `pending`. After an error, do not use `pending`
+    again.
     """
     commitments = committed_batches(block, applied)
     if sorted(batches) != [place for place, _ in commitments]:

@@ -1,4 +1,4 @@
-"""The genesis document, which defines how a chain starts. The chain id is a hash over it (`ChainIdentity`).
+"""The genesis document, which defines how a chain starts. The chain id is derived from its hash (`ChainIdentity`).
 
 The document is JSON, so that people can read it and agree on it. Unknown keys, repeated keys, floats and values out of
 range are errors.
@@ -65,8 +65,8 @@ Section = Mapping[str, object]
 class ChainIdentity(Record):
     """The part of a genesis document that is needed to verify certificates. The chain id is the hash of this record.
 
-    `document` is the SHA-256 of the whole document. So the id commits to every byte of it, but a proof for somebody
-    who knows only the id need not show the accounts and devices in it.
+    `document` is the SHA-256 of the whole document. The chain id therefore commits to every byte of the document. Even
+    so, a proof can be checked against the id without revealing the document's accounts and devices.
     """
 
     MAGIC = b"gridaccord/chain1"
@@ -104,7 +104,7 @@ class Genesis:
 
     @property
     def secret(self) -> bytes:
-        """The secret from which salts follow. Whoever has the document knows it."""
+        """The secret from which salts are derived. Anyone who has the genesis document can compute it."""
         return hashlib.sha256(b"gridaccord/salts" + self.encoded).digest()
 
     @property
@@ -114,7 +114,7 @@ class Genesis:
 
     @property
     def validators(self) -> ValidatorSet:
-        """The validators of epoch 0. Those of epoch 1 are the same."""
+        """The validators of epoch 0. Epoch 1 has the same validators."""
         return ValidatorSet(self.chain_id, 0, self.identity.validators)
 
 
@@ -138,7 +138,7 @@ def machine_of(
 ) -> Machine:
     """Return the state machine of this chain.
 
-    It has the `known` modules that have a section in the genesis document, and those that need no section.
+    A module in `known` is included if it has a section in the genesis document, or if it needs no section.
     """
     named = _section(genesis.content, "modules")
     return Machine([module for module in known if module.genesis is None or module.name in named], scheme, versions)

@@ -3,7 +3,7 @@
 Transactions handle money, participants, devices, keys, misconduct and commitments to meter readings. Changes need a
 quorum of the validators:
 
-validators   chooses other validators
+validators   chooses a new set of validators
 version      begins the next protocol version
 participants registers participants, or replaces lost keys
 frozen       freezes a participant or releases it
@@ -39,7 +39,7 @@ _M = TypeVar("_M", bound=Message)
 
 @dataclass(frozen=True, slots=True)
 class Pending(Record):
-    """Event: a quorum has chosen other validators, or another protocol `version`. They apply from `epoch` on."""
+    """Event: a quorum has chosen new validators or a new protocol `version`. The change takes effect in `epoch`."""
 
     epoch: Height
     version: Uint32 = 0
@@ -85,13 +85,14 @@ def _register_participant(context: Context, content: bytes) -> None:
     if not is_validator and message.participant != registry.pseudonym(message.public_key):
         name = registry.pseudonym(message.public_key)
         raise Rejected("not_validator", f"only validators choose names; register this key as {name}")
-    # Money from other regions can wait for a pseudonym, so not even a validator may take its name.
+    # An unregistered pseudonym may already hold money from other regions, so even a validator must not assign it
+    # to a different key.
     if registry.is_pseudonym(message.participant) and message.participant != registry.pseudonym(message.public_key):
         raise Rejected("bad_name", f"{message.participant[:60]} is the pseudonym of another key; choose another name")
     _check_participant_key(context, message.participant, message.public_key, message.possession)
     registry.add_participant(context.view, message.participant, message.public_key)
     if not is_validator:
-        # Otherwise somebody could get any number of allowances by registering many keys.
+        # Otherwise somebody could get an unlimited byte allowance by registering many keys.
         registry.use_up_allowance(context.view, message.participant, context.block.height)
 
 

@@ -29,7 +29,10 @@ def check_books(tree: StateTree) -> None:
 
 
 def check_changes(before: StateTree, after: StateTree, touched: Sequence[bytes]) -> None:
-    """Raise BooksBroken if a block's changes do not add up or exceed a limit. `touched` has the keys that it wrote."""
+    """Raise BooksBroken if a block's changes do not add up or exceed a limit.
+
+    `touched` lists the keys that the block wrote.
+    """
     sums: dict[str, int] = {}
     for key in dict.fromkeys(touched):
         if not key.startswith(_BOOKED):

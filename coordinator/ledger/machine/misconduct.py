@@ -1,18 +1,18 @@
 """Handles evidence of misconduct: verifies it, records it once, and removes the validator from the committee.
 
-A committee is the validators of an epoch. The content of a transaction `evidence` is an encoded
+A committee is the set of validators of an epoch. The content of an `evidence` transaction is an encoded
 `consensus.evidence.Evidence`: two votes of one validator in one view. An honest validator never signs both of them. Any
-participant may submit evidence, because the votes themselves are the proof. It counts against the participant whose
-key signed the votes, even if the key has been replaced since. Votes of the current and the previous epoch count; the
-chain does not keep the keys of earlier epochs.
+participant may submit evidence, because the votes themselves are the proof. The evidence counts against the participant
+whose key signed the votes, even if the key has been replaced since. Only votes from the current or previous epoch are
+accepted as evidence; the chain does not keep the keys of earlier epochs.
 
 Evidence that is submitted in epoch e removes the validator from the committee of epoch e + 2, because the committee of
-e + 1 is already fixed. A committee of `REMAINING_MIN` validators stays as it is, because a smaller one tolerates no
-fault. A quorum can still choose another committee, with or without the validator.
+e + 1 is already fixed. A committee of `REMAINING_MIN` validators stays as it is, because a smaller committee could not
+tolerate any faulty validator. A quorum can still choose another committee, with or without the validator.
 
 The participant is not frozen: it can still send transactions, which every node checks like all others. The cause of
-the misconduct is often a stolen key, or a node that ran twice. The participant must therefore be able to replace its
-key, and to settle its payments.
+the misconduct is often a stolen key, or two copies of a node running at once. The participant must therefore be able to
+replace its key, and to settle its payments.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ EVIDENCE = "evidence"
 COUNTER = "misconduct"
 EVENT = "misconduct"
 REMAINING_MIN = 4
-"""The fewest validators that tolerate a faulty one."""
+"""The size of the smallest committee that tolerates one faulty validator."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,7 +57,7 @@ class Offence(Record):
 
 @dataclass(frozen=True, slots=True)
 class Conviction(Record):
-    """Event: a participant was convicted. `excluded` is true if it will lose its seat two epochs later."""
+    """Event: a participant was convicted. `excluded` is true if the participant will lose its seat two epochs later."""
 
     participant: str
     offence: Hash
@@ -69,11 +69,11 @@ def convict(context: Context, content: bytes) -> None:
     evidence = decode_evidence(content)
     block = context.block
     if evidence.chain_id != block.chain_id:
-        raise Rejected("bad_evidence", "the evidence is of another chain")
+        raise Rejected("bad_evidence", "the evidence is from another chain")
     seated = committee_of(context.view, block.epoch, evidence.epoch)
     if seated is None:
         raise Rejected(
-            "expired", f"the evidence is of epoch {evidence.epoch}; only epoch {block.epoch} and the one before count"
+            "expired", f"the evidence is from epoch {evidence.epoch}; only epoch {block.epoch} and the one before count"
         )
     try:
         validators = ValidatorSet(block.chain_id, evidence.epoch, seated.public_keys)
@@ -101,7 +101,7 @@ def committee_of(view: View, now: int, epoch: int) -> Committee | None:
 
 
 def accused_by(view: View, now: int, evidence: Evidence) -> str | None:
-    """Return the participant that evidence accuses, or None if its epoch is too old. The evidence is not verified."""
+    """Return the accused participant, or None if the evidence is too old. This does not verify the evidence."""
     seated = committee_of(view, now, evidence.epoch)
     return seated.names[evidence.signer] if seated is not None and evidence.signer < len(seated.names) else None
 

@@ -7,10 +7,10 @@ reading can therefore be shown without the others, and nobody can guess readings
 
 Readings are never changed. A correction is another reading of the same interval, with the next version number. A
 reading is refused if
-  * the signature is not that of the device
+  * the device did not sign it
   * the register decreases, or has a value that broken meters send
   * the clock does not advance, or is wrong
-  * the interval was delivered before, overlaps another one, or is too old
+  * the interval already has a reading, overlaps another interval, or is too old
 """
 
 from __future__ import annotations
@@ -78,7 +78,7 @@ class Reading:
 
 @dataclass(frozen=True, slots=True)
 class Column(Record):
-    """Readings of one device for consecutive intervals, all with the same version. The first delivery has version 0."""
+    """Readings of one device for consecutive intervals, all with the same version. Original readings have version 0."""
 
     device: str
     start_s: Int64
@@ -145,7 +145,7 @@ class MeterBatch:
 
     @property
     def commitment(self) -> pb.ReadingsCommitment:
-        """The commitment to the batch that a transaction puts on the chain."""
+        """The batch's commitment, which a transaction puts on the chain."""
         columns = [signed.column for signed in self.columns]
         return pb.ReadingsCommitment(
             root=MerkleTree([leaf_hash(leaf) for leaf in self.leaves()]).root,
@@ -175,7 +175,7 @@ READING_LIMITS = tuple(limit.name for limit in fields(ReadingRules))
 
 
 def reading_rules(view: View) -> ReadingRules:
-    """Return the limits of this chain. A limit that is not among its parameters has the default value."""
+    """Return the limits of this chain. Any limit that the chain's parameters do not set has its default value."""
     names = READING_LIMITS
     given = {name: parameter(view, name) for name in names}
     try:
@@ -191,15 +191,15 @@ class ReadingIndex(Protocol):
     """An index of known readings, with the latest version of each interval."""
 
     def before(self, device: str, start_s: int) -> Reading | None:
-        """Return the last reading of a device whose interval starts before `start_s`, or None."""
+        """Return a device's last reading whose interval starts before `start_s`, or None."""
         ...
 
     def between(self, device: str, start_s: int, end_s: int) -> Sequence[Reading]:
-        """Return the readings of a device whose interval starts in [start_s, end_s), in order."""
+        """Return a device's readings whose intervals start in [start_s, end_s), in order."""
         ...
 
     def after(self, device: str, start_s: int) -> Reading | None:
-        """Return the first reading of a device whose interval starts at `start_s` or later, or None."""
+        """Return a device's first reading whose interval starts at `start_s` or later, or None."""
         ...
 
 
@@ -235,7 +235,7 @@ def check_signature(signed: SignedColumn, public_key: bytes | None, chain_id: by
 
 
 def check_times(column: Column, rules: ReadingRules, now_s: int) -> None:
-    """Raise InvalidReadings if the times of a column do not fit a block with the time `now_s`."""
+    """Raise InvalidReadings if the times of a column are not acceptable in a block with the time `now_s`."""
     where = f"{column.device}, interval at {column.start_s} s"
     if not 0 < column.duration_s <= _DURATION_MAX_S or column.start_s % column.duration_s:
         raise InvalidReadings(
@@ -254,7 +254,7 @@ def check_column(column: Column, index: ReadingIndex, rules: ReadingRules, now_s
     _check_versions(column, index.between(column.device, column.start_s, column.end_s), where)
     before, after = index.before(column.device, column.start_s), index.after(column.device, column.end_s)
     if before is not None and before.end_s < now_s - rules.late_limit_s:
-        before = None  # Some nodes have already deleted this reading, and all nodes must come to the same verdict.
+        before = None  # Some nodes may have deleted this reading, so all must ignore it to reach the same verdict.
     _check_series([reading for reading in (before, *column.readings(), after) if reading], rules)
 
 
@@ -318,7 +318,7 @@ class PendingReadings:
         starts[within] = sorted(added | dict.fromkeys(starts[within]))
 
     def before(self, device: str, start_s: int) -> Reading | None:
-        """Return the last reading of a device whose interval starts before `start_s`, or None."""
+        """Return a device's last reading whose interval starts before `start_s`, or None."""
         starts = self._starts.get(device, [])
         place = bisect_left(starts, start_s)
         stored = self._stored.before(device, start_s)
@@ -327,7 +327,7 @@ class PendingReadings:
         return self._added[device][starts[place - 1]]
 
     def between(self, device: str, start_s: int, end_s: int) -> Sequence[Reading]:
-        """Return the readings of a device whose interval starts in [start_s, end_s), in order."""
+        """Return a device's readings whose intervals start in [start_s, end_s), in order."""
         merged = {reading.start_s: reading for reading in self._stored.between(device, start_s, end_s)}
         starts = self._starts.get(device, [])
         for start in starts[bisect_left(starts, start_s) : bisect_left(starts, end_s)]:
@@ -335,7 +335,7 @@ class PendingReadings:
         return [merged[start] for start in sorted(merged)]
 
     def after(self, device: str, start_s: int) -> Reading | None:
-        """Return the first reading of a device whose interval starts at `start_s` or later, or None."""
+        """Return a device's first reading whose interval starts at `start_s` or later, or None."""
         starts = self._starts.get(device, [])
         place = bisect_left(starts, start_s)
         stored = self._stored.after(device, start_s)
@@ -375,14 +375,14 @@ def check_columns(
     chain_id: bytes,
     scheme: Scheme,
 ) -> None:
-    """Check a batch like `check_batch`, but not its commitment, because computing the root takes long."""
+    """Check a batch like `check_batch`, but skip the commitment, because computing the root is slow."""
     for signed in batch.columns:
         check_signature(signed, device_key(signed.column.device), chain_id, scheme)
     check_places(batch, pending, rules, now_s)
 
 
 def check_places(batch: MeterBatch, pending: PendingReadings, rules: ReadingRules, now_s: int) -> None:
-    """Check a batch like `check_columns`, but not its signatures."""
+    """Check a batch like `check_columns`, but skip the signatures."""
     for signed in batch.columns:
         check_column(signed.column, pending, rules, now_s)
         pending.add(signed.column)

@@ -1,8 +1,8 @@
 """The registry: participants, devices, keys, validators, the protocol version, and counters per participant.
 
-A committee is the validators of an epoch. It changes with one full epoch of notice: a committee that a quorum chooses
-in epoch e votes from epoch e + 2 on, because the headers of epoch e already commit to the committee of e + 1. The same
-notice applies to a validator's new key and to a new protocol version.
+A committee is the set of validators of an epoch. It changes with one full epoch of notice: a committee that a quorum
+chooses in epoch e votes from epoch e + 2 on, because the headers of epoch e already commit to the committee of e + 1.
+The same notice applies to a validator's new key and to a new protocol version.
 """
 
 from __future__ import annotations
@@ -32,9 +32,9 @@ from coordinator.ledger.machine.view import View
 
 PREVIOUS, CURRENT, NEXT, PENDING = "previous", "current", "next", "pending"
 BYTES_AT_ONCE, BYTES_PER_BLOCK = 16 * 2**20, 64 * 2**10
-"""Bytes of transactions that each participant can send at once, and those that it gets back with each block."""
+"""Each participant's allowance of transaction bytes: its maximum, and the amount by which each block refills it."""
 VALIDATORS = "validators"
-"""Kind of the change that chooses other validators."""
+"""The kind of change that chooses a new set of validators."""
 _SIGNALS = b"signal/"
 _SUCCESSOR, _FORMER, _FORMER_MAX = b"successor/", b"former/", 64
 _SIGNAL_MS = 30 * 86_400_000
@@ -56,7 +56,7 @@ def has_small_order(public_key: bytes) -> bool:
 
 
 def pseudonym(public_key: bytes) -> str:
-    """Return the name that anybody may register for this key: it says nothing about its holder."""
+    """Return the name that anybody may register for this key. The name reveals nothing about the key's holder."""
     return f"key-{hashlib.sha256(public_key).hexdigest()[:40]}"
 
 
@@ -66,13 +66,13 @@ def is_pseudonym(name: str) -> bool:
 
 
 def present_name(view: View, name: str) -> str:
-    """Return the name that pays and is paid for a participant: its own, or its latest pseudonym."""
+    """Return the name under which a participant pays and is paid: its own name, or its latest pseudonym."""
     found = view.get(_SUCCESSOR + name.encode()) if is_pseudonym(name) else None
     return name if found is None else found.decode()
 
 
 def set_successor(view: View, old: str, new: str) -> None:
-    """Let a new pseudonym stand for an old one, and for all pseudonyms before that one."""
+    """Make the pseudonym `new` the successor of `old` and of all pseudonyms that `old` replaced."""
     former = [*(view.get(_FORMER + old.encode()) or b"").split(), old.encode()]
     is_used = view.get(_FORMER + new.encode()) or any(present_name(view, name) != name for name in (old, new))
     if old == new or is_used or not (is_pseudonym(old) and is_pseudonym(new)):
@@ -133,7 +133,7 @@ def add_participant(view: View, name: str, public_key: bytes) -> None:
 
 
 def use_up_allowance(view: View, name: str, height: int) -> None:
-    """Let a participant begin without an allowance of bytes. It grows from this block on."""
+    """Set a new participant's byte allowance to zero. The allowance refills with each later block."""
     participant = participant_of(view, name)
     assert participant is not None, "it was registered"
     view.put(Participant.key(name), replace(participant, used_bytes=BYTES_AT_ONCE, used_height=height).encode())
@@ -150,7 +150,7 @@ def add_device(view: View, name: str, owner: str, account: str, public_key: byte
 
 
 def rotate_key(view: View, name: str, public_key: bytes) -> None:
-    """Replace a participant's key. A validator votes with the new key from the epoch after next on."""
+    """Replace a participant's key. A validator votes with the new key starting two epochs from now."""
     participant = participant_of(view, name)
     assert participant is not None, "only a registered participant signs"
     _take_key(view, public_key, KeyHolder(name, is_device=False))
@@ -173,7 +173,7 @@ def rotate_device_key(view: View, name: str, public_key: bytes) -> None:
 
 
 def check_possession(public_key: bytes, chain_id: bytes, claim: KeyClaim, signature: bytes, scheme: Scheme) -> None:
-    """Raise Rejected unless the new key has signed `claim`, the statement of whom the key is for."""
+    """Raise Rejected unless the new key has signed `claim`, which states who the key belongs to."""
     checked_name(claim.name)
     if len(public_key) != KEY_SIZE or not possesses(public_key, chain_id, claim, signature, scheme):
         by = f" by {claim.registrar}" if claim.registrar else ""
@@ -196,7 +196,7 @@ def reputation(view: View, participant: str, counter: str) -> int:
 
 
 def count(view: View, participant: str, counter: str, by: int = 1) -> None:
-    """Increase a participant's counter. It stops at the largest int64."""
+    """Increase a participant's counter. The counter is capped at the largest int64."""
     assert by >= 0, "counters only grow"
     total = min(reputation(view, participant, counter) + by, INT64_MAX)
     if total:
@@ -204,7 +204,7 @@ def count(view: View, participant: str, counter: str, by: int = 1) -> None:
 
 
 def choose_validators(view: View, names: tuple[str, ...]) -> None:
-    """Make these participants the validators from the epoch after next on."""
+    """Make these participants the validators starting two epochs from now."""
     if not 1 <= len(names) <= MAX_VALIDATORS or len(dict.fromkeys(names)) != len(names):
         raise Rejected("bad_validators", f"{len(names)} names; give 1 to {MAX_VALIDATORS} validators, each once")
     members = []
@@ -217,7 +217,7 @@ def choose_validators(view: View, names: tuple[str, ...]) -> None:
 
 
 def choose_version(view: View, version: int) -> None:
-    """Use the next protocol version from the epoch after next on."""
+    """Use the next protocol version starting two epochs from now."""
     known = protocol(view)
     if version != known.pending_version + 1 or version >= 1 << 16:
         raise Rejected("bad_version", f"version {version} cannot follow; the next one is {known.pending_version + 1}")
@@ -227,8 +227,9 @@ def choose_version(view: View, version: int) -> None:
 def exclude_validator(view: View, name: str, remaining_min: int) -> bool:
     """Remove a validator from the committee of the epoch after next.
 
-    Return False if it is not a member there, or if fewer than `remaining_min` validators would remain. Signals for
-    other committees are deleted too, because these committees may include the validator. Validators can signal again.
+    Return False if the validator is not on that committee, or if fewer than `remaining_min` validators would remain.
+    On removal, pending signals for a new committee are deleted too, because that committee might include the validator.
+    Validators can signal again.
     """
     pending = committee(view, PENDING)
     if name not in pending.names or len(pending.members) <= remaining_min:
@@ -249,11 +250,11 @@ def end_epoch(view: View) -> None:
 
 
 def signal(view: View, signer: str, kind: str, change: bytes, time_ms: int) -> bool:
-    """Store the digest of a change that a validator wants. If a quorum wants it, delete its signals and return True.
+    """Record a validator's signal for a change. Once a quorum agrees, clear all signals of this kind and return True.
 
-    A validator's new signal replaces its last one of the same kind, and each counts for 30 days. If the change was made
-    without the validator, its next signal for it is late and does not count. Otherwise late signals would add up, and
-    make the change again.
+    A validator's new signal replaces its previous signal of the same kind. Each signal is valid for 30 days. If a
+    change is made before a validator has signalled it, that validator's late signal is ignored. Otherwise late signals
+    could add up to a quorum and trigger the change a second time.
     """
     current = committee(view, CURRENT)
     if signer not in current.names:
@@ -276,14 +277,14 @@ def signal(view: View, signer: str, kind: str, change: bytes, time_ms: int) -> b
 
 @dataclass(frozen=True, slots=True)
 class _Signal(Record):
-    """A validator's wish for a change. `is_made` means that the change was made without it."""
+    """A validator's request for a change. `is_made` means that the change was made before this validator signalled."""
 
     change: Hash
     time_ms: Height
     is_made: bool = False
 
     def counts(self, change: bytes, now_ms: int) -> bool:
-        """Return whether it is for this change, and not too old."""
+        """Return whether the signal is a pending request for this change and has not expired."""
         return self.change == change and not self.is_made and now_ms - self.time_ms <= _SIGNAL_MS
 
 

@@ -1,14 +1,14 @@
 """The state machine: block application as a pure function (state, block) -> (state, receipts).
 
-A `Machine` consists of modules. Each module has a handler for each of its kinds of transactions. It may add an
-end-of-block rule, first records at genesis, and a check of its own entries. These entries are in the common state tree,
-under the module's name. `handlers.py` has the core module; the packages `escrow` and `interval` add others.
+A `Machine` consists of modules. Each module has a handler for each of its kinds of transactions. A module may also add
+an end-of-block rule, initial records at genesis, and a check of its own entries. These entries are in the common state
+tree, under the module's name. `handlers.py` has the core module; the packages `escrow` and `interval` add others.
 
 A transaction makes the whole block invalid if its signature or sequence number is wrong, if it has expired, or if its
 signer is unknown, frozen (blocked by a quorum) or has sent too many bytes. The proposer can check all of this, and must
 leave such a transaction out. A transaction that cannot be carried out (`Rejected`) uses up its sequence number and
-changes nothing else, and its receipt says why. Only an agreement that its last party cannot accept is forgotten. Any
-other exception is a bug and stops the chain.
+changes nothing else, and its receipt says why. There is one special case: if the last party's `accept` is rejected, the
+proposed agreement is deleted. Any unexpected exception is a bug and stops the chain.
 """
 
 from __future__ import annotations
@@ -51,14 +51,17 @@ EPOCH_LENGTH = "epoch_length"
 
 MALFORMED = "malformed"
 LISTENER_FAILED = "listener_failed"
-"""Kind of the event that reports a failed listener. Its payload is the module's name and the reason."""
+"""The kind of event that reports a failed listener. Its payload is the module's name and the reason."""
 PROPOSE, ACCEPT = "propose", "accept"
-"""Kinds of the transactions with which participants make an `Agreement`."""
+"""The kinds of transactions with which participants make an `Agreement`."""
 SIGNAL = "signal"
-"""Kind of the transaction with which a validator signals (votes for) a `Change`."""
+"""The kind of transaction with which a validator signals (votes for) a `Change`."""
 
 AGREEMENTS_MAX = 4
-"""The most transactions about agreements that a node puts into a block. One can take half a second: 64 formulas."""
+"""The maximum number of agreement transactions that a node puts into a block.
+
+The limit is low because one agreement with 64 formulas can take half a second to execute.
+"""
 
 Handler = Callable[[Context, bytes], None]
 EndOfBlock = Callable[[Context], None]
@@ -82,9 +85,9 @@ class Module:
     `listeners` receive the payloads of other modules' events, by kind, right after the transaction or end-of-block rule
     that emitted them. If a listener raises Rejected, only its own writes are undone.
     `changes` are the handlers of each kind of `Change` that a quorum can signal. Their `signer` is `QUORUM`.
-    `agreements` are the handlers of each kind of `Agreement` that all its `parties` have accepted.
+    `agreements` are the handlers for each kind of `Agreement`. They take effect once all `parties` have accepted.
     `end_of_block` runs after the transactions of each block, in the order of the modules. It must not raise.
-    `genesis` writes the first records, from the section of the genesis document with the module's name.
+    `genesis` writes the initial records, using the module's section of the genesis document.
     `check` raises BooksBroken if the module's own entries contradict each other.
     """
 
@@ -99,7 +102,7 @@ class Module:
 
     @property
     def prefix(self) -> bytes:
-        """The prefix of the keys of the module's entries."""
+        """The key prefix of the module's entries."""
         return self.name.encode() + b"/"
 
 
@@ -152,7 +155,7 @@ class _Outcome:
 
 
 class Machine:
-    """The modules of a chain, and the protocol versions that they support. It has no state."""
+    """The modules of a chain, and the protocol versions that they support. A machine holds no state."""
 
     def __init__(
         self, modules: Sequence[Module], scheme: Scheme, versions: tuple[int, ...] = SUPPORTED_VERSIONS
@@ -218,7 +221,11 @@ class Machine:
         self._admit(View(state.tree), self._context(state, state.header.time_ms + 1), signed)
 
     def check_modules(self, tree: StateTree, before: StateTree | None = None) -> None:
-        """Raise BooksBroken if the entries of a module contradict each other. The state `before` has passed this."""
+        """Raise BooksBroken if the entries of a module contradict each other.
+
+        `before` is an earlier state that passed this check. Modules whose entries have not changed since then are
+        skipped.
+        """
         for module in self.modules:
             if module.check is not None and (before is None or not tree.shares(before, module.prefix)):
                 module.check(View(tree))
@@ -288,7 +295,10 @@ class Machine:
         return _Outcome(view.tree, tuple(included), tuple(receipts), view.touched)
 
     def _admit(self, view: View, block: BlockContext, signed: SignedTransaction) -> None:
-        """Check that the block may contain the transaction. Use up its sequence number and its bytes."""
+        """Check that the block may contain the transaction.
+
+        Use up the transaction's sequence number, and charge its size to the signer's byte allowance.
+        """
         transaction = signed.transaction
         participant = participant_of(view, transaction.signer)
         if participant is None:
@@ -311,7 +321,7 @@ class Machine:
         left = allowance(participant, block.height) - len(signed.encoded)
         if left < 0:
             reason = (
-                f"{transaction.signer} has sent {BYTES_AT_ONCE:,} bytes; wait for the next blocks, which allow more"
+                f"{transaction.signer} has sent {BYTES_AT_ONCE:,} bytes; wait until new blocks refill its allowance"
             )
             raise InvalidTransaction(reason)
         sequence = participant.next_sequence + 1
@@ -343,7 +353,7 @@ class Machine:
     def _signal(self, view: View, block: BlockContext, signer: str, content: bytes) -> Sequence[Event]:
         """Store a validator's signal, and make the change if a quorum wants it.
 
-        Each signal tries the change out, so that validators learn at once if the change is not possible.
+        Each signal triggers a dry run of the change, so that validators learn at once if the change is not possible.
         """
         change = Change.decode(content)
         found = _find(self._changes, change.kind, "changes")
@@ -353,7 +363,7 @@ class Machine:
     def _agree(self, view: View, block: BlockContext, proposal: Proposal) -> Sequence[Event]:
         """Carry out an agreement if all its parties have accepted it.
 
-        The proposal tries it out, so that the first party learns at once if it is not possible.
+        Proposing an agreement triggers a dry run, so that the proposer learns at once if the agreement is not possible.
         """
         agreement = proposal.agreement
         is_agreed = len(proposal.accepted) == len(agreement.parties)
@@ -365,7 +375,10 @@ class Machine:
         return _call(found, view, block, "", agreement.content, agreement.parties, is_trial=not is_agreed)
 
     def _notify(self, view: View, block: BlockContext, events: Sequence[Event]) -> list[Event]:
-        """Pass events to the modules' listeners. Return the events that these emit, which no listener receives."""
+        """Pass events to the modules' listeners.
+
+        Return the events that the listeners emit. Those new events are not passed to any listener.
+        """
         emitted = []
         for event in events:
             for module in self._listeners.get(event.kind, ()):
@@ -422,7 +435,10 @@ def _call(
     parties: tuple[str, ...] = (),
     is_trial: bool = False,
 ) -> Sequence[Event]:
-    """Call a handler, and return the events that it emits. A trial only finds out whether the handler refuses."""
+    """Call a handler, and return the events that it emits.
+
+    With `is_trial`, the call is a dry run: the handler may raise, but its writes and events are discarded.
+    """
     module, handler = found
     context, before = Context(view, block, Records(view, module.prefix), signer, parties), view.tree
     handler(context, content)

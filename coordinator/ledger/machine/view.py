@@ -23,7 +23,10 @@ def _decoded(kind: type[_R], data: bytes) -> _R:
 
 
 class View:
-    """Reads and writes a state. `tree` is its current version. To undo writes, set `tree` to an earlier version."""
+    """Reads and writes a state.
+
+    `tree` is the state's current version. To undo writes, set `tree` to an earlier version.
+    """
 
     def __init__(self, tree: StateTree) -> None:
         self.tree = tree
@@ -49,7 +52,7 @@ class View:
     def items(self, prefix: bytes, after: bytes | None = None) -> Iterator[tuple[bytes, bytes]]:
         """Yield the entries whose keys start with `prefix`, sorted. Writes after the call do not change the result.
 
-        `after` is such a key: begin behind it.
+        If `after` is given, yield only the keys that sort after it. `after` must itself start with `prefix`.
         """
         return self.tree.items(prefix, after)
 
@@ -87,7 +90,7 @@ class Records:
     def items(self, prefix: bytes = b"", after: bytes | None = None) -> Iterator[tuple[bytes, bytes]]:
         """Yield the entries whose keys start with `prefix`, sorted. Writes after the call do not change the result.
 
-        `after` is such a key: begin behind it.
+        If `after` is given, yield only the keys that sort after it. `after` must itself start with `prefix`.
         """
         skip, start = len(self.prefix), None if after is None else self.prefix + after
         return ((key[skip:], value) for key, value in self.view.items(self.prefix + prefix, start))
@@ -109,7 +112,7 @@ class BlockContext:
 class Context:
     """The state, block and events that a handler or rule works with.
 
-    `signer` is empty outside of transactions. `parties` are those of the agreement that is carried out.
+    `signer` is empty outside of transactions. If an agreement is being carried out, `parties` lists its parties.
     """
 
     view: View
@@ -120,7 +123,7 @@ class Context:
     events: list[Event] = field(default_factory=list)
 
     def emit(self, kind: str, payload: bytes) -> None:
-        """Add an event to the receipt. Anyone can prove it to another chain (`verification/proofs.py`)."""
+        """Add an event to the receipt. Anyone can prove the event to another chain (`verification/proofs.py`)."""
         if len(self.events) >= EVENTS_MAX or len(payload) > EVENT_PAYLOAD_MAX:
             limits = f"at most {EVENTS_MAX} events of {EVENT_PAYLOAD_MAX} bytes each"
             raise Rejected("too_long", f"event {kind} does not fit: a receipt has {limits}")
@@ -128,12 +131,12 @@ class Context:
 
 
 class _NoScheme:
-    """Accepts no signature. Code that only reads a state does not verify any."""
+    """Accepts no signature. Code that only reads a state never needs to verify signatures."""
 
     def verify(self, public_key: bytes, message: bytes, signature: bytes) -> bool:
         return False
 
 
 def reading_context(view: View) -> Context:
-    """Return a context with which the functions of handlers can read a state outside of a block."""
+    """Return a context that lets functions written for handlers read a state outside of a block."""
     return Context(view, BlockContext(b"", 0, 0, 0, 0, _NoScheme()), Records(view, b""))

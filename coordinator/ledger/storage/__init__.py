@@ -1,4 +1,4 @@
-"""The files of a node. They survive a crash at any moment, and reading them reports any damage.
+"""The files of a node. They survive a crash at any moment, and any damage is reported when they are read.
 
 files          small files that are replaced whole
 keys           private keys

@@ -1,7 +1,8 @@
 """The SQLite file of a ledger: its schema, its settings, and its errors.
 
 The file uses WAL with synchronous=FULL, so a finished commit survives a power failure. After an interrupted commit, the
-file has all of its changes or none. A node has one such file for each of its chains. Any SQL tool can read it.
+file contains either all of the commit's changes or none. A node has one such file for each of its chains. Any SQL tool
+can read it.
 """
 
 from __future__ import annotations
@@ -118,7 +119,7 @@ def _demand(connection: sqlite3.Connection, path: Path, setting: str, value: str
 
 @contextmanager
 def transaction(connection: sqlite3.Connection) -> Iterator[None]:
-    """Run an SQL transaction: all or nothing, durable on return."""
+    """Run an atomic SQL transaction, which is durable once the `with` block ends."""
     connection.execute("BEGIN IMMEDIATE")
     try:
         yield
@@ -157,7 +158,10 @@ def translate_errors(path: Path) -> Iterator[None]:
 
 
 def integrity_problems(connection: sqlite3.Connection) -> list[str]:
-    """Return the problems of the file. SQLite's own check runs only if the tables are defined correctly."""
+    """Return the integrity problems found in the file.
+
+    SQLite's own check runs only if the tables are defined correctly.
+    """
     try:
         found = dict(connection.execute("SELECT name, sql FROM sqlite_schema WHERE sql IS NOT NULL"))
         if found != _schema():

@@ -31,7 +31,7 @@ class ClosableFile(ABC):
 
 
 def create_private(path: Path, data: bytes) -> None:
-    """Create a file with mode 0600. After a crash it is there completely or not at all. Raises FileExistsError."""
+    """Create a file with mode 0600. After a crash, the file is either complete or absent. Raises FileExistsError."""
     os.close(write_replacement(path, data))
     try:
         os.link(_beside(path), path)
@@ -41,9 +41,9 @@ def create_private(path: Path, data: bytes) -> None:
 
 
 def write_replacement(path: Path, data: bytes) -> int:
-    """Write a file's new content to a second file, and return its open file descriptor.
+    """Write a file's new content to a temporary file, and return that file's open descriptor.
 
-    `install_replacement` then puts it in place of the first one.
+    `install_replacement` then replaces the original with the temporary file.
     """
     handle = os.open(_beside(path), os.O_CREAT | os.O_TRUNC | os.O_RDWR, 0o600)
     try:

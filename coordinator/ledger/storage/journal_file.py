@@ -63,7 +63,7 @@ class JournalContent:
 
 
 class JournalFile(ClosableFile):
-    """An open journal of one key on one chain. The lock of the sign guard keeps other processes away."""
+    """An open journal of one key on one chain. The sign guard's lock keeps other processes from using it."""
 
     def __init__(self, path: Path, chain_id: bytes, public_key: bytes) -> None:
         """Open a journal and read its records into `found`. Raises JournalCorrupt."""
@@ -98,7 +98,7 @@ class JournalFile(ClosableFile):
         return self._records > self._long_records or self._size > self._long_bytes
 
     def append(self, records: Sequence[bytes], payloads: Mapping[bytes, bytes] = MappingProxyType({})) -> None:
-        """Write consensus records in order, and payloads by digest: all or nothing, durable on return.
+        """Write consensus records and payloads (keyed by digest) atomically. They are durable when this returns.
 
         Raises StoreFull or StoreError. After such an error, nobody knows how much of the data is on the disk. All later
         appends therefore fail until the journal is opened again.
@@ -130,7 +130,7 @@ class JournalFile(ClosableFile):
         self.drop([digest for digest in self._payloads if digest not in digests])
 
     def rewrite(self, records: Sequence[bytes]) -> None:
-        """Replace all records by these, completely or not at all. Payloads stay. Raises StoreFull or StoreError."""
+        """Atomically replace all records with these, keeping the payloads. Raises StoreFull or StoreError."""
         payloads = {digest: os.pread(self._file, size, place) for digest, (place, size) in self._payloads.items()}
         frame, places = _frame(self._sequence, records, payloads)
         with _translated(self._path):
@@ -198,7 +198,7 @@ def _head(chain_id: bytes, public_key: bytes, sequence: int) -> bytes:
 def _frame(
     sequence: int, records: Sequence[bytes], payloads: Mapping[bytes, bytes]
 ) -> tuple[bytes, dict[bytes, tuple[int, int]]]:
-    """Return an encoded frame, and the place of each payload in it. Payloads come first: records may depend on them."""
+    """Return an encoded frame, and each payload's position in it. Payloads come first: records may depend on them."""
     parts: list[bytes] = []
     places: dict[bytes, tuple[int, int]] = {}
     size = _FRAME_HEAD_SIZE
@@ -215,7 +215,7 @@ def _frame(
 
 
 def _frame_length(data: bytes, place: int, sequence: int) -> int | None:
-    """Return the length of the body of the frame at `place`, or None if no frame with this number begins there."""
+    """Return the body length of the frame at `place`, or None if no frame with this number begins there."""
     head = data[place : place + _FRAME.size]
     if data[place + _FRAME.size : place + _FRAME_HEAD_SIZE] != checksum(head):
         return None
@@ -250,7 +250,7 @@ def _is_torn(data: bytes, place: int, sequence: int) -> bool:
 
 
 def _entries(body: bytes) -> tuple[list[bytes], dict[bytes, tuple[int, int]]]:
-    """Return the records of a frame's body, and the place of each payload in it."""
+    """Return the records of a frame's body, and each payload's position in it."""
     records: list[bytes] = []
     places: dict[bytes, tuple[int, int]] = {}
     at = 0

@@ -56,7 +56,7 @@ class StoredReadings:
         return dict(self._connection.execute(_ENDING, (json.dumps(list(devices)), at_s)))
 
     def add(self, height: int, place: int, batch: MeterBatch) -> None:
-        """Store the batch of a transaction, given its block and its place there.
+        """Store a transaction's batch, given the block's height and the transaction's index in the block.
 
         Raises InvalidReadings if a reading is stored already.
         """
@@ -77,7 +77,7 @@ class StoredReadings:
             raise InvalidReadings(f"height {height}: a reading of transaction {place} is stored already") from None
 
     def place_of(self, reading: Reading) -> tuple[int, int, int]:
-        """Return the block of a stored reading, its transaction there, and the reading's leaf in the batch."""
+        """Locate a stored reading: return the block's height, the transaction's index, and the leaf's index."""
         query = "SELECT height, place, leaf FROM readings WHERE device = ? AND start_s = ? AND version = ?"
         found = self._connection.execute(query, (reading.device, reading.start_s, reading.version)).fetchone()
         return int(found[0]), int(found[1]), int(found[2])

@@ -1,21 +1,21 @@
-"""The last protection against conflicting votes (equivocation): a small file with the votes that a key has signed.
+"""The last line of defence against conflicting votes (equivocation): a small file with the votes that a key has signed.
 
 The guard does not depend on the journal. Even if the journal is lost, wrong or restored from a backup, the guard
 refuses every vote that conflicts with an earlier one. A key votes to notarize a block (accept it), to finalize it, or
 to nullify a view (continue without its block). Within one view, these votes conflict: two votes of one kind for
 different blocks, finalize together with nullify, and notarize after nullify. Nullify after notarize is allowed.
 
-The guard also has a floor, which is a view. It refuses every vote in this view or an earlier one. The floor rises with
-each final block, and the guard forgets the votes up to it.
+The guard also has a floor, which is a view. Votes in that view or an earlier one are refused. The floor rises with
+each final block, and the guard forgets the votes at or below the floor.
 
 Each vote is written to the guard and to the journal before it is sent. At that moment only the journal is forced to the
-disk (fsync). The guard follows with the next final block (`sync`). When a node starts, it copies votes from the journal
-that the guard lacks. A killed process therefore loses no vote. A power failure loses a vote only if the journal is lost
-too.
+disk (fsync). The guard's file is synced later, with the next final block (`sync`). When a node starts, it copies any
+missing votes from the journal to the guard. A killed process therefore loses no vote. A power failure loses a vote only
+if the journal is lost too.
 
 The file begins with the chain's id, the public key and the floor. A record with a checksum follows for each vote.
 Incomplete records at the end are dropped. Any other damage, or a missing file, raises GuardCorrupt, and the node does
-not start. docs/guides/operate.md says how it can vote again.
+not start. docs/guides/operate.md explains how to get the node voting again.
 """
 
 from __future__ import annotations
@@ -112,9 +112,9 @@ class SignGuard(ClosableFile):
         return tuple(vote for votes in self._votes.values() for vote in votes)
 
     def remember(self, votes: Sequence[Vote]) -> None:
-        """Record votes before their signatures are sent. If this raises SigningRefused, none of them may be sent.
+        """Record votes before their signatures are sent. If this raises SigningRefused, no signature may be sent.
 
-        A vote that the guard has already is accepted again, because signing it again gives the same bytes.
+        The guard accepts a repeat of a recorded vote, because signing it again gives the same bytes.
         """
         new: list[Vote] = []
         for vote in votes:
@@ -128,7 +128,7 @@ class SignGuard(ClosableFile):
             self._votes.setdefault(vote.round, []).append(vote)
 
     def raise_floor(self, epoch: int, view: int) -> None:
-        """Refuse all votes up to this round from now on, because it is final. The floor never moves back."""
+        """From now on, refuse all votes at or below this round, which is final. The floor never moves back."""
         floor = (epoch, view)
         if floor <= self._floor:
             return
@@ -224,7 +224,8 @@ def _check(vote: Vote, known: Sequence[Vote], floor: Round) -> None:
 def _is_torn(record: bytes, place: int) -> bool:
     """Return whether a record is incomplete: it is cut short, or its end was never written and contains only zeros.
 
-    The end of a record is its checksum. If the checksum spans two disk sectors, only the part in the second one counts.
+    The end of a record is its checksum. If the checksum spans two disk sectors, only the part in the second sector
+    counts.
     """
     sector = SECTOR_SIZE - place % SECTOR_SIZE
     end = record[max(_RECORD.size, sector) :] or record[_RECORD.size :]

@@ -39,7 +39,7 @@ _HEADERS_MAX = 1024
 class Finalized:
     """A finalized block and its effects. `certificate` is None if only a later block's certificate finalizes this one.
 
-    `batches` has the meter readings that the block commits to, by the place of their transaction in the block.
+    `batches` has the meter readings that the block commits to, keyed by the index of their transaction in the block.
     """
 
     block: Block
@@ -78,7 +78,7 @@ class Store(ClosableFile):
     def open(cls, path: Path, *, read_only: bool = False) -> Store:
         """Open a ledger. Raises StoreError, or StoreCorrupt with the name of the table that is inconsistent.
 
-        With `read_only`, the ledger stays as it is now, even if a node writes to it meanwhile.
+        With `read_only`, the store reads a fixed snapshot, even if a node keeps writing to the file.
         """
         connection = open_database(path, read_only=read_only)
         try:
@@ -170,7 +170,7 @@ class Store(ClosableFile):
         return None if row is None else Block(decode_header(row[0]), row[1])
 
     def headers(self, first: int, count: int) -> tuple[Header, ...]:
-        """Return up to `count` finalized headers from height `first` on, at most 1,024. Reads no payloads."""
+        """Return up to `count` finalized headers (at most 1,024), starting at height `first`. Reads no payloads."""
         query = "SELECT header FROM blocks WHERE height >= ? ORDER BY height LIMIT ?"
         with translate_errors(self.path):
             rows = self._connection.execute(query, (first, max(0, min(count, _HEADERS_MAX))))
@@ -231,7 +231,7 @@ class Store(ClosableFile):
             (oldest,) = self._connection.execute("SELECT min(height) FROM reading_batches").fetchone()
             if oldest is None:
                 return 0
-            # Blocks before the oldest batch have no readings. Decoding their headers too would take long.
+            # Blocks before the oldest batch have no readings. Skip them, because decoding headers is slow.
             query = "SELECT height, header FROM blocks WHERE height >= ? ORDER BY height"
             rows = self._connection.execute(query, (oldest,))
             first_kept = next((height for height, row in rows if decode_header(row).time_ms >= end_ms), 0)
@@ -244,7 +244,7 @@ class Store(ClosableFile):
 
 
 def node_reader(connection: sqlite3.Connection) -> Callable[[int, int], bytes]:
-    """Return a function that reads a hash of the history tree, given its level and its place there.
+    """Return a function that reads a hash of the history tree, given its level and its index in that level.
 
     The function raises StoreCorrupt if the hash is missing.
     """

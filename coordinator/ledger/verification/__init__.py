@@ -2,7 +2,7 @@
 
 checkpoint      signed checkpoints of a chain, for transparency logs
 proofs          proofs that an event happened on a chain
-proof_file      a file that proves one thing to anybody who knows the chain's id
+proof_file      a file that proves a single fact to anyone who knows the chain's id
 audit_readings  the audit of meter readings against their hashes on the chain
 audit           the audit of a ledger file
 """

@@ -166,7 +166,7 @@ class _Auditor:
                     "meta",
                     0,
                     "genesis",
-                    f"the ledger is of chain {genesis.chain_id.hex()}, but another chain was expected",
+                    f"the ledger belongs to chain {genesis.chain_id.hex()}, but another chain was expected",
                 )
             self.report = replace(self.report, chain_id=genesis.chain_id.hex(), chain=genesis.name)
         return genesis
@@ -292,7 +292,7 @@ class _Auditor:
             self._progress(self.report)
 
     def _after(self, genesis: Genesis, state: LedgerState) -> None:
-        """Check what no single block covers: the state, the number of rows in tables, and the order of readings."""
+        """Run the checks that span all blocks: the state, the number of rows in tables, and the order of readings."""
         height = state.header.height
         self._check_extent(height, genesis.epoch_length)
         self._compare_table("state", height, state.tree.items())
@@ -321,7 +321,7 @@ class _Auditor:
         for number, (epoch, boundary) in enumerate(rows):
             header = decode_boundary(boundary).header
             if epoch != number or header.height != boundary_height(number, epoch_length) or header.height > tip:
-                reason = f"the boundary has epoch {epoch}, but its block is not the last one of past epoch {number}"
+                reason = f"the boundary has epoch {epoch}, but its block is not the last of completed epoch {number}"
                 raise _Failure("boundaries", header.height, "epoch", reason)
 
     def _rows(self, query: str, *arguments: int) -> Iterator[tuple[Any, ...]]:

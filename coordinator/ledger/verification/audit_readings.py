@@ -71,7 +71,7 @@ class BatchAuditor:
                 raise InvalidReadings(f"table {table} has {found} rows, but the blocks commit to {expected}")
         limit_ms = reading_rules(state.view).late_limit_s * 1000
         if self._last_pruned is not None and self._last_pruned[1] >= state.header.time_ms - limit_ms:
-            raise InvalidReadings(f"a batch of height {self._last_pruned[0]} was pruned, but it is too young for that")
+            raise InvalidReadings(f"a batch of height {self._last_pruned[0]} was pruned, but it is too young to prune")
 
 
 def check_devices(connection: sqlite3.Connection, state: LedgerState, pruned: bool) -> None:

@@ -2,8 +2,8 @@
 
 A checkpoint (tlog-checkpoint) is a text with an origin, a tree size and a root hash, each on its own line. More lines
 may follow. A signed note has a text, such as a checkpoint, then an empty line, and then signature lines. A signature
-covers the text with its last newline. A key id is the first four bytes of SHA-256(name || 0x0A || 0x01 || public key),
-where 0x01 stands for Ed25519.
+covers the text, including its final newline. A key id is the first four bytes of SHA-256(name || 0x0A || 0x01 || public
+key), where 0x01 stands for Ed25519.
 """
 
 from __future__ import annotations
@@ -134,7 +134,7 @@ def sign_note(text: str, name: str, signer: Signer) -> bytes:
 
 
 def verify_note(note: Note, key: NoteKey, scheme: Scheme) -> None:
-    """Raise CheckpointError unless this key signed the note. Signatures of other keys are ignored."""
+    """Raise CheckpointError unless this key signed the note. Signatures by other keys are ignored."""
     mine = [line for line in note.signatures if (line.name, line.key_id) == (key.name, key.key_id)]
     if not mine:
         raise CheckpointError(f"{key.name} has not signed the note")

@@ -1,11 +1,11 @@
-"""A file that proves one thing to anybody who knows a chain's id. It needs neither a node nor a ledger.
+"""A file that proves a single fact to anyone who knows a chain's id. Verifying it needs no node or ledger.
 
-    chain id -> first validators -> later validators -> certified header -> header of the block with the thing
+    chain id -> first validators -> later validators -> certified header -> header of the block with the fact
     that header -> entries of the state after the block
                 -> or a receipt -> its transaction, or a leaf below a Merkle root in one of its events
 
-The file is JSON with bytes in hexadecimal. `kind` and `subject` say what it is about. The caller of `verified` derives
-a sentence from what the file shows, and compares it with `statement`.
+The file is JSON with bytes in hexadecimal. `kind` and `subject` say what the proof is about. The caller of `verified`
+supplies a function that turns the proven data into a sentence. That sentence must equal the file's `statement`.
 """
 
 from __future__ import annotations
@@ -42,12 +42,12 @@ FILE_MAX = 4 * 2**20
 LEFT, RIGHT = "left", "right"
 
 Steps = tuple[tuple[str, bytes], ...]
-"""The hashes beside the way from a leaf to its root, each with its side."""
+"""The sibling hashes on the path from a leaf to the root, each with its side (left or right)."""
 
 
 @dataclass(frozen=True, slots=True)
 class NewValidators(Record):
-    """The end of an epoch whose successor has other validators: the last header, its certificate, and their keys."""
+    """A change of validators: the old epoch's last header, that header's certificate, and the new validators' keys."""
 
     header: bytes
     certificate: bytes
@@ -56,9 +56,9 @@ class NewValidators(Record):
 
 @dataclass(frozen=True, slots=True)
 class Finality(Record):
-    """The proof that `header` is final: a certificate of it or of the later header `certified`.
+    """The proof that `header` is final: a certificate for `certified`, which is the same header or a later one.
 
-    `history` has the hashes from the later header to the earlier one.
+    `history` has the hashes that prove that `header` is in the history of `certified`.
     """
 
     new_validators: tuple[NewValidators, ...]
@@ -70,7 +70,7 @@ class Finality(Record):
 
 @dataclass(frozen=True, slots=True)
 class Entry(Record):
-    """An entry of the state, with its salt and the branches of the state tree on the way to it."""
+    """An entry of the state, with its salt and its path in the state tree."""
 
     key: bytes
     value: bytes
@@ -81,7 +81,7 @@ class Entry(Record):
 
 @dataclass(frozen=True, slots=True)
 class Outcome(Record):
-    """A receipt of the block, and the `content` that it commits to: its transaction's signed part, or a leaf."""
+    """A receipt and the `content` that it commits to: either the signed part of the transaction or a Merkle leaf."""
 
     receipt: bytes
     path: Steps
@@ -121,7 +121,7 @@ def decode_proof_file(data: bytes) -> ProofFile:
 
 @dataclass(frozen=True, slots=True)
 class Shown:
-    """The content of a valid proof. Reading anything else raises InvalidProof."""
+    """The content of a valid proof. Reading anything that the proof does not cover raises InvalidProof."""
 
     chain: ChainIdentity
     header: Header
@@ -138,11 +138,11 @@ class Shown:
         """The transaction of the receipt."""
         content = self._outcome.content
         if digest_of(self.chain.chain_id, content) != self.receipt.transaction or self._outcome.content_path:
-            raise InvalidProof("transaction: it is not the one of the receipt")
+            raise InvalidProof("transaction: it does not match the receipt")
         return decode_signed_part(content)
 
     def leaf(self, root: bytes) -> bytes:
-        """Return the leaf that the file shows below a Merkle root, such as one in an event of the receipt."""
+        """Return the file's leaf after checking it against a Merkle root, such as a root from the receipt's events."""
         if climb(self._outcome.content, self._outcome.content_path) != root:
             raise InvalidProof("content: its path does not lead to the root in the receipt")
         return self._outcome.content
@@ -155,7 +155,7 @@ class Shown:
 
 
 class PartialState(StateTree):
-    """A state of which only single entries can be read. `read` has those that were."""
+    """A state whose entries can be looked up by key but not listed. `read` collects the entries read so far."""
 
     __slots__ = ("_find", "read")
 
@@ -211,7 +211,7 @@ def _shown_entry(known: Mapping[bytes, bytes], key: bytes) -> bytes:
 
 @contextmanager
 def _named(check: str) -> Iterator[None]:
-    """Name the check in errors about wrong content."""
+    """Turn errors about invalid content into InvalidProof, prefixed with the name of the check."""
     try:
         yield
     except InvalidProof:
@@ -231,8 +231,8 @@ def _check_receipt(header: Header, outcome: Outcome) -> None:
 def _final_header(chain: ChainIdentity, finality: Finality, scheme: Scheme) -> Header:
     """Return the header that is proven to be final.
 
-    Epochs with the same validators as the one before need no proof. Every header commits to its validators, so those
-    of an earlier epoch can finalize it only if they are its validators too.
+    An epoch that keeps the previous epoch's validators needs no proof of its own. Every header commits to its
+    validators, so a certificate from an earlier epoch's validators is accepted only if the header names the same set.
     """
     keys, epoch = chain.validators, 0
     for change in finality.new_validators:
@@ -245,7 +245,7 @@ def _final_header(chain: ChainIdentity, finality: Finality, scheme: Scheme) -> H
         keys, epoch = change.validators, following.epoch
     certified, header = decode_header(finality.certified), decode_header(finality.header)
     if certified.epoch < epoch:
-        raise InvalidProof(f"certified: epoch {certified.epoch} is before that of its validators")
+        raise InvalidProof(f"certified: epoch {certified.epoch} is before the last change of validators")
     _client(chain, keys, certified.epoch, scheme).verify(certified, decode_certificate(finality.certificate))
     verify_history(header, certified, finality.history)
     return header
@@ -281,9 +281,10 @@ def _block_of(store: Store, receipt: Receipt) -> Block:
 
 @dataclass(frozen=True, slots=True)
 class Found:
-    """Where a ledger has the receipt that a proof needs, and the content to show.
+    """The receipt that a proof needs, and the location of the content to prove.
 
-    `leaves` are all leaves of the Merkle tree with the content, and empty if the content is the transaction itself.
+    `leaves` holds all leaves of the Merkle tree that contains the content. If the content is the transaction itself,
+    `leaves` is empty.
     """
 
     receipt: Receipt
@@ -294,9 +295,9 @@ class Found:
 def prove(
     store: Store, kind: str, subject: tuple[str, ...], say: Say, found: Found | None, scheme: Scheme
 ) -> ProofFile:
-    """Return a proof of something in a ledger, with its statement. Raises InvalidProof if it is not there.
+    """Return the proof of a fact, with its statement. Raises InvalidProof if the ledger does not contain the fact.
 
-    Without `found`, the proof has the entries of the latest state that `say` reads.
+    Without `found`, the proof contains the entries that `say` reads from the latest state.
     """
     chain, tree, header, outcome = store.genesis.identity, PartialState(store.state.tree.get), store.state.header, None
     if found is not None:

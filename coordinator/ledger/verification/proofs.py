@@ -2,9 +2,9 @@
 
     finalization certificate of h'  ->  header h in the history of h'  ->  receipt in h  ->  event in the receipt
 
-Here h is the height of the block with the event, and h' that of a block with a certificate. A verifier checks the steps
-in this order. It must know the validators of the certificate's epoch. If the block at h has its own certificate, then
-h' = h and the history part is empty. Surplus data at any step makes the proof invalid.
+Here h is the height of the block with the event, and h' is the height of a block with a certificate. A verifier checks
+the steps in this order. The verifier must know the validators of the certificate's epoch. If the block at h has its own
+certificate, then h' = h and the history part is empty. Surplus data at any step makes the proof invalid.
 """
 
 from __future__ import annotations
@@ -74,7 +74,7 @@ def decode_event_proof(data: bytes) -> EventProof:
     message = parse(pb.EventProof, data, PROOF_MAX)
     for path in (message.history, message.inclusion):
         if len(path) > DEPTH_MAX or any(len(value) != _HASH_SIZE for value in path):
-            raise DecodeError(f"event proof: a path is not at most {DEPTH_MAX} hashes of {_HASH_SIZE} bytes")
+            raise DecodeError(f"event proof: a path must consist of at most {DEPTH_MAX} hashes of {_HASH_SIZE} bytes")
     return EventProof(
         decode_certificate(message.certificate),
         decode_header(message.certified),
@@ -91,7 +91,7 @@ def verify_event(proof: EventProof, validators: Callable[[int], ValidatorSet], s
     """Verify a proof and return its event. Raises InvalidProof.
 
     `validators` returns the validators of an epoch or raises KeyError, like `LightClient.validators`. The proof must
-    be of the same chain as these validators.
+    belong to the same chain as these validators.
     """
     _verify_finality(proof, validators, scheme)
     verify_history(proof.header, proof.certified, proof.history)
@@ -110,9 +110,9 @@ def _verify_finality(proof: EventProof, validators: Callable[[int], ValidatorSet
     if certificate.kind is not VoteKind.FINALIZE:
         raise InvalidProof(f"certificate: a {certificate.kind.name.lower()} certificate finalizes nothing")
     if certificate.digest != certified.digest or certified.chain_id != members.chain_id:
-        raise InvalidProof("certificate: it belongs to another block, or the block to another chain")
+        raise InvalidProof("certificate: it belongs to another block, or the block belongs to another chain")
     if certified.validators_root != members.root:
-        raise InvalidProof("certificate: the header commits to other validators than those of its epoch")
+        raise InvalidProof("certificate: the header does not commit to the validators of its epoch")
     try:
         verify_certificate(certificate, members, scheme)
     except InvalidCertificate as error:
@@ -120,7 +120,7 @@ def _verify_finality(proof: EventProof, validators: Callable[[int], ValidatorSet
 
 
 def verify_history(header: Header, certified: Header, history: Sequence[bytes]) -> None:
-    """Raise InvalidProof unless `header` is the certified header, or `history` proves that it is an earlier one."""
+    """Raise InvalidProof unless `header` is the certified header, or `history` proves that `header` precedes it."""
     if header == certified:
         if history:
             raise InvalidProof("history: hashes are given where none are needed")
@@ -151,9 +151,10 @@ def verify_receipt(header: Header, encoded: bytes, count: int, inclusion: Sequen
 
 
 def prove_finality(store: Store, height: int, certified_from: int = 0) -> tuple[Certificate, Header, tuple[bytes, ...]]:
-    """Return a certificate, the header that it finalizes, and the hashes from there to the header of this height.
+    """Return a certificate, the header that it finalizes, and the hashes linking that header to the one at `height`.
 
-    The certificate is of a block at height `certified_from` or above. Raises InvalidProof if there is none yet.
+    The certificate belongs to a block at height `certified_from` or above. Raises InvalidProof if there is no such
+    certificate yet.
     """
     first = max(height, certified_from)
     certified_height = store.certified_from(first)
@@ -169,8 +170,8 @@ def prove_finality(store: Store, height: int, certified_from: int = 0) -> tuple[
 def prove_event(store: Store, height: int, place: int, event: int, certified_from: int = 0) -> EventProof:
     """Return the proof of an event, given its block, receipt and number. Raises InvalidProof if there is no such event.
 
-    The certificate is of a block at height `certified_from` or above. A verifier may not know the validators of earlier
-    epochs.
+    The certificate belongs to a block at height `certified_from` or above. Set `certified_from` if the verifier might
+    not know the validators of earlier epochs.
     """
     block, receipts = store.block(height), store.receipts(height)
     if block is None or not 0 <= place < len(receipts) or not 0 <= event < len(receipts[place].events):

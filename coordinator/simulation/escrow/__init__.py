@@ -7,5 +7,5 @@ scenarios   the small worlds that are searched
 model       searches every order, loss and duplication of messages, and every crash
 books       escrow as the application of simulated chains
 relay       carries proofs between simulated chains, unreliably until the network heals
-interchain  one seed of a hub and its regions
+interchain  simulates a hub and its regions for one seed
 """

@@ -1,12 +1,12 @@
 """Escrow as the application of simulated chains: a hub and regions that verify proofs of each other's final blocks.
 
-`coordinator.escrow` explains the protocol and its words. There are six operations:
+`coordinator.escrow` explains the protocol and its terms. There are six operations:
 
     PROOF     prove an event of another chain (`EventProof`)
-    BOUNDARY  move the light client of another chain to its next epoch (`Boundary`)
+    BOUNDARY  advance the light client that follows another chain by one epoch (`Boundary`)
     OPEN      open a payment on the hub
     NETTING   open a netting on the hub
-    MANDATE   store the amount that a region computed for a netting, so that the region agrees to it
+    MANDATE   store the amount that a region computed for a netting, so that the region accepts the netting
     SPEND     spend money within a region
 
 A refused operation has no effect, so even a Byzantine leader may include any operation. The light clients are part of
@@ -63,7 +63,7 @@ class Netting(Record):
 
 @dataclass(frozen=True, slots=True)
 class LightClientState:
-    """An immutable light client: the validators of every epoch of another chain, from genesis on."""
+    """An immutable light client: another chain's validators for every epoch since genesis."""
 
     length: int
     sets: tuple[ValidatorSet, ...]
@@ -89,7 +89,7 @@ class LightClientState:
         verify_certificate(certificate, self.sets[-1], scheme)
         following = ValidatorSet(header.chain_id, header.epoch + 1, boundary.next_validators)
         if following.root != header.next_validators_root or header.validators_root != self.sets[-1].root:
-            raise InvalidCertificate("the block commits to other validators")
+            raise InvalidCertificate("the block commits to different validators")
         return replace(self, sets=(*self.sets, following))
 
     def proven(self, proof: bytes, scheme: Scheme) -> ProvenEvent:
@@ -97,7 +97,7 @@ class LightClientState:
         decoded = decode_event_proof(proof)
         shown = verify_event(decoded, self.validators, scheme)
         if shown.event.kind != EVENT_KIND:
-            raise InvalidProof("event: it has another kind")
+            raise InvalidProof("event: it is of the wrong kind")
         return ProvenEvent(shown.header.chain_id, decoded.certificate.epoch, shown.header.height, shown.event.payload)
 
 
@@ -249,7 +249,7 @@ class RegionLedger:
 def try_operation(ledger: HubLedger | RegionLedger, operation: bytes, height: int) -> HubLedger | RegionLedger:
     """Return the books after an operation.
 
-    A node that lags may not know yet what the operation refers to (RegionHalted). Its books then stay the same.
+    A node that lags might not yet know what the operation refers to (RegionHalted). Its books then stay the same.
     """
     try:
         return ledger.execute_operation(operation, height)[0]

@@ -1,11 +1,11 @@
-"""Runs one seed of several chains: a hub, its regions, and escrow between them. Each chain has its own faults.
+"""Simulates several chains for one seed: a hub, its regions, and escrow between them. Each chain has its own faults.
 
 The hub has one validator per region, but at least four. Owners pay each other across regions, and nettings settle whole
 intervals. Some regions do not agree to a netting. Some owners spend their money before a payment locks it.
 
 After every final block that changes the state, the newest final states of all chains must satisfy the invariants I1 to
-I9 and the deadlines of I10 (`invariants.py`). After healing, all settlements must finish within `settle_bound_ns`. At
-the end, every chain is replayed from genesis.
+I9 and the deadlines of I10 (`invariants.py`). Once the network heals (the random faults end), all settlements must
+finish within `settle_bound_ns`. At the end, every chain is replayed from genesis.
 """
 
 from __future__ import annotations
@@ -145,7 +145,7 @@ class Interchain:
     # The run.
 
     def run(self) -> Outcome:
-        """Run both phases. A failure is part of the outcome and not raised."""
+        """Run both phases. A failure is reported in the outcome rather than raised."""
         return self._outcome(*failure_of(self._phases))
 
     def _phases(self) -> None:
@@ -192,9 +192,9 @@ class Interchain:
     def settle_bound_ns(self) -> int:
         """Return how long all settlements may take after healing, in ns (I10).
 
-        First, every chain needs the time of its own bound. Then every settlement is decided by its deadline and
-        applied. Before that, a netting may be repeated once per region. Each hub block may take one view for each
-        leader that has stopped, and one more.
+        First, each chain may need up to its own `bound_ns` to recover. Then every settlement must be decided by its
+        deadline and applied. Along the way, a netting may be retried once per region. Each hub block may take one
+        failed view per stopped leader, plus one successful view.
         """
         blocks = WINDOW_MAX + (len(self.regions) + 1) * NETTING_WINDOW + 20
         each_ns = (self.hub.options.max_faulty + 1) * (_HEARTBEAT_NS + 4 * DELTA_NS)
@@ -292,7 +292,7 @@ class Interchain:
         self._submit(self.hub, OPEN + seal(replace(content, authorisations=signatures)).encoded)
 
     def _net(self) -> None:
-        """Submit a netting. Most regions have computed their own amount in it, so they agree."""
+        """Submit a netting. Most regions also get a matching mandate, which makes them accept the netting."""
         nonce, legs = self._nonce(), self._legs(NEUTRAL, 2)
         for leg in legs:
             if self.world.rng.random() < 0.85:
@@ -325,5 +325,5 @@ def run_interchain_seed(
     faults: tuple[Fault, ...],
     sink: Callable[[str], None] | None = None,
 ) -> Outcome:
-    """Run one seed of a hub and its regions."""
+    """Simulate a hub and its regions with one seed."""
     return Interchain(seed, regions, validators, faults, sink).run()

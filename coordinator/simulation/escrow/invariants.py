@@ -4,7 +4,7 @@ An observation has the present state of each chain (its books) and the history o
 the hub opened and decided, the votes that it counted, and the states that settlements reached in each region. I11 (a
 replay gives the same state) needs two runs, so the simulator checks it elsewhere.
 
-`coordinator.escrow` explains the protocol and its words.
+`coordinator.escrow` explains the protocol and its terms.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ class Decision:
 
 @dataclass(frozen=True, slots=True)
 class CountedVerdict:
-    """A region's verdict that the hub counted. `height` is that of the hub block that included it."""
+    """A region's verdict that the hub counted. `height` identifies the hub block that included the verdict."""
 
     sid: SettlementId
     region: str
@@ -63,7 +63,7 @@ class EnteredState:
 
 @dataclass(frozen=True, slots=True)
 class HubObservation:
-    """The books and the history of one node of the hub. `height` is that of its last final block."""
+    """The books and the history of one node of the hub. `height` is the height of the node's last final block."""
 
     books: HubMemory
     height: int
@@ -149,7 +149,7 @@ def check(observation: Observation) -> None:
 def check_settled(observation: Observation) -> None:
     """Raise InvariantViolated if a settlement is undecided, or if a region has not applied the decision.
 
-    I10 allows neither after healing.
+    I10 requires every settlement to finish once the network has healed.
     """
     hub = observation.hubs[0]
     for sid in hub.books.unclosed():
@@ -164,7 +164,7 @@ def check_settled(observation: Observation) -> None:
 def _applied(books: HubMemory, record: HubRecord) -> bool:
     """Return whether every participant applied a settlement.
 
-    Regions do not count if the hub has frozen them because they contradicted themselves.
+    Frozen regions are ignored.
     """
     pairs = zip(record.participants, record.applied, strict=True)
     return all(done or books.regions[name].frozen for name, done in pairs)
@@ -195,7 +195,7 @@ def _check_same_decisions(hub: HubObservation, other: HubObservation) -> None:
 
 
 def _check_decisions(hub: HubObservation, regions: tuple[RegionObservation, ...]) -> None:
-    """I2: one decision per settlement. I3: a COMMIT needs a YES of every participant in time. I8: no early timeout."""
+    """I2: one decision per settlement. I3: a COMMIT needs a timely YES from each participant. I8: no early timeout."""
     openings = dict(hub.opened)
     seen: dict[SettlementId, Outcome] = {}
     for decision in hub.decided:
@@ -223,7 +223,7 @@ def _check_commit(
             and item.height <= opening.open.deadline_height
             for item in hub.counted
         )
-        _require("I3", in_time, f"{sid} was committed without a YES of {name} by the deadline")
+        _require("I3", in_time, f"{sid} was committed without a YES from {name} by the deadline")
         voted_yes = any(
             (entry.sid, entry.state, entry.open_digest) == (sid, RegionState.YES, opening.digest)
             for entry in by_name[name].entered
@@ -246,7 +246,7 @@ def _check_conservation(observation: Observation) -> None:
             for sid, content in zip(sids, committed, strict=True):
                 if RegionState.COMMITTED not in region.states(sid):
                     total += content.net(books.region, asset)
-        _require("I4", total == issued, f"{total} {asset} exist of {issued} issued")
+        _require("I4", total == issued, f"{total} {asset} exist, but {issued} were issued")
 
 
 def _check_escrow(region: RegionObservation) -> None:
@@ -290,11 +290,11 @@ def _check_positions(hub: HubObservation) -> None:
         _require("I9", total == 0, f"net positions in {asset} sum to {total}")
     for (name, asset), amount in books.positions.items():
         within = name == HUB or amount >= -books.limit(name, asset)
-        _require("I9", within, f"{name} owes {-amount} {asset} of at most {books.limit(name, asset)}")
+        _require("I9", within, f"{name} owes {-amount} {asset}, but its limit is {books.limit(name, asset)}")
 
 
 def _check_decided_in_time(hub: HubObservation) -> None:
-    """I10: every settlement is decided at the latest in the first block after its deadline."""
+    """I10: every settlement is decided no later than the first block after its deadline."""
     for record in hub.books.records.values():
         late = record.outcome is None and hub.height > record.deadline_height
         _require("I10", not late, f"{record.sid} is undecided after height {hub.height}")

@@ -1,6 +1,6 @@
 """The state of the hub and of a region (their books) in memory, for the model checker, the simulator and tests.
 
-Books are immutable: `apply` returns new ones. `coordinator.escrow` explains the protocol and its words.
+Books are immutable: `apply` returns new ones. `coordinator.escrow` explains the protocol and its terms.
 """
 
 from __future__ import annotations
@@ -33,11 +33,11 @@ _SIGNS = {
 
 @dataclass(frozen=True)
 class HubMemory:
-    """The books of the hub. Amounts have the keys (name, asset).
+    """The books of the hub. Amounts are keyed by (name, asset).
 
     `reservations` is collateral that is reserved for nettings. Its keys are (nonce of the netting, region, asset).
-    `claims` has what each region owes the hub because its collateral paid a debt. The amount is negative if the hub
-    owes the region.
+    `claims` has what each region owes the hub for debts that were paid from the region's collateral. The amount is
+    negative if the hub owes the region.
     """
 
     chain_id: bytes
@@ -133,7 +133,7 @@ def reject_signature(_account: bytes, _message: bytes, _signature: bytes) -> boo
 
 @dataclass(frozen=True)
 class RegionMemory:
-    """The books of a region. Balances and credit limits have the keys (account, asset).
+    """The books of a region. Balances and credit limits are keyed by (account, asset).
 
     `escrow` is the money that is locked for a settlement. Its keys are (settlement, account, asset). `mandates` has the
     amounts that the region itself computed for nettings. Its keys are (nonce of the netting, account, asset).
@@ -150,7 +150,7 @@ class RegionMemory:
     signed: Callable[[bytes, bytes, bytes], bool] = reject_signature
 
     def record(self, sid: SettlementId) -> RegionRecord | None:
-        """Return the record of a settlement that the region knows and has not removed yet, or None."""
+        """Return the region's record of a settlement, or None if the settlement is unknown or has been pruned."""
         return self.records.get(sid)
 
     def sids(self) -> tuple[SettlementId, ...]:

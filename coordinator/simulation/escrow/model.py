@@ -2,9 +2,9 @@
 
     python -m coordinator.simulation.escrow.model [--in-flight K] [--window BLOCKS] [--scenario NAME] [--large]
 
-The search uses the product's own transition functions. A state is a world (all chains) and at most K messages in
-flight. A message is a proof of any final event, and anybody can send it at any time. It may be delivered, delivered and
-kept as a duplicate, or lost. A crash of a node loses all messages on their way to it.
+The search uses the transition functions of the production code. A state is a world (all chains) and at most K messages
+in flight. A message is a proof of any final event, and anybody can send it at any time. It may be delivered, delivered
+and kept as a duplicate, or lost. When a node crashes, all messages on their way to that node are lost.
 
 Final events can be sent again and again, so K = 1 already reaches every order in which chains can see each other's
 events. A larger K adds crashes that lose more messages at once.
@@ -13,10 +13,10 @@ Every world is checked against the invariants I1 to I9, and against the deadline
 worlds shows that every settlement ends:
 
 (a) No step leads back to an earlier world, so every run is finite.
-(b) If no step of an honest relay changes a world, everything in it is settled.
-(c) A step of an honest relay stays possible until the world changes.
+(b) If an honest relay can do nothing to change a world, everything in that world is settled.
+(c) Any step that an honest relay can take stays possible until the world changes.
 
-If every message is delivered at some time, every run therefore ends in a settled world.
+Every run therefore ends in a settled world, provided that every message is eventually delivered.
 """
 
 from __future__ import annotations
@@ -51,8 +51,9 @@ def no_extra(_world: World) -> Iterator[World]:
 class Graph:
     """The result of a search: its worlds, and the steps between them.
 
-    For each world, `steps` has the numbers of the worlds that one step leads to. `helpful` has only those that follow
-    from a step of an honest relay or hub leader. `states` counts the combinations of a world and messages in flight.
+    For each world, `steps` has the numbers of the worlds reachable in one step. `helpful` lists only the worlds reached
+    through a step by an honest relay or hub leader. The field `states` counts the combinations of a world and messages
+    in flight.
     """
 
     scenario: Scenario
@@ -65,10 +66,12 @@ class Graph:
 
 
 class Explorer:
-    """Searches (world, messages in flight) breadth first. Worlds are numbered in the order in which they are found.
+    """Breadth-first search over pairs of (world, messages in flight).
 
-    Equal chains are the same object. Each chain therefore processes a message only once, and worlds are compared by
-    identity, which is fast.
+    Worlds are numbered in the order in which they are found.
+
+    Equal chains are represented by one shared object. Each chain therefore processes a message only once, and worlds
+    are compared by identity, which is fast.
     """
 
     def __init__(self, scenario: Scenario, in_flight: int, extra: Extra = no_extra) -> None:
@@ -208,9 +211,9 @@ def _censored(scenario: Scenario, hub: HubChain, proven: ProvenEvent) -> bool:
 
 
 def _helpful_moves(scenario: Scenario, world: World) -> Iterator[World]:
-    """Yield the worlds after helpful steps without messages.
+    """Yield the worlds that result from steps that the hub takes without receiving a message.
 
-    The hub ends a block, if this can change anything, or learns of a region's new epoch.
+    The hub either learns of a region's new epoch or ends a block. It ends a block only if that could change something.
     """
     if _block_matters(scenario, world.hub):
         yield world.with_final_block()

@@ -1,8 +1,8 @@
-"""Mempools, and relays that carry proofs between chains: of final events, and of the validators of the next epoch.
+"""Mempools and relays. Relays carry proofs of final events and of the next epoch's validators between chains.
 
-A relay knows the final blocks of its source chain. It offers each event again and again until the target has included
-it. Before the network heals, an offer may come late, out of order, twice, to some nodes only, or not at all. Afterwards
-it reaches all nodes within one network delay (DELTA_NS).
+A relay knows the final blocks of its source chain. The relay keeps resending each event until the target chain has
+included the event. Before the network heals, a proof may arrive late, out of order, twice, at only some nodes, or not
+at all. After healing, each proof reaches all nodes within one network delay (DELTA_NS).
 """
 
 from __future__ import annotations
@@ -103,7 +103,7 @@ class Source:
     def proof(self, height: int, place: int, known_epoch: int, newest: bool) -> bytes | None:
         """Return the proof of an event, or None if there is none yet.
 
-        The proof has a certificate of an epoch whose validators the target knows.
+        The proof's certificate comes from an epoch that the target chain's light client already knows.
         """
         oracle = self.chain.oracle
         usable: list[tuple[int, Certificate]] = []
@@ -134,7 +134,7 @@ class Source:
 
 
 class Relay:
-    """Carries the final events of one chain, and the changes of its epochs, to another chain."""
+    """Carries one chain's final events and epoch changes to another chain."""
 
     def __init__(self, world: World, source: Source, target: Chain, pools: Mempools, name: str) -> None:
         self._world = world

@@ -1,6 +1,6 @@
 """The scenarios that the escrow model searches. Each is one settlement between three regions.
 
-The model adds network faults to all scenarios. Some also have a faulty region or hub leader.
+The model adds network faults to all scenarios. Some scenarios also have a faulty region or hub leader.
 """
 
 from __future__ import annotations
@@ -42,10 +42,10 @@ class Scenario:
 
     The fields from `spender` to `censored` are indices of regions, or -1 for none. `spender` may spend its money before
     it learns of the settlement. `mover` may enter its next epoch, once. The chain of `equivocator` has a fork, in which
-    it votes NO. Hub leaders of even heights leave out the votes and other receipts of `censored`.
+    it votes NO. At even heights, the hub's leader leaves out the votes and other receipts of `censored`.
 
-    If a netting misses its deadline, the hub opens it again without the silent regions. If `short` is set, only the
-    first attempt can miss its deadline, and the search ends before the hub closes its records.
+    If a netting misses its deadline, the hub reopens the netting without the silent regions. If `short` is set, only
+    the first attempt can miss its deadline, and the search ends before the hub closes its records.
     """
 
     name: str

@@ -127,7 +127,7 @@ class RegionChain:
             return self
 
     def changed(self, change: Callable[[RegionMemory], RegionMemory]) -> RegionChain:
-        """Return the region after a block that changes its books without the escrow protocol."""
+        """Return the region after a block that changes the books outside the escrow protocol."""
         observed = replace(self.observed, books=change(self.books))
         return replace(self, observed=observed, height=self.height + 1)
 
@@ -139,7 +139,7 @@ class RegionChain:
     def snapshot(self) -> Hashable:
         """Return a value to compare and hash.
 
-        It leaves out the heights of the region and the order of its settlements, because no rule reads them.
+        The value omits the region's block heights and the order of its settlements, because no rule reads them.
         """
         records = {sid: replace(record, in_doubt_since=0) for sid, record in self.books.records.items()}
         entered = tuple(sorted(self.observed.entered, key=lambda entry: entry.sid))
@@ -181,7 +181,7 @@ class World:
     def supply(self) -> dict[str, int]:
         """Return the total amount of each asset.
 
-        This leaves out money in escrow, so call it before any settlement.
+        This leaves out money in escrow, so call this method before any settlement.
         """
         total: dict[str, int] = {}
         for region in self.regions:

@@ -58,8 +58,8 @@ def test_all_validators_may_sign() -> None:
         ({"kind": VoteKind.NOTARIZE}, "not valid"),
         ({"signers": (0, 1, 2)}, "not valid"),
         ({"signers": (0, 2)}, "do not match"),
-        ({"signers": (0, 3, 2)}, "do not ascend"),
-        ({"signers": (0, 0, 2)}, "do not ascend"),
+        ({"signers": (0, 3, 2)}, "not in ascending order"),
+        ({"signers": (0, 0, 2)}, "not in ascending order"),
         ({"signers": (0, 2, 4)}, "not a quorum"),
     ],
 )

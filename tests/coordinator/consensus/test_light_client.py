@@ -84,10 +84,10 @@ def test_a_notarization_finalizes_nothing(chain: Chain, client: LightClient, kin
         ("middle", "not the last of epoch"),
         ("ahead", "the next header must be the last of epoch 0, not of 1"),
         ("other block", "another block"),
-        ("other next", "other next validators"),
+        ("other next", "different validators for the next epoch"),
         ("other epoch's next", "another chain or epoch"),
         ("few", "not a quorum"),
-        ("validators", "other validators"),
+        ("validators", "does not commit to the validators"),
         ("height", "not in epoch"),
     ],
 )

@@ -79,7 +79,7 @@ def test_former_validators_cannot_finalize_a_block(chain: Chain) -> None:
         verified(forged(chain, proof, old, true), balance, chain.scheme)
     hidden = forged(chain, proof, old, true)
     hidden = replace(hidden, finality=replace(hidden.finality, new_validators=()))
-    with pytest.raises(InvalidProof, match="commits to other validators"):
+    with pytest.raises(InvalidProof, match="does not commit to the validators"):
         verified(hidden, balance, chain.scheme)
 
 
@@ -90,7 +90,7 @@ def test_changes_of_validators_are_checked(chain: Chain) -> None:
     wrong = {
         "out of order": (step, replace(step, validators=step.validators[::-1])),
         "changes nothing": (same,),
-        "other next validators": (replace(step, validators=step.validators[::-1]),),
+        "different validators for the next epoch": (replace(step, validators=step.validators[::-1]),),
         "a public key is used twice": (replace(step, validators=step.validators[:1] * 2),),
     }
     for reason, steps in wrong.items():
