@@ -3,7 +3,7 @@
 statements/  messages about an interval, signed by a quorum of a chain's validators
 conduct/     suspected meters, and the scores of owners
 chain/       the ledger modules for intervals on the hub and on regions
-party/       the computations of a validator, and the statements that are due from it
+party/       the computations of a validator, and the statements that it must make
 metering/    energy and bills from meter readings
 
 Statements
@@ -13,8 +13,8 @@ Statements
     the result. `protos/gridaccord/v1/coupling.proto` defines the messages of the coupling.
 
 Steps
-    The first column shows on which chain a statement is: "region" is the region's own chain, "hub" and "region to hub"
-    are the hub's chain, and "region, hub" means both.
+    The first column shows which chain records the statement. "region" means the region's own chain, and "region, hub"
+    means both chains. "hub" and "region to hub" mean the hub's chain; in the second case, a region makes the statement.
 
     region         GATE      the gate closes: offers are final
     region to hub  COMMIT    the Merkle root of the offers; the hub waits for all regions or until the deadline
@@ -36,30 +36,32 @@ Steps
     region, hub    REPAY     the region's consent to settle the balance of its collateral account at the hub
     region         SUSPECTS  once a day: meters that show too little
     At any time:
-    region to hub  OUTAGE    an end of a tie-line is open, or closed again, from an interval on
-    region, hub    SHIPMENTS money of contracts and certificates of origin, to and from other regions
+    region to hub  OUTAGE    an end of a tie-line is open, or closed again, starting with a given interval
+    region, hub    SHIPMENTS certificates of origin and contract payments, to and from other regions
 
-Begin and end
+How an interval begins and ends
     An interval begins when two regions have committed to it. The validators of one region alone cannot begin it.
 
-    Every interval ends. The number of rounds is limited, and each round adds a flowgate or an offer. The hub excludes
-    a region in three cases: it makes no statement within `step_s` seconds after a step began, its message is
-    unusable, or it still objects in the last round. If the region had committed, a new attempt starts without it. The
-    number of attempts is limited to the number of regions, plus a few for hub validators that do not agree in time.
+    Every interval ends. The number of rounds is limited, and each round adds a flowgate or an offer. The hub excludes a
+    region that makes no statement within `step_s` seconds of the start of a step. It also excludes a region that sends
+    an unusable message or still objects in the last round. If the region had committed, a new attempt starts without
+    it. The number of attempts is limited to the number of regions, plus a few in case the hub's validators do not agree
+    in time.
 
     An excluded region clears its own market (`party/fallback.py` has the rule for its exchange). In the next interval,
-    the hub waits for a shorter time until this region commits. No region can delay payments: if a region sets no
+    the hub gives this region less time to commit. No region can delay payments: if a region sets no
     schedule, its part of the settlement is booked on its collateral account.
 
 Restarts
     Validators store nothing between intervals except caches. While regions and topology stay the same (a session),
-    flowgates stay active, and the hub's chain has the messages that activated them. A region first publishes offers
-    near the prices of its last schedule, which is on its own chain. A validator that restarts reads the hub's blocks
-    since the last interval ended, and then computes the same messages as the others.
+    flowgates stay active, and the hub's chain has the messages that activated them. In the first round, a region
+    publishes the offers that are near the prices of its last schedule. That schedule is on the region's own chain. A
+    validator that restarts reads the hub's blocks since the last interval ended, and then computes the same messages as
+    the others.
 
 Checks
     A validator signs only messages that it has verified. A hub validator checks in integers that prices and accepted
     quantities are optimal. Validators compare all other messages with their own numbers. Two different messages on the
-    same topic can both be correct and signed. The first one on the chain counts. All deadlines are in blocks of the
-    hub.
+    same topic can both be correct and signed. The first one on the chain counts. Deadlines are measured by the times of
+    the hub's blocks.
 """

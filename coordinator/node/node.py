@@ -45,7 +45,7 @@ _BLOCK_REPLY_BYTES = 8 * 2**20
 _READINGS_VALID_BLOCKS = 64
 """Number of blocks after which a commitment to readings expires.
 
-A batch that conflicts with another one blocks this node's later transactions until then.
+If a batch conflicts with another batch, this node's later transactions must wait until the commitment expires.
 """
 _CONNECTIONS_MAX = 2_048
 _FILES_MIN = _CONNECTIONS_MAX + 512
@@ -141,9 +141,10 @@ class Node:
         return found
 
     async def run(self, force_rejoin: bool = False, stopping: asyncio.Event | None = None) -> None:
-        """Run until `stopping` is set or, without it, until SIGTERM or SIGINT. Raises the error that ends the node.
+        """Run until `stopping` is set. If `stopping` is None, run until SIGTERM or SIGINT.
 
-        Pass `stopping` if the node runs outside the main thread, because only the main thread receives signals.
+        Raises the error that ends the node. Pass `stopping` if the node runs outside the main thread, because only the
+        main thread receives signals.
         """
         self._allow_files()
         shorten_pauses()
@@ -177,7 +178,7 @@ class Node:
                 await chain.close()
 
     def _allow_files(self) -> None:
-        """Raise the limit of open files, so that many connections never leave the ledger without one."""
+        """Raise the limit of open files, so that connections cannot use up the descriptors that the ledger needs."""
         soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
         allowed = max(soft, min(hard, _FILES_MIN)) if hard != resource.RLIM_INFINITY else max(soft, _FILES_MIN)
         if allowed < _FILES_MIN:

@@ -2,16 +2,16 @@
 
 These modules do not know the grids. The computations that need a grid are in `party/`.
 
-moment          the time that a chain has waited for somebody
+moment          measures waiting times by a chain's blocks
 hub_state       the steps of the interval under way on the hub
 exchange        rules for metered exchange over tie-lines
-hub_outages     tie-lines that are out of service on the hub
+hub_outages     the hub's records of tie-lines that are out of service
 hub_books       the hub's records of intervals
 hub_claims      repayments between a region and the hub after a netting that excluded the region
 hub_exchange    the settlement of metered exchange
 hub_shipments   forwards money and certificates between regions
 hub_genesis     the section of the hub's genesis document
-hub             the hub's transactions, and the end of its blocks
+hub             the hub's transactions, and the rules that run at the end of each block
 region_records  a region's records: resources, schedules, bills
 region_ties     a region's ends of tie-lines, and their meters
 region_outages  outages that the owners of breakers announce on the region's chain

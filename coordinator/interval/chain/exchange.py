@@ -2,7 +2,7 @@
 
 A region's meter at its end of a tie-line shows the energy that the tie-line injects into the region's grid, minus the
 energy that it withdraws. A reading above twice the tie-line's limit counts as missing. All amounts are computed in
-integers, so anyone can repeat them.
+integers, so anyone can reproduce them.
 """
 
 from __future__ import annotations
@@ -47,7 +47,7 @@ class TieRules(Record):
 
     Once the first region has stated its readings, the hub waits `patience_s` seconds for the others. Before the
     coupling, the hub reserves `collateral` micro-units of each region's collateral. Once the actual amounts are known,
-    it reserves these instead.
+    the hub reserves those amounts instead.
     """
 
     lines: tuple[TieLine, ...]
@@ -64,8 +64,8 @@ class TieRules(Record):
 class Exchange(Record):
     """The metered exchange of a coupled interval. The hub keeps this entry until the exchange is settled.
 
-    The current step began in the block `since`. It is None until a region has stated its readings.
-    `amounts` are the sums that regions receive, in micro-units. They are empty while the hub waits for readings.
+    `since` is the block in which the current step began, or None until a region has stated its readings.
+    `amounts` are the sums that regions receive, in micro-units. This tuple is empty while the hub waits for readings.
     `accepted` are the numbers of the regions that have agreed to their amounts.
     """
 

@@ -1,8 +1,11 @@
 """The ledger module for intervals on the hub: it accepts statements, moves from step to step, and settles agreements.
 
-Transaction                               Events
-statement   signed by the validators      interval_end   Ended: the interval, and whether it was coupled
-            of a region or of the hub     tie_outage     BreakerChanged: a region's number, and its breaker's new state
+Transaction
+statement     a message signed by the validators of a region or of the hub
+
+Events
+interval_end  Ended: the interval, and whether it was coupled
+tie_outage    BreakerChanged: a region's number, and the new state of its breaker
 
 `hub_books`, `hub_exchange`, `hub_claims`, `hub_shipments` and `hub_outages` list the module's entries in the state.
 """
@@ -52,7 +55,7 @@ _ROUNDING_MAX = 64
 
 @dataclass(frozen=True, slots=True)
 class BreakerChanged(Record):
-    """The event `tie_outage`: a region's number, and the new state of its breaker from an interval on."""
+    """The event `tie_outage`: a region's number, and the new state of its breaker with its start time."""
 
     region: Uint32
     outage: Outage
@@ -117,10 +120,13 @@ def _on_outage(books: HubIntervals, topic: Topic, number: int, message: bytes) -
 
 
 def _restart_with_topology(books: HubIntervals, running: Running, number: int) -> None:
-    """Start another attempt because a region committed before it knew of an outage, at most once per interval."""
+    """Start another attempt because a region committed before it knew of an outage.
+
+    This can happen only once per interval.
+    """
     if running.attempt:
         name, start_s = books.parameters.regions[number], running.interval.start_s
-        raise Rejected("other_topology", f"{name} commits to another topology than that of the interval at {start_s} s")
+        raise Rejected("other_topology", f"{name} commits to the wrong topology for the interval at {start_s} s")
     _start_attempt(books, running, ())
 
 
@@ -185,9 +191,10 @@ def _check_expected(books: HubIntervals, running: Running, topic: Topic, number:
 
 
 def _reserve_collateral(books: HubIntervals, interval: Interval, number: int) -> None:
-    """Reserve a region's collateral for an interval, unless this has been done. Raises Rejected if too little is free.
+    """Reserve a region's collateral for an interval, unless it is already reserved.
 
-    One part covers the coupling and one the metered exchange. The hub reserves both or neither.
+    One part covers the coupling, and another covers the metered exchange. The hub reserves both or neither. Raises
+    Rejected if the region has too little free collateral.
     """
     escrow, parameters, nonce = books.escrow, books.parameters, books.nonce(interval)
     name = parameters.regions[number]
@@ -243,7 +250,10 @@ def _close_gate(books: HubIntervals, running: Running, overdue: tuple[int, ...])
 
 
 def _reserve_for_held(books: HubIntervals, running: Running) -> None:
-    """Reserve collateral for excluded regions with a fixed exchange. If too little is free, their exchange is zero."""
+    """Reserve collateral for the excluded regions that keep their last agreed exchange.
+
+    A region with too little free collateral exchanges nothing instead.
+    """
     uncovered = []
     for number in sorted(books.held_injections().keys() & set(running.excluded)):
         try:
@@ -263,7 +273,10 @@ def _start_attempt(books: HubIntervals, running: Running, without: tuple[int, ..
 
 
 def _attempts_max(books: HubIntervals) -> int:
-    """Each region can make one attempt fail. The spare attempts are for hub validators that do not agree in time."""
+    """Return the maximum number of attempts.
+
+    Each region can make one attempt fail. Spare attempts are added in case the hub's validators do not agree in time.
+    """
     return len(books.parameters.regions) + _SPARE_ATTEMPTS
 
 
@@ -283,7 +296,7 @@ def _on_hub_message(books: HubIntervals, topic: Topic, message: bytes) -> None:
 def _check_hub_message(books: HubIntervals, running: Running, message: HubMessage) -> None:
     """Raise Rejected unless the message fits the step, and the regions, integers and names in it are valid.
 
-    The state machine cannot check prices or flows. The validators that signed the message have done so.
+    The state machine cannot check prices or flows. The validators that signed the message have checked both.
     """
     is_decision = isinstance(message, Agreed | NextRound)
     if not isinstance(message, Blamed) and is_decision != (running.waiting_for is Step.DECISION):
@@ -349,8 +362,8 @@ def _apply_hub_message(books: HubIntervals, running: Running, message: HubMessag
 def _settle(books: HubIntervals, running: Running) -> None:
     """Open one settlement with all transfers of the interval, and end the interval.
 
-    If a region has set no schedule, its transfer is booked on its collateral account. If too many settlements are not
-    closed, opening fails, and the hub tries again at the end of a later block.
+    If a region has set no schedule, its transfer is booked on its collateral account. If too many settlements are still
+    open, the hub cannot open this one and tries again at the end of a later block.
     """
     agreed, parameters = books.agreement, books.parameters
     assert agreed is not None, "schedules follow an agreement"

@@ -56,12 +56,13 @@ class Parameters(Record):
     """Parameters from the hub's genesis. The regions are in the order of the interconnection.
 
     In each step the hub waits `step_s` seconds for a region before it excludes the region. If the last interval
-    excluded a region, the hub waits only `absent_s` for its commitment. An excluded region exchanges nothing; with
-    `holds` it keeps the exchange of its last agreement. `collateral` is reserved for each region before the coupling,
-    in micro-units.
+    excluded a region, the hub waits only `absent_s` for its commitment. An excluded region exchanges nothing, unless
+    `holds` is true: it then keeps the exchange of its last agreement. `collateral` is reserved for each region before
+    the coupling, in micro-units.
 
-    `price_seed` chooses among equally good prices, so that a simulated scenario always has the same result. Without it
-    the seed is the digest of the block that closes the gate, which nobody can know when offers are made.
+    `price_seed` chooses among equally good prices, so that a simulated scenario always has the same result. If
+    `price_seed` is empty, the seed is the digest of the block that closes the gate, which nobody can know when offers
+    are made.
     """
 
     asset: str
@@ -121,7 +122,7 @@ class HubIntervals:
 
     @property
     def now(self) -> Moment:
-        """The block that is under way. Contexts for reading have none."""
+        """The block that is being executed. It is not available in a read-only context."""
         return Moment(self.context.block.height, self.context.block.time_ms)
 
     @property
@@ -195,7 +196,7 @@ class HubIntervals:
         return frozenset(int.from_bytes(key[len(_RECEIVED) :], "big") for key, _ in self.records.items(_RECEIVED))
 
     def chains(self) -> tuple[bytes, ...]:
-        """Return the chain id of each region. It is empty if the region is not registered."""
+        """Return the chain id of each region. An id is empty if the region is not registered."""
         entries = [self.escrow.region(name) for name in self.parameters.regions]
         return tuple(b"" if entry is None else entry.chain_id for entry in entries)
 
@@ -213,7 +214,10 @@ class HubIntervals:
             self.records.put(key, ready.encode())
 
     def held_injections(self) -> dict[int, bytes]:
-        """Return the INJECT messages that fix the exchange of regions if they are excluded, by the region's number."""
+        """Return the kept INJECT messages by region number.
+
+        Each fixes a region's exchange if that region is excluded.
+        """
         return {int.from_bytes(key[len(_HELD) :], "big"): value for key, value in self.records.items(_HELD)}
 
     def taking_part(self, running: Running) -> tuple[int, ...]:
@@ -267,14 +271,14 @@ class HubIntervals:
         self.records.put(_INJECTED + number.to_bytes(4, "big"), message)
 
     def hold_injections(self, numbers: Iterable[int]) -> None:
-        """Keep the INJECT messages of these regions after an agreement, for intervals that exclude them."""
+        """Keep the INJECT messages of these regions after an agreement, in case a region is excluded later."""
         for key in (number.to_bytes(4, "big") for number in numbers):
             message = self.records.get(_INJECTED + key)
             if message is not None:
                 self.records.put(_HELD + key, message)
 
     def delete_held_injections(self, numbers: Iterable[int]) -> None:
-        """Delete the kept INJECT messages of these regions. If they are excluded now, they exchange nothing."""
+        """Delete the kept INJECT messages of these regions. Such a region exchanges nothing if it is excluded."""
         for number in numbers:
             self.records.delete(_HELD + number.to_bytes(4, "big"))
 

@@ -1,8 +1,8 @@
 """Repayments between a region and the hub after nettings that excluded the region.
 
-If the region should have paid, such a netting takes the amount from the region's collateral account at the hub. If it
-should have received money, the netting books the money there. The region later makes a REPAY statement, in which it
-agrees to settle exactly this balance. The hub then opens a netting between the region's neutral account and its
+If the region should have paid, such a netting takes the amount from the region's collateral account at the hub. If the
+region should have received money, the netting credits that account. The region later makes a REPAY statement, in which
+it agrees to settle exactly this balance. The hub then opens a netting between the region's neutral account and its
 collateral account. A region can do this once per interval, and not while another netting changes the balance.
 
 Key                entry
@@ -33,7 +33,7 @@ def due_repayment(books: HubIntervals, number: int) -> Topic | None:
 
 
 def amount_to_repay(books: HubIntervals, number: int) -> int:
-    """Return what the region receives by its repayment, in micro-units. If it is negative, the region pays."""
+    """Return what the region receives by its repayment, in micro-units. A negative amount means that it pays."""
     parameters = books.parameters
     return -books.escrow.claim(parameters.regions[number], parameters.asset)
 

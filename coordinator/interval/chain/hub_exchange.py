@@ -1,18 +1,18 @@
 """Settles "metered exchange" on the hub: the difference between metered and scheduled energy over tie-lines.
 
-This happens for past intervals, while another one is under way.
+The hub settles past intervals while a later interval is under way.
 
     TIES     after the interval, a region states its readings
     amounts  the hub computes what each region receives or pays. It does so when all regions have stated their readings,
-             but at the latest `blocks` blocks after the first statement. It reserves collateral for exactly the amounts
-             that regions must pay, and releases the collateral that it reserved before the coupling
+             or `patience_s` seconds after the first statement at the latest. The hub releases the collateral that it
+             reserved before the coupling, and reserves exactly the amounts that regions must pay
     ACCEPT   a region agrees to its amount
     netting  the hub opens one settlement with all amounts. If a region has not accepted its amount, the amount is
              booked on the region's collateral account
 
 If a region's free collateral does not cover the amount that it must pay, the schedule replaces the readings of its
-tie-lines. So no region receives money that is not covered. If no region states readings, nothing is paid. Readings are
-too late once the amounts are known.
+tie-lines. This ensures that collateral covers every payment. If no region states readings, nothing is paid. Readings
+are too late once the amounts are known.
 
 Key                       entry
 tie_rules                 TieRules; absent if metered exchange is not settled
@@ -44,7 +44,7 @@ from coordinator.ledger.machine.view import Records, View
 
 EXCHANGE_EVENT = "exchange"
 _KEPT = 256
-"""Maximum number of intervals without any stated readings. The hub does not settle older ones."""
+"""Maximum number of intervals that may wait for their first readings. Beyond it, the oldest are dropped unsettled."""
 _RULES, _EXCHANGE, _TIED, _CLOCK = b"tie_rules", b"exchange/", b"tied/", b"clock/"
 
 
@@ -52,8 +52,8 @@ _RULES, _EXCHANGE, _TIED, _CLOCK = b"tie_rules", b"exchange/", b"tied/", b"clock
 class AmountsDue(Record):
     """The event `exchange`: the sum that each region receives for the metered exchange of an interval.
 
-    Amounts are in micro-units and in the order of the regions. The tie-lines of regions in `left_out` count as
-    scheduled.
+    Amounts are in micro-units and in the order of the regions. For the tie-lines of regions in `left_out`, the schedule
+    replaces the readings.
     """
 
     interval: Interval
@@ -83,15 +83,15 @@ class Exchanges:
         return self.records.find(_RULES, TieRules)
 
     def find(self, interval: Interval) -> Exchange | None:
-        """Return the exchange of an interval, or None if it was not coupled or is already settled."""
+        """Return the exchange of an interval, or None if the interval was not coupled or is already settled."""
         return self.records.find(_EXCHANGE + interval.encode(), Exchange)
 
     def all(self) -> list[Exchange]:
-        """Return all exchanges that are not settled, in the order of time."""
+        """Return all exchanges that are not settled, in chronological order."""
         return [Exchange.decode(value) for _, value in self.records.items(_EXCHANGE)]
 
     def in_progress(self) -> list[Exchange]:
-        """Return the exchanges for which at least one region has stated its readings, in the order of time."""
+        """Return the exchanges for which at least one region has stated its readings, in chronological order."""
         keys = (key[len(_CLOCK) :] for key, _ in self.records.items(_CLOCK))
         exchanges = (self.find(Interval.decode(key)) for key in keys)
         return [exchange for exchange in exchanges if exchange is not None]
@@ -244,7 +244,7 @@ def _on_acceptance(exchanges: Exchanges, exchange: Exchange, number: int, messag
 def _settle(exchanges: Exchanges, exchange: Exchange) -> None:
     """Open the netting of an exchange.
 
-    If too many settlements are not closed, this fails, and the hub tries again at the end of a later block.
+    If too many settlements are still open, this fails, and the hub tries again at the end of a later block.
     """
     books, parameters = exchanges.books, exchanges.books.parameters
     escrow, asset, due = books.escrow, parameters.asset, zip(parameters.regions, exchange.amounts, strict=True)

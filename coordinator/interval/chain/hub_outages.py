@@ -7,7 +7,7 @@ an interval under way keeps its topology.
 Key                     entry
 tie_line/<name>         numbers of the regions at the tie-line's ends, from genesis
 breaker/<region><name>  Breaker at the region's end of the tie-line; absent if it is closed and stays closed
-outages/<region>        the region numbers its OUTAGE statements; this is the number of the last accepted one
+outages/<region>        the sequence number of the region's last accepted OUTAGE statement
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """Forwards shipments between regions, and nets their money at the end of each interval.
 
-The hub forwards money only if the sender's collateral covers it. The netting books one amount for each region on its
+The hub forwards money only if the sender's collateral covers it. The netting posts one amount to each region's
 collateral account, and the region settles this balance as `hub_claims` describes.
 
 Key                      entry
@@ -29,7 +29,7 @@ _SHIPPED = b"shipped/"
 _UNNETTED = hashlib.sha256(b"gridaccord/v1/escrow/shipments\x00").digest()
 """Collateral is reserved under this nonce until the next netting."""
 _SENT_MAX = AMOUNT_MAX // (4 * LEGS_MAX)
-"""The most money that a region sends between two nettings, so that the sum of all regions fits int64."""
+"""The most money that a region may send between two nettings. It keeps the total of all regions within int64."""
 _RETURNED = {Cargo.MONEY: Cargo.MONEY, Cargo.CLAIM: Cargo.REFUSED}
 
 
@@ -50,7 +50,8 @@ def forward(books: HubIntervals, number: int, message: bytes) -> None:
     reachable = {name for name in regions if name != sender and takes_part(escrow.region(name))}
     sent = escrow.reserved(_UNNETTED, sender, asset)
     free = escrow.limit(sender, asset) - exposure(escrow, sender, asset)
-    # The next interval needs collateral too, and the region needs the amount once more to settle its balance.
+    # Leave enough collateral for the next interval. Money that is sent counts twice, because the same amount is
+    # reserved again when the region settles its balance.
     most = min(_SENT_MAX, sent + max(0, free - sent - books.parameters.collateral - collateral(books)) // 2)
     for shipment in channel(books, number).receive(message):
         amount = shipment.amount if shipment.cargo is Cargo.MONEY else 0
@@ -70,7 +71,7 @@ def _count(books: HubIntervals, region: str, amount: int) -> None:
 
 
 def net(books: HubIntervals, interval: Interval) -> None:
-    """Settle the money of all shipments. If too many settlements are not closed, it waits for the next interval."""
+    """Settle the money of all shipments. If too many settlements are still open, wait for the next interval."""
     records, escrow, asset = books.records, books.escrow, books.parameters.asset
     sums = {key[len(_SHIPPED) :].decode(): money(records, key) for key, _ in records.items(_SHIPPED)}
     legs = tuple(Leg(HUB, collateral_account(region), asset, amount) for region, amount in sums.items())

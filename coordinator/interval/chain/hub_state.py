@@ -14,9 +14,9 @@ from coordinator.ledger.formats.codec import Hash, Height, Record, Uint32
 class Running(Record):
     """The current interval.
 
-    `waiting_for` is the current step, which began in the block `since`. The commitments of an attempt were first
-    complete in the block at `gate_height`. The digest of this block decides between equally good prices. `excluded` has
-    numbers of regions.
+    `waiting_for` is the current step, which began in the block `since`. `gate_height` is the height of the block in
+    which the interval's COMMIT step first ended. The digest of this block decides between equally good prices.
+    `excluded` lists the numbers of the excluded regions.
     """
 
     interval: Interval
@@ -81,4 +81,4 @@ FOLLOWING = {
     Step.STATE: Step.VOTE,
     Step.VOTE: Step.DECISION,
 }
-"""The next step within a round, by step."""
+"""Maps each step of a round to the next step."""

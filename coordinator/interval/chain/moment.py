@@ -1,4 +1,4 @@
-"""The time that a chain has waited for somebody."""
+"""Measures waiting times by the heights and times of a chain's blocks."""
 
 from __future__ import annotations
 
@@ -19,6 +19,6 @@ class Moment(Record):
     def waited_ms(self, since: Moment) -> int:
         """Return the time since an earlier block.
 
-        Each block counts for at most one second, so that others get more time if the chain is slow or has stopped.
+        Each block counts for at most one second, so that deadlines are extended if the chain is slow or has stopped.
         """
         return min(self.time_ms - since.time_ms, (self.height - since.height) * _BLOCK_MS)

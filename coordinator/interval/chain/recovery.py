@@ -1,12 +1,12 @@
-"""Recovers a deficit of a region's neutral account from the owners of resources, with the first bill of an interval.
+"""Charges the owners of resources for a deficit in a region's neutral account when an interval is first billed.
 
 The neutral account receives the payments of other regions and pays the region's bills. If metered energy differs from
-the schedule, the account may pay more than it receives. This module adds up both sums for each interval with a bill,
-even if the other regions pay later.
+the schedule, the account may pay more than it receives. This module counts an interval's income and payments as soon as
+the interval is billed, even if the other regions have not paid yet.
 
 A deficit above `threshold` is shared among the resources of the interval, in proportion to the energy that they
-injected or withdrew. A surplus stays on the account. It is the congestion rent of the region's lines and covers later
-deficits. Transmission rights are paid from it, and the event `rent_paid` reports their sum.
+injected or withdrew. A surplus stays on the account. The surplus is the congestion rent of the region's lines and
+covers later deficits. Transmission rights are paid from this rent, and the event `rent_paid` reports the sum paid.
 
 Key                  entry
 threshold            the largest deficit that is not recovered, in micro-units, from genesis

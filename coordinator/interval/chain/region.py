@@ -2,20 +2,26 @@
 
 Gates close by the clock. If genesis names a participant as the stepper, this participant closes them instead.
 
-Transactions                                           Events
-interval_offers  offers for the signer's resources     dispatch   interval, Merkle root over its instructions, count
-interval_target  interval whose gate the stepper       billed     interval, version, sum paid to resources
-                 wants to close                        exchanged  interval, sum for metered exchange over tie-lines
-mandate          lets somebody make offers for the signer's resource, until the signer withdraws this right
-statement        signed by the region's validators      new_owner  name of a resource whose owner has changed
-tie_outage       opens or closes the signer's breaker  delivered  a `Batch` of shipments from other regions
+Transactions
+interval_offers  offers for the signer's resources
+interval_target  names the interval whose gate the stepper wants to close
+mandate          lets an agent make offers for the signer's resource, until the signer withdraws this right
+statement        a message signed by the region's validators
+tie_outage       opens or closes the signer's breaker
+
+Events
+dispatch   an interval, the Merkle root of its instructions, and the number of instructions
+billed     an interval, the version of its bill, and the sum paid to resources
+exchanged  an interval, and the sum that the region receives for metered exchange over tie-lines
+new_owner  the name of a resource whose owner has changed
+delivered  a `Batch` of shipments from other regions
 
 Changes (they need a quorum of the validators)
 interval_rules  `Rules`, such as the time of gate closure
 resource        `NamedResource`: a new resource, or changed data of an existing one
 
 Agreement
-connection      the same, if the grid operator, the owner and the new owner agree
+connection      like `resource`, but agreed by the grid operator, the current owner and the new owner
 
 Key                              entry
 parameters                       Parameters
@@ -31,8 +37,8 @@ owed/<owner> 0x00 <asset>        money that bills could not transfer, in 16 byte
 `region_ties`, `region_outages`, `conduct/suspects` and `conduct/scores` list further entries.
 
 Only the region's validators can judge a schedule or metered energy, because they have the grid, the offers and the
-readings. A quorum of them signs each statement. This module computes the consequences in integers, so anyone can repeat
-them.
+readings. A quorum of them signs each statement. This module computes the consequences in integers, so anyone can
+reproduce them.
 """
 
 from __future__ import annotations
@@ -130,7 +136,7 @@ class Paid(Record):
 
 @dataclass(frozen=True, slots=True)
 class OwnOffer(Record):
-    """An offer, and the owner that is billed for it even if the resource is sold before the interval."""
+    """An offer and its owner. This owner is billed even if the resource is sold before the interval."""
 
     owner: str
     curve: Curve
@@ -215,7 +221,7 @@ class RegionIntervals:
         return {key[len(prefix) :].decode(): Position.decode(value) for key, value in self.records.items(prefix)}
 
     def scheduled(self) -> list[Interval]:
-        """Return the intervals that have schedules, in the order of time. This reads all schedules."""
+        """Return the intervals that have schedules, in chronological order. This reads all schedules."""
         keys = (key[len(_SCHEDULE) :][:INTERVAL_BYTES] for key, _ in self.records.items(_SCHEDULE))
         return [Interval.decode(key) for key in dict.fromkeys(keys)]
 
@@ -269,8 +275,8 @@ class RegionIntervals:
     def accepted(self, topic: Topic) -> int | None:
         """Return the amount of a settlement to which the region has agreed, or None if it has not agreed.
 
-        `topic` is that of its ACCEPT statement (metered exchange) or REPAY statement (balance of its collateral account
-        at the hub). The amount is deleted when the netting is committed.
+        `topic` identifies the region's ACCEPT statement (metered exchange) or REPAY statement (balance of its
+        collateral account at the hub). The amount is deleted when the netting is committed.
         """
         return self.escrow.mandate(self.nonce_of(topic), NEUTRAL, self.parameters.asset)
 
@@ -299,7 +305,7 @@ def check_can_sell(books: RegionIntervals, owner: str) -> None:
 
 
 def put_offers(books: RegionIntervals, signer: str, offers: Offers) -> None:
-    """Store the offers of an owner or its agent. Raises Rejected if one breaks the rules of the market."""
+    """Store the offers of an owner or its agent. Raises Rejected if an offer breaks the rules of the market."""
     for name, curve in offers.curves:
         resource = books.resource(name)
         if resource is None or not resource.obeys(signer):
@@ -330,7 +336,8 @@ def _on_mandate(context: Context, content: bytes) -> None:
         raise Rejected("not_owner", f"{context.signer} owns no resource {mandate.resource[:60]!r} in this region")
     last = books.scheduled_topic
     if books.gate != (None if last is None else last.interval):
-        # Otherwise owner and agent could read the offers of others, and then decide whether theirs count.
+        # Otherwise an owner could read other offers, then change the mandate to decide whether its agent's offers
+        # count.
         raise Rejected("gate_closed", "offers are being opened; repeat this after the schedule of the interval")
     if mandate.agent and participant_of(context.view, mandate.agent) is None:
         raise Rejected("unknown_participant", f"agent {mandate.agent[:60]!r} is not registered")
@@ -351,7 +358,7 @@ def check_open(books: RegionIntervals, interval: Interval) -> None:
     """Raise Rejected unless the interval's gate is open and the interval is within the horizon.
 
     The horizon limits how many intervals are open at once. It normally starts with the first interval whose gate is
-    open. If the chain has stood still, this interval may already be over. The horizon then starts with the last
+    open. If the chain has been stalled, this interval may already be over. The horizon then starts with the last
     interval whose gate should be closed by now, so that participants can still submit offers for coming intervals.
     """
     parameters, earliest_s = books.parameters, books.first_open_s
@@ -421,7 +428,7 @@ def _check_settlement_step(books: RegionIntervals, topic: Topic) -> None:
 
 
 def _accept(books: RegionIntervals, topic: Topic, message: bytes) -> None:
-    """Store the amount to which the region agrees. The region votes against a netting with another amount."""
+    """Store the amount to which the region agrees. The region votes against a netting with a different amount."""
     amount = Amount.decode(message).amount
     books.escrow.put_mandate(books.nonce_of(topic), NEUTRAL, books.parameters.asset, amount)
     if topic.step is Step.ACCEPT:
@@ -556,7 +563,7 @@ def pay(books: RegionIntervals, owner: str, amount: int) -> None:
 
 
 def release_owed(books: RegionIntervals, owner: str) -> int:
-    """Delete and return the sum that bills could not transfer, because somebody else takes it over."""
+    """Delete and return the sum that bills could not transfer. Call this when another party takes over the sum."""
     owed = books.owed(owner)
     set_sum(books.records, money_key(_OWED, owner.encode(), books.parameters.asset), 0)
     return owed
@@ -592,7 +599,7 @@ def _change_resource(context: Context, content: bytes) -> None:
 
 
 def _connect(context: Context, content: bytes) -> None:
-    """Register or change a resource, if the operator of the grid, its owner and its new owner have agreed."""
+    """Register or change a resource, if its current owner, its new owner and the grid operator have agreed."""
     books, named = RegionIntervals(context), NamedResource.decode(content)
     before = books.resource(named.name)
     needed = {books.parameters.operator, named.resource.owner, before.owner if before else named.resource.owner}
@@ -606,7 +613,7 @@ def _connect(context: Context, content: bytes) -> None:
 
 
 def _is_sold(books: RegionIntervals, before: Resource, after: Resource) -> bool:
-    """Return whether a resource gets another owner, and not only another pseudonym of its owner."""
+    """Return whether a resource changes hands. A new pseudonym of the same owner does not count."""
     return present_name(books.context.view, before.owner) != present_name(books.context.view, after.owner)
 
 
@@ -633,7 +640,10 @@ def _put_resource(books: RegionIntervals, name: str, resource: Resource) -> None
 
 
 def _withdraw_offers(books: RegionIntervals, name: str) -> None:
-    """Delete a resource's offers for open intervals. They may exceed its new limits, or be from its former owner."""
+    """Delete a resource's offers for open intervals.
+
+    The offers might exceed the resource's new limits, or come from its former owner.
+    """
     length = books.parameters.duration_s
     for start_s in range(books.first_open_s, _horizon_s(books), length):
         books.records.delete(_OFFER + Interval(start_s, length).encode() + name.encode())
@@ -671,6 +681,6 @@ INTERVAL_REGION = Module(
 )
 """The ledger module. It needs the escrow module of a region."""
 BILLING_PREFIXES = tuple(INTERVAL_REGION.prefix + key for key in (_GATE, _SCHEDULE))
-"""Prefixes of the entries that decide which bill is due. Meters and readings also decide this."""
+"""Prefixes of the entries that decide which bill is due. The decision also depends on meters and readings."""
 RESOURCES_PREFIX = INTERVAL_REGION.prefix + _RESOURCE
-"""The prefix of the entries of resources. Their owners decide which devices are meters."""
+"""Prefix of the resource entries. A device counts as a resource's meter only if both have the same owner."""

@@ -1,4 +1,4 @@
-"""The announcements on a region's chain that a breaker at its end of a tie-line opens or closes.
+"""Stores announcements on a region's chain that one of the region's tie-line breakers opens or closes.
 
 The region's validators repeat the announcements on the hub, in the same order.
 

@@ -77,7 +77,7 @@ class Resource(Record):
     agent: str = ""
 
     def obeys(self, participant: str) -> bool:
-        """Return whether a participant may make offers for it."""
+        """Return whether a participant may make offers for this resource."""
         return participant != "" and participant in (self.owner, self.agent)
 
 
@@ -91,7 +91,7 @@ class Mandate(Record):
 
 @dataclass(frozen=True, slots=True)
 class NamedResource(Record):
-    """A new resource, or changed data of an existing one. Limits of 0 take it out of service."""
+    """A new resource, or changed data of an existing one. Limits of 0 take the resource out of service."""
 
     name: str
     resource: Resource
@@ -114,8 +114,8 @@ def read_resources(section: Mapping[str, object], module: str) -> list[tuple[str
 class Position(Record):
     """A resource's schedule in an interval, and its latest bill.
 
-    Bills are for the `owner` at the time of the schedule. `available_w` is the highest injection that was offered.
-    `version` is 0 if there is no bill. `credited` is the total that all versions have paid, in micro-units.
+    Bills go to `owner`, who owned the resource when the offer was made. `available_w` is the highest injection that was
+    offered. `version` is 0 if there is no bill. `credited` is the total that all versions have paid, in micro-units.
     `distrust_per_mille` follows from the scores at the time of the schedule.
     """
 
@@ -132,11 +132,11 @@ class Position(Record):
 
     @property
     def substitute_w(self) -> int:
-        """The power that replaces missing readings. With a low score, it injects less or withdraws more."""
+        """The power that replaces missing readings. A low score means less injection or more withdrawal."""
         return self.power_w - abs(self.power_w) * self.distrust_per_mille // 1000
 
     def energy_wh(self, duration_s: int) -> tuple[int, int]:
-        """Return the larger one of scheduled and metered energy, and the part that was not delivered as agreed.
+        """Return the larger of the scheduled and metered energy, and the part that was not delivered as agreed.
 
         Energy that was not measured counts as not delivered.
         """

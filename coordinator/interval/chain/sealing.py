@@ -10,12 +10,12 @@ sealed/<interval><owner>    the hashes of offers that the owner has not opened
 opened/<interval><name>     set for each resource whose offer is open
 closing                     Closing: the gate that was closed last, while some of its offers are sealed
 
-New hashes of an owner replace its earlier ones. The region makes no schedule while offers can still be opened. An owner
-that does not open its offers in time pays a penalty, and the interval goes on without these offers. Without the
-penalty, an owner could read the offers of others and then decide whether its own ones count. For the same
-reason it can open only one offer for each resource, and owes a penalty that its account does not cover. An agent can
-make offers for the owner. Offers for any other resource do not count, nor do offers to sell for an owner whose score is
-too low.
+When an owner submits new hashes, they replace its earlier hashes. The region makes no schedule while offers can still
+be opened. An owner that does not open its offers in time pays a penalty, and the interval goes on without these offers.
+Without the penalty, an owner could read the offers of others and then decide whether its own offers count. For the same
+reason, an owner can open only one offer for each resource. If its account cannot cover the penalty, the penalty remains
+as a debt. An agent can make offers for the owner. An offer does not count unless the signer owns the resource or has a
+mandate for it. An offer to sell does not count if the owner's score is too low.
 """
 
 from __future__ import annotations
@@ -58,7 +58,7 @@ class Closing(Record):
 
 
 def are_offers_final(view: View, interval: Interval) -> bool:
-    """Return whether no sealed offer of an interval can still be opened."""
+    """Return True if an interval has no sealed offers left to open."""
     return not any(Records(view, SEALING.prefix).items(_SEALED + interval.encode()))
 
 
@@ -85,7 +85,7 @@ def _on_open(context: Context, content: bytes) -> None:
     if interval != RegionIntervals(context).gate or opened.hash not in hashes:
         problem = "the gate is open, or the owner has no such sealed offers, or has opened them already"
         raise Rejected("not_sealed", f"offers of {owner} for {interval.start_s} s: {problem}")
-    # Somebody may have withdrawn its mandate before the gate closed. The agent's other offers still count.
+    # An owner may have withdrawn its mandate before the gate closed. The agent's other offers still count.
     resources = {name: RegionIntervals(context).resource(name) for name, _ in opened.offers.curves}
     allowed = {name for name, resource in resources.items() if resource is not None and resource.obeys(owner)}
     curves = tuple(one for one in opened.offers.curves if one[0] in allowed)
@@ -94,7 +94,8 @@ def _on_open(context: Context, content: bytes) -> None:
         if context.records.get(key) is not None:
             raise Rejected("opened", f"{name[:60]}: another offer is open already, and only the first one counts")
         context.records.put(key, b"\x01")
-    # The signer's score was checked with the seal, but only now it is known for whom the signer sells.
+    # The signer's score was checked when the offers were sealed. The owners for whom it sells were not known then, so
+    # their scores are checked now.
     scores = RegionIntervals(context).scores
     customers = {name: one.owner for name, one in resources.items() if one is not None and one.owner != owner}
     excluded = {name for name, customer in customers.items() if scores.score(customer) < scores.least}
@@ -119,7 +120,7 @@ def _put_hashes(context: Context, interval: Interval, owner: str, hashes: tuple[
 
 
 def _end_of_block(context: Context) -> None:
-    """After a gate is closed, wait until all offers are open or the time for it is over."""
+    """After a gate is closed, wait until all offers are open or the deadline for opening them has passed."""
     gate, rules = RegionIntervals(context).gate, context.records.find(_RULES, Rules)
     if gate is None or rules is None:
         return
@@ -141,7 +142,7 @@ def _end_of_block(context: Context) -> None:
 
 
 def _forget_before(context: Context, gate: Interval) -> None:
-    """Delete the entries of earlier intervals. Some have hashes left, because the chain stood still at their gates."""
+    """Delete the entries of earlier intervals. Hashes can be left over if the chain was stalled at gate closure."""
     for prefix in (_SEALED, _OPENED):
         for key, _ in context.records.items(prefix):
             if key[len(prefix) :][:INTERVAL_BYTES] >= gate.encode():

@@ -1,5 +1,5 @@
-"""The conduct of participants, as a region's chain records it, and the rules from genesis about what follows.
+"""The conduct of participants, as a region's chain records it, and the consequences that genesis defines.
 
 suspects  meters that show too little, according to feeder meters
-scores    a number for each owner, from its bills
+scores    each owner's reliability, computed from its bills
 """

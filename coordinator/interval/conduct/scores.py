@@ -1,10 +1,10 @@
 """The score of each owner: the share of its energy that is delivered, measured and paid as agreed, in thousandths.
 
-Each resource has a score of its own too, which shows the owner which resources lower the owner's score. It does not
-depend on payment. The lower one of both scores sets the substitute for missing readings.
+Each resource also has a score, so an owner can see which resources perform badly. A resource's score does not depend on
+payment. The lower of the two scores determines the value that replaces missing readings.
 
 The score is a mean over days. Each day counts a tenth less than the one after it, so an owner regains a good score with
-time. Bills are deleted after a while, so the chain keeps what each owner has lost.
+time. Bills are deleted after a while, so the chain keeps a running total of the score that each owner has lost.
 
 Key              entry
 least_score      LeastScore
@@ -25,9 +25,9 @@ from coordinator.ledger.machine.view import Records
 BEST = 1000
 PPM = 10**6
 CONVICTED_PPM = PPM // 2
-"""A convicted validator has lost at least this share."""
+"""After its validator is convicted, an owner's score is at least this share below the best score."""
 _TRUSTED = 900
-"""From this score on, the whole schedule replaces missing readings."""
+"""At or above this score, the schedule replaces missing readings without a penalty."""
 _DAY_S, _DAYS = 86_400, 10
 _LEAST, _LOST = b"least_score", b"lost/"
 
@@ -46,7 +46,7 @@ class LeastScore(Record):
 
 @dataclass(frozen=True, slots=True)
 class Lost(Record):
-    """The share that an owner has lost by this day, in millionths. Days count from 1970."""
+    """The share of its score that an owner has lost as of `day`, in millionths. Days count from 1970."""
 
     share_ppm: Int64
     day: Height
@@ -86,7 +86,7 @@ class RegionScores:
         return BEST - min(self._lost_ppm(owner) * BEST // PPM, BEST)
 
     def distrust_per_mille(self, owner: str, resource: str) -> int:
-        """Return the share of the schedule by which the substitute for missing readings is worse for the owner."""
+        """Return the penalty that applies when readings are missing, in thousandths of the scheduled power."""
         return max(0, _TRUSTED - min(self.score(owner), self.score(resource_entry(resource))))
 
     def lose(self, owner: str, share_ppm: int, interval: Interval) -> None:
@@ -101,7 +101,7 @@ class RegionScores:
         self._put(owner, max(self._lost_ppm(owner), CONVICTED_PPM))
 
     def hand_over(self, old: str, new: str) -> None:
-        """Give a new pseudonym the lower one of both scores. The old one has the score of the new one from now on."""
+        """Give a new pseudonym the lower of its own score and the old pseudonym's. Both then share that score."""
         self._put(new, max(self._lost_ppm(old), self._lost_ppm(new)))
         self.records.delete(_LOST + old.encode())
 
@@ -115,7 +115,11 @@ class RegionScores:
         return self.now_s // _DAY_S
 
     def _key(self, owner: str) -> bytes:
-        """Return the key of a score. An existing entry is read first, because a proof cannot show a missing one."""
+        """Return the key of a score.
+
+        The owner's own entry is tried before any new pseudonym is looked up, because a proof cannot show that an entry
+        is missing.
+        """
         own = _LOST + owner.encode()
         is_own = not is_pseudonym(owner) or self.records.get(own) is not None
         return own if is_own else _LOST + present_name(self.records.view, owner).encode()

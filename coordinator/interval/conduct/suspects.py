@@ -1,7 +1,8 @@
-"""Meters of a region that show too little, and the rules from genesis about what follows for bills.
+"""Meters of a region that show too little, and the rules from genesis for billing them.
 
 The region's validators compare feeder meters with the meters behind them (`metering/slow_meters.py`), and state which
-ones they suspect (SUSPECTS). A statement counts for the intervals whose gate is still open, until the next statement.
+meters are suspected (SUSPECTS). A statement applies to the intervals whose gate is still open, until the next
+statement.
 
 Key                  entry
 suspect_rules        SuspectRules
@@ -31,7 +32,7 @@ class Substitute(IntEnum):
     """The energy for which a suspected meter is billed."""
 
     FEEDER = 1
-    """Its reading, and its part of the energy that no meter behind the feeder meter shows."""
+    """Its reading, plus its share of the energy that the feeder meter measures but the meters behind it do not."""
     SCHEDULE = 2
     """The schedule, as if the reading were missing."""
     READING = 3
@@ -39,10 +40,10 @@ class Substitute(IntEnum):
 
 
 class Bearer(IntEnum):
-    """Those who pay for the energy behind a feeder meter that no meter shows, if no suspect is billed for it."""
+    """The party that pays for unaccounted energy behind a feeder meter, if no suspect is billed for that energy."""
 
     EVERYONE = 1
-    """All behind the feeder meter, in proportion to their readings."""
+    """All customers behind the feeder meter, in proportion to their readings."""
     OPERATOR = 2
     """The region's neutral account."""
 
@@ -52,9 +53,9 @@ class SuspectRules(Record):
     """The rules from genesis.
 
     Validators look for slow meters every `period_s` seconds, in the readings of the last `window_s` seconds. Lines
-    behind a feeder meter may lose `losses_per_mille` of its energy. Check meters of the `accredited` participants
-    replace those of suspects. `tolerance_per_mille` is the accuracy class of the operator's meters, and
-    `resistance_per_mille` the usual ratio of resistance to reactance in the grid.
+    behind a feeder meter may lose `losses_per_mille` of the energy that it measures. If an `accredited` participant has
+    installed a check meter, its readings replace those of the suspected meter. `tolerance_per_mille` is the accuracy
+    class of the operator's meters, and `resistance_per_mille` the usual ratio of resistance to reactance in the grid.
     """
 
     period_s: Uint32
@@ -69,7 +70,7 @@ class SuspectRules(Record):
 
 @dataclass(frozen=True, slots=True)
 class Suspect(Record):
-    """A meter that shows too little, or a feeder meter if all meters behind it together do.
+    """A meter that shows too little. If it is a feeder meter, the total of the meters behind it is too low.
 
     `missing_per_mille` is the missing energy in thousandths of the energy that is shown.
     """
@@ -114,7 +115,7 @@ class RegionSuspects:
         return self.records.find(_RULES, SuspectRules)
 
     def findings(self) -> dict[Interval, Finding]:
-        """Return the stored statements, by the first interval for which they count."""
+        """Return the stored statements, by the first interval to which they apply."""
         found = self.records.items(_SUSPECTS)
         return {Interval.decode(key[len(_SUSPECTS) :]): Finding.decode(value) for key, value in found}
 
@@ -124,7 +125,7 @@ class RegionSuspects:
         return known[-1] if known else Suspects()
 
     def put(self, last: Interval, first: Interval, message: bytes) -> None:
-        """Store a statement that counts from the interval `first` on. Raises Rejected."""
+        """Store a statement that applies from the interval `first` onward. Raises Rejected."""
         suspects, known = Suspects.decode(message), self.findings().values()
         if self.rules is None or any(last <= finding.last for finding in known):
             problem = "there is a later statement, or genesis has no rules for suspects"
@@ -135,7 +136,7 @@ class RegionSuspects:
         self.records.put(_SUSPECTS + first.encode(), Finding(last, suspects).encode())
 
     def prune(self, late_s: int, now_s: int) -> None:
-        """Delete the statements that count only for intervals that ended more than `late_s` before `now_s`."""
+        """Delete the statements that apply only to intervals that ended more than `late_s` before `now_s`."""
         for first in [first for first in self.findings() if first.start_s + late_s < now_s][:-1]:
             self.records.delete(_SUSPECTS + first.encode())
 

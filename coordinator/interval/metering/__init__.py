@@ -4,7 +4,7 @@ energy          the energy of each resource and tie-line in an interval
 state_estimate  weighted least squares, and the test for readings that do not fit
 grid_check      compares the readings of one interval with the region's grid
 witness         decides when a validator makes this comparison
-slow_meters     finds meters that show too little, with the feeder meter of their bus
+slow_meters     finds meters that show too little, by comparing them with the feeder meter of their bus
 suspicion       looks for such meters once a day, and estimates their energy in bills
 billing         the next bill that is due in a region
 """

@@ -35,7 +35,10 @@ from coordinator.ledger.storage.store import Finalized
 _RECENT = 4
 """Number of recent intervals whose tie-line readings the hub may still need."""
 _OLDER_AT_ONCE = 8
-"""Number of older intervals that are examined in one call, so that a restart does not delay the current interval."""
+"""Number of older intervals that are examined in one call.
+
+The limit keeps the backlog after a restart from delaying the current interval.
+"""
 _NEVER_MS = 2**63
 
 
@@ -55,7 +58,7 @@ class Billing:
         self._registers_wh = registers_wh
         self._recent: deque[Interval] = deque(maxlen=_RECENT)
         self._unsettled: dict[Interval, bool] = {}
-        """Intervals that can still get a bill. The value is True if a new one may be due."""
+        """Intervals that can still get a bill. The value is True if a new bill may be due."""
         self._meters: Meters = {}
         self._by_owner: Mapping[tuple[str, str], Sequence[Point]] = {}
         self._feeders: frozenset[str] = frozenset()
@@ -69,7 +72,7 @@ class Billing:
         """From this time on, a bill can be due even if nothing has changed."""
 
     def on_block(self, final: Finalized) -> None:
-        """Process the region's next final block: its readings can change the bills of their intervals."""
+        """Process the region's next final block: readings in the block can change the bills of past intervals."""
         for batch in final.batches.values():
             self._has_new_readings = True
             from_s = min(signed.column.start_s for signed in batch.columns)
@@ -97,7 +100,7 @@ class Billing:
             self._ties = {name: points for name, points in all_meters.items() if name in ties}
             self._meters = {name: points for name, points in all_meters.items() if name not in ties}
             if self._meters.keys() - metered_before:
-                # A new meter can correct bills that were complete without one.
+                # A new meter can correct bills that counted as complete while the resource had no meter.
                 self._unsettled = dict.fromkeys(books.scheduled(), True) | self._unsettled
             for interval in {*self._unsettled, *self._recent}:
                 self._examine(interval)
@@ -132,8 +135,8 @@ class Billing:
     def _bill_of(self, interval: Interval, books: RegionIntervals, time_ms: int) -> DueBill | None:
         """Return an interval's next bill if it is due now, or None.
 
-        The first version has all resources. It is due once all meters have readings, or once the time for them is over.
-        Later versions correct resources whose readings came late.
+        The first version has all resources. It is due once all meters have readings, or once the deadline for readings
+        has passed. Later versions correct resources whose readings came late.
         """
         positions = books.positions(interval)
         keys = {name: (name, position.owner) for name, position in positions.items()}
@@ -160,7 +163,7 @@ class Billing:
     def _rows(
         self, view: View, interval: Interval, own: Meters, positions: Mapping[str, Position]
     ) -> tuple[list[Metered], list[Metered]]:
-        """Return the energy that the meters show, and the energy for the bill, which estimates that of suspects."""
+        """Return the energy that the meters show, and the energy to bill, which uses estimates for suspects."""
         areas = behind(self._feeders, own)
         found = suspicion(view, interval, areas)
         others = [*areas, *(() if found is None else (name + CHECK for name in found.checked))]
@@ -171,7 +174,7 @@ class Billing:
     def _waits(self, interval: Interval, books: RegionIntervals, time_ms: int, lacks_readings: bool) -> bool:
         """Return True if it is too early for the first bill: the interval is not over, or readings may still come.
 
-        In some regions a participant (the `stepper`) closes the gates, whatever the time is. Readings may then come
+        In some regions a participant (the `stepper`) closes the gates, regardless of the clock. Readings may then come
         until the next gate is closed.
         """
         parameters = books.parameters
@@ -203,7 +206,10 @@ class Billing:
         return tuple(rows) if len(rows) == len(self._ties) or (rows and is_urgent) else None
 
     def increases_wh(self, names: Sequence[str], interval: Interval) -> Mapping[str, int]:
-        """Return the increases of at least these registers, if they have readings. Those of a due bill are reused."""
+        """Return the increases of those named registers that have readings.
+
+        Values that were cached for a due bill are reused, so the result may include other registers too.
+        """
         known = self._increases_wh.get(interval, {})
         others = [name for name in names if name not in known]
         return {**known, **self._register_increases({}, others, interval)} if others else known

@@ -18,10 +18,10 @@ the resource's scheduled energy replaces the energy of this point. If no point i
 the energy of the resource. In both cases the result is marked as substituted. If the resource has meters and a low
 score, `Position.substitute_w` takes the place of the schedule.
 
-The operator of the grid can measure what several meters show together, with a feeder meter `<name>.feeder`.
+The operator of the grid can install a feeder meter, `<name>.feeder`, which measures the total of several meters.
 
-The registers of a tie-line have the same names, with the tie-line's name instead of `<resource>`. They count the energy
-that the tie-line injects into this region's grid, and the energy that it withdraws.
+The registers of a tie-line are named in the same way, with the tie-line's name instead of `<resource>`. They count the
+energy that the tie-line injects into this region's grid, and the energy that it withdraws.
 """
 
 from __future__ import annotations
@@ -71,7 +71,7 @@ def meters(view: View) -> Meters:
 
 
 def meters_of_owners(books: RegionIntervals, found: Mapping[tuple[str, str], Sequence[Point]]) -> Meters:
-    """Return those of the meters found that belong to the present owner of their resource.
+    """Return the meters in `found` that belong to the current owner of their resource.
 
     Anyone can register a device under any name. A device therefore counts as a meter of a resource only if both have
     the same owner. For a tie-line, genesis names the participant whose devices count.
@@ -114,7 +114,7 @@ def feeders(view: View) -> frozenset[str]:
 def behind(feeder_meters: Collection[str], meters: Meters) -> dict[str, list[str]]:
     """Return the registers of withdrawn energy behind each feeder meter.
 
-    `street.feeder` measures the resource `street`, and all whose names begin with `street.`.
+    `street.feeder` measures the resource `street`, and all resources whose names begin with `street.`.
     """
     found: dict[str, list[str]] = {}
     for resource, points in meters.items():

@@ -1,7 +1,8 @@
 """Compares the readings of one interval with the region's grid, and names the places that do not fit.
 
-A feeder is measured twice, by its feeder meter and by the households. So is a tie-line, at both ends. The energy that
-enters the grid must also equal its losses. Each validator makes this check for itself, so it can use floats.
+A feeder is measured twice, by its feeder meter and by the household meters. A tie-line is also measured twice, once at
+each end. In addition, the net energy that enters the grid must equal the grid's losses. Each validator makes this check
+for itself, so it can use floats.
 """
 
 from __future__ import annotations
@@ -28,12 +29,15 @@ from topology.regions import Interconnection, RegionGrid
 GRID = "grid"
 _HOUR_S = 3600
 _CHANCE, _CHANCE_OF_LOSSES = 0.3, 0.1
-"""The first guess of the error in one interval, as shares of the meters' tolerance and of the losses."""
+"""Initial estimates of one interval's random error: a share of the meters' tolerance, and a share of the losses."""
 _GROUPS = 64
-"""The check learns the losses of this many households behind a feeder meter. More households form groups."""
+"""The check learns separate losses for up to this many households per feeder. Beyond that, households are grouped."""
 _MOST_LOAD = 10
 _IDLE_RAD = 0.03
-"""Reactive power causes losses in an idle tie-line too. They vary like those of a flow at this angle."""
+"""Reactive power causes losses even in an idle tie-line.
+
+These losses are assumed to vary as much as the losses of a flow at this angle difference.
+"""
 
 
 class Blame(StrEnum):
@@ -49,8 +53,8 @@ class Blame(StrEnum):
 class Misfit:
     """A feeder meter, a tie-line or the whole `grid`, where more energy disappears than honest meters explain.
 
-    `missing_wh` is negative if energy appears. `significance` is its size in standard deviations. `blame` is None if
-    the grid cannot tell which meters are wrong.
+    `missing_wh` is negative if energy appears. `significance` is the size of the discrepancy in standard deviations.
+    `blame` is None if the check cannot tell which meters are wrong.
     """
 
     place: str
@@ -64,7 +68,7 @@ class Misfit:
 class Place:
     """A resource, feeder or tie-line. Its `registers` show the energy that enters the grid at this bus.
 
-    A feeder has `households`, and a tie-line a susceptance. An inner feeder is behind another one.
+    A feeder has `households`, and a tie-line has a susceptance. An inner feeder lies behind another feeder.
     """
 
     name: str
@@ -84,7 +88,7 @@ class Place:
 
 @dataclass
 class GridCheck:
-    """The check of one region. It learns from the intervals, so give them in the order of time."""
+    """The check of one region. It learns from each interval, so pass the intervals in chronological order."""
 
     grid: RegionGrid
     public: Interconnection
@@ -155,7 +159,7 @@ class GridCheck:
         balance: Difference | None,
         start_s: int,
     ) -> Iterator[Misfit]:
-        """Yield the misfits of an island, and learn from the rest."""
+        """Yield the misfits of an island, and learn from the places that fit."""
         network, first = self.grid.network, min(place.bus for place in places)
         island = int(network.components[first])
         residuals = [self._calibration(place.name, one).residual(one, start_s) for place, one in pairs]
@@ -172,7 +176,8 @@ class GridCheck:
             yield Misfit(place.name, network.bus_ids[place.bus], residual.energy_wh, residual.significance, blame)
         if rest.is_significant:
             yield Misfit(GRID, network.bus_ids[first], rest.energy_wh, rest.significance, None)
-        # If the balance learned from a false end of a tie-line, it would later blame the honest end.
+        # If the check learned the balance from a false reading at one end of a tie-line, it would later blame the
+        # honest end.
         if balance is not None and not doubtful and 0 not in bad.values():
             self._calibration(island, balance).learn(balance, unbalanced, start_s)
 
@@ -185,7 +190,7 @@ class GridCheck:
     def _difference(
         self, place: Place, interval: Interval, increase_wh: Mapping[str, int], far_wh: Mapping[str, int]
     ) -> Difference | None:
-        """Return the energy that disappears in a feeder or tie-line, or None unless it is measured twice."""
+        """Return the energy that disappears in a feeder or tie-line, or None if either measurement is missing."""
         own_wh = place.energy_wh(increase_wh) if place.households or place.name in far_wh else None
         if own_wh is None:
             return None
@@ -240,7 +245,10 @@ class GridCheck:
 
     @cached_property
     def _closed_islands(self) -> set[int]:
-        """The electric islands without links and converters, whose energy has no meter at the bus."""
+        """The electric islands that have no links or converters.
+
+        The energy of links and converters is not metered at the bus, so other islands cannot be balanced.
+        """
         network = self.grid.network
         others = [bus for bus, carrier in enumerate(network.carriers) if carrier != ELECTRICITY]
         unmetered = [*others, *network.conversions.bus, *(end.bus for end in self.grid.link_ends)]

@@ -1,9 +1,10 @@
-"""Finds household meters that show only a part of the energy, with the operator's feeder meter of their bus.
+"""Finds household meters that show too little ("slow" meters), by comparing them with the feeder meter of their bus.
 
-A feeder meter measures the total of all households at a bus. A slow meter leaves a difference that rises and falls with
-its own readings. A non-negative least-squares fit of the difference on the readings of all households therefore names
-it. Honest meters are not exact either, and lines have losses. The fit expects errors of this size (`Tolerances`), so it
-accuses only meters that are much worse.
+A feeder meter measures the total of all households at a bus. If a meter is slow, this total exceeds the sum of the
+household readings. The difference rises and falls with the slow meter's readings. A non-negative least-squares
+regression of the difference on all household readings therefore identifies that meter. Honest meters are not exact
+either, and lines have losses. The fit expects errors of this size (`Tolerances`), so it accuses only meters that are
+much worse.
 """
 
 from __future__ import annotations
@@ -16,11 +17,14 @@ from topology.arrays import FloatArray
 
 _LEAST_SIGNIFICANCE = 5.0
 _LEAST_RATIO = 0.05
-"""Smallest ratio of missing to shown energy for which a meter is accused. For a whole bus, it is the missing share."""
-_LEAST_INTERVALS, _LEAST_TO_NAME, _LEAST_PER_HOUSEHOLD = 4, 24, 0.75
-"""Numbers of intervals: to judge the sum, to name a meter, and to name one among many households.
+"""Smallest ratio of missing to shown energy for which a meter is accused.
 
-With fewer intervals, a slow meter could be mistaken for another one.
+For a whole bus, the limit applies to the ratio of missing energy to the feeder meter's energy.
+"""
+_LEAST_INTERVALS, _LEAST_TO_NAME, _LEAST_PER_HOUSEHOLD = 4, 24, 0.75
+"""Minimum numbers of intervals: for judging the households' total, for accusing a single meter, and per household.
+
+An accusation must meet both of the last two limits. With fewer intervals, the wrong meter could be accused.
 """
 _UNEVEN_LOSSES = 0.8
 _ROUNDING_WH = 1.0
@@ -31,9 +35,9 @@ _ITERATIONS_PER_METER = 100
 class Tolerances:
     """Expected errors of honest meters, as standard deviations relative to the energy.
 
-    The defaults fit household meters of class 1 and feeder meters of class 0.5. These errors stay the same all the
-    time, but `chance` is an error of the feeder meter that changes with every interval. `losses` occur between the
-    feeder meter and the households, and grow with the square of the load.
+    The defaults fit household meters of class 1 and feeder meters of class 0.5. The errors `household` and `feeder` are
+    constant, whereas `chance` is an error of the feeder meter that changes with every interval. `losses` occur between
+    the feeder meter and the households, and grow with the square of the load.
     """
 
     household: float = 0.006
@@ -47,7 +51,7 @@ class BusReadings:
     """The energy that the meters at a bus have shown, in Wh.
 
     `feeder_wh` has an entry for each interval. `households_wh` has a row for each interval and a column for each meter.
-    It is NaN where a reading is missing.
+    An entry is NaN where a reading is missing.
     """
 
     feeder_wh: FloatArray
@@ -58,8 +62,8 @@ class BusReadings:
 class SlowMeter:
     """A meter that shows too little. `number` is its column, or None for the sum of all households.
 
-    `missing_share` is the share of the true energy that it does not show. `significance` is the ratio of the missing
-    energy to its standard deviation.
+    `missing_share` is the share of the true energy that the meter does not show. `significance` is the ratio of the
+    missing energy to its standard deviation.
     """
 
     number: int | None
@@ -97,9 +101,9 @@ def find_slow_meters(readings: BusReadings, tolerances: Tolerances) -> list[Slow
 class _Errors:
     """The expected errors of the difference between the feeder meter and the households.
 
-    `chance_wh` is the standard deviation of the independent error in each interval. Other errors, such as that of a
-    meter's class, are common to all intervals. The columns of `directions` are their patterns, and `kept` is the share
-    of each pattern that remains after whitening.
+    `chance_wh` is the standard deviation of the independent error in each interval. Other errors, such as a meter's
+    calibration error, are common to all intervals. The columns of `directions` are their patterns, and `kept` is the
+    share of each pattern that remains after whitening.
     """
 
     chance_wh: FloatArray
@@ -145,9 +149,10 @@ def _together(feeder_wh: FloatArray, errors: _Errors, difference: FloatArray) ->
 def _significant(shown: FloatArray, difference: FloatArray) -> list[tuple[int, float, float]]:
     """Return the columns that explain a part of the difference, each with its ratio of missing to shown energy.
 
-    The third number is the significance. The least convincing column is left out until all others are significant.
+    The third number is the significance. The least convincing column is dropped repeatedly until all remaining columns
+    are significant.
     """
-    from scipy.optimize import nnls  # Nodes search once a day, and start half a second earlier without this import.
+    from scipy.optimize import nnls  # Importing this only when needed saves half a second at startup.
 
     ratios, _ = nnls(shown, difference, maxiter=_ITERATIONS_PER_METER * shown.shape[1])
     chosen = np.flatnonzero(ratios > 0)

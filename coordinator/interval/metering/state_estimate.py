@@ -1,8 +1,8 @@
 """Finds the meters that do not fit a grid: weighted least squares, and the test of the largest normalized residual.
 
-The state is the energy that enters the grid at each place. Lines inside a region have no meters, so any state with a
-balance of zero has a power flow. The estimate therefore has a closed form, which takes linear time. See Abur and Gomez
-Exposito, Power System State Estimation, chapter 5.
+The state is the energy that enters the grid at each place. Lines inside a region have no meters, so the only constraint
+is that these energies sum to zero. The estimate therefore has a closed form, which takes linear time. See Abur and
+Gomez Exposito, Power System State Estimation, chapter 5.
 """
 
 from __future__ import annotations
@@ -18,7 +18,10 @@ from topology.arrays import FloatArray
 _LIMIT, _LIMIT_AGAIN, _AGAIN_S = 4.5, 2.0, 86_400
 """Limits in standard deviations. The lower one applies for a day after the higher one was exceeded."""
 _DECISIVE = 9.0
-"""One of two readings is blamed only if the sum of squared residuals is this much smaller without it."""
+"""One of two readings is blamed only if dropping it, rather than the other, gives a clearly better fit.
+
+The two sums of squared residuals must differ by at least this much.
+"""
 _PRIOR_INTERVALS, _LEAST_SCATTER, _MEMORY = 4, 0.01, 0.99
 _MARGINAL_LOSSES = 0.05
 _REMOVED = 1e-12
@@ -28,8 +31,9 @@ _REMOVED = 1e-12
 class Difference:
     """The energy that is missing between meters in an interval, and what honest meters could explain.
 
-    `missing_wh` is without the likely losses. `lasting_wh` has a standard deviation for each cause that lasts, such as
-    the error of a meter or the resistance of a cable. `chance_wh` is that of the errors in this interval alone.
+    `missing_wh` excludes the likely losses. `lasting_wh` has a standard deviation for each persistent source of error,
+    such as the error of a meter or the resistance of a cable. `chance_wh` is the standard deviation of the random
+    errors in this interval.
     """
 
     missing_wh: float
@@ -40,7 +44,7 @@ class Difference:
 
 @dataclass(frozen=True, slots=True)
 class Residual:
-    """The unexplained part of a difference. It is significant from `limit` standard deviations on."""
+    """The unexplained part of a difference. It is significant at `limit` standard deviations or more."""
 
     energy_wh: float
     variance: float
@@ -48,7 +52,7 @@ class Residual:
 
     @property
     def significance(self) -> float:
-        """Its size in standard deviations."""
+        """The size of the residual in standard deviations."""
         return abs(self.energy_wh) / sqrt(self.variance)
 
     @property
@@ -63,7 +67,8 @@ UNKNOWN = Residual(0.0, inf)
 class Calibration:
     """Learns the lasting errors, the losses and the scatter at one place, by recursive least squares.
 
-    Lasting errors of honest meters are as large as the theft of one household. Without this, they would hide it.
+    Lasting errors of honest meters are as large as the energy that one household could steal. Without calibration,
+    these errors would hide such a theft.
     """
 
     def __init__(self, causes: int) -> None:
@@ -80,7 +85,10 @@ class Calibration:
         return Residual(found.missing_wh - float(found.lasting_wh @ self._mean), variance, limit)
 
     def learn(self, found: Difference, residual: Residual, start_s: int) -> None:
-        """Learn from an interval once. Learn nothing for a day after a clear misfit, or a theft would become normal."""
+        """Learn from an interval once.
+
+        Learn nothing for a day after a clear misfit, so that the check does not come to treat a theft as normal.
+        """
         if start_s <= self._seen_s:
             return
         self._seen_s = start_s
@@ -104,11 +112,12 @@ class Calibration:
 
 
 def bad_readings(pairs: Sequence[Residual], balance: Residual) -> tuple[dict[int, int | None], Residual]:
-    """Return the places that do not fit, each with its wrong reading, and the balance of the grid without these.
+    """Return the places that do not fit, each with its wrong reading, and the grid's balance without those readings.
 
     Each place has two readings of the energy that enters the grid. `pairs` has reading 1 minus reading 0, and `balance`
-    uses reading 0. The wrong reading is None if the grid cannot tell. A reading is removed only if the other one
-    contradicts it, so that many thefts together do not put the blame on an honest place.
+    uses reading 0. The wrong reading is None if the balance does not reveal which of the two is wrong. A reading is
+    removed only if the other reading at the same place contradicts it. Otherwise many thefts together could put the
+    blame on an honest place.
     """
     waiting = np.array([one.is_significant for one in pairs], dtype=np.bool_)
     bad: list[int] = np.flatnonzero(waiting).tolist()
@@ -142,7 +151,7 @@ def _combined(shown_wh: FloatArray, weights: FloatArray, balance: Residual) -> t
 
 
 def _normalized_residuals(shown_wh: FloatArray, weights: FloatArray, balance: Residual) -> FloatArray:
-    """Return the distance of each reading from the estimate, in standard deviations of this distance."""
+    """Return the distance of each reading from the estimate, divided by the standard deviation of that distance."""
     mean_wh, variance, rest = _combined(shown_wh, weights, balance)
     estimate_wh = mean_wh - variance * rest.energy_wh / rest.variance
     spread = variance[:, np.newaxis] * weights[:, ::-1] / weights + (variance**2 / rest.variance)[:, np.newaxis]

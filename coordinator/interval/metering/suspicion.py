@@ -1,16 +1,17 @@
 """Searches once a day for meters that show too little, and estimates their energy in bills.
 
-Validators compute the finding with floats, so a quorum must sign it (`conduct/suspects.py`). Everything that follows is
-computed in integers. Anyone with the readings can repeat it:
+Validators compute the list of suspects with floats, so a quorum must sign it (`conduct/suspects.py`). The consequences
+are computed in integers, so anyone with the readings can reproduce them:
 
 1. The reading of an accredited check meter replaces that of the suspect, and is final.
 2. Otherwise the rule `substitute` decides. With `schedule`, the suspect's reading counts as missing.
-3. The unaccounted energy is that of the feeder meter, less losses and all readings behind it. With `feeder`, the
-   suspects bear it, in proportion to their missing energy. If there are none, but all meters together show too little,
-   the rule `unaccounted` decides.
+3. The unaccounted energy is the feeder meter's energy, minus losses and minus all readings behind that meter. With
+   `feeder`, the suspects pay for this energy in proportion to their missing energy. If no single meter is suspected
+   but the total is too low, the rule `unaccounted` decides who pays.
 
-While a meter behind the feeder meter has no reading, nobody bears unaccounted energy. If one feeder meter is behind
-another, its meters are corrected first. Later readings can correct every bill in which something is estimated.
+While a meter behind the feeder meter has no reading, nobody pays for unaccounted energy. If one feeder meter is behind
+another, the meters behind the inner one are corrected first. Later readings can correct every bill in which something
+is estimated.
 """
 
 from __future__ import annotations
@@ -54,7 +55,7 @@ _MISSING_MAX = 10**6
 
 @dataclass(frozen=True, slots=True)
 class Suspicion:
-    """The suspected meters in an interval, what follows for them, and the meters that have a check meter."""
+    """The suspected meters in an interval, the rules for billing them, and the meters that have a check meter."""
 
     suspects: Suspects
     rules: SuspectRules
@@ -71,7 +72,7 @@ def suspicion(view: View, interval: Interval, areas: Mapping[str, Sequence[str]]
 
 
 def checked_meters(view: View, rules: SuspectRules, registers: Collection[str]) -> frozenset[str]:
-    """Return the meters with a check meter `<meter>.check` that an accredited participant has registered.
+    """Return the meters for which an accredited participant has registered a check meter, `<meter>.check`.
 
     Nobody can check a meter of their own.
     """
@@ -112,7 +113,7 @@ def estimated(
 def _estimate(
     believed: dict[str, int], added: dict[str, int], feeder: str, registers: Sequence[str], found: Suspicion
 ) -> None:
-    """Correct the energy of the meters behind a feeder meter, and note what each of them bears."""
+    """Correct the energy of the meters behind a feeder meter, and record in `added` how much each one gains."""
     rules, missing = found.rules, found.suspects.missing_per_mille
     named = [name for name in registers if name in missing]
     if not named and feeder not in missing:
@@ -155,7 +156,8 @@ class SuspectSearch:
         """Return the next statement about suspects, and the last interval that it uses, or None.
 
         A statement is due after the deadline for a period's readings, but only if the list of suspects has changed.
-        While others do not sign it, it is computed again for each gate, because late readings may change it.
+        Until a quorum signs the statement, the list is recomputed at each gate closure, because late readings may
+        change it.
         """
         books = RegionIntervals.of(view)
         rules, gate = books.suspects.rules, books.gate
@@ -210,7 +212,7 @@ def bus_readings(
 ) -> BusReadings:
     """Return the energy of a feeder meter and the meters behind it, from the registers at several times.
 
-    The readings of check meters replace those of the meters that they check.
+    If a meter has a check meter, the check meter's readings are used instead.
     """
     columns = []
     for name in area:

@@ -1,6 +1,7 @@
-"""Decides when a validator compares an interval with the grid.
+"""Decides when a validator compares an interval's readings with the grid.
 
-It does so before it signs the first bill, and again when a neighbour states its ends of common tie-lines on the hub.
+The validator compares them before it signs the first bill. It compares them again when a neighbouring region states its
+readings of shared tie-lines on the hub.
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ IncreasesWh = Callable[[Sequence[str], Interval], Mapping[str, int]]
 
 
 class Witness:
-    """The comparisons of one region on a node. Without rules for suspects in genesis, there are none."""
+    """The comparisons of one region on a node. Nothing is compared if genesis has no rules for suspects."""
 
     def __init__(self, view: View, grid: RegionGrid, public: Interconnection) -> None:
         books = RegionIntervals.of(view)

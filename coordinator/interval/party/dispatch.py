@@ -34,7 +34,7 @@ def offered(
     """Return the offers as a table of steps.
 
     A new resource can be at a bus that the region's grid does not have, and an offer could run a converter in reverse.
-    Such offers become empty, so that they stop no others.
+    Such offers become empty, so that the other offers can still be cleared.
     """
     position = {site: place for place, site in enumerate(network.site_ids)}
 
@@ -58,9 +58,10 @@ def offered(
 def known_prices(
     prices: Mapping[str, int], resources: Mapping[str, Resource], site_ids: Sequence[str]
 ) -> FloatArray | None:
-    """Return the price at each site in micro-units per MWh. `prices` has prices of resources, in 2**-20 of this unit.
+    """Return the price at each site in micro-units per MWh.
 
-    A site without a known price gets the mean of the others. Return None if no price is known.
+    `prices` has the price of each resource, in 2**-20 micro-units per MWh. A site without a known price gets the mean
+    of the others. Return None if no price is known.
     """
     if not prices:
         return None
@@ -70,7 +71,9 @@ def known_prices(
 
 
 def scheduled(offers: Offered, clearing: Clearing) -> tuple[Scheduled, ...]:
-    """Return each resource's net injection and the price at its site. For a converter, this is the power that it draws.
+    """Return each resource's net injection and the price at its site.
+
+    For a converter, the power that it draws takes the place of the net injection.
 
     If demand at a bus is shed, the resources there share the loss in proportion to the demand for which they would pay
     any price. If injection is curtailed, they share the loss in proportion to their fixed injection.
@@ -99,7 +102,10 @@ def _recourse_w(offers: Offered, accepted_w: IntArray) -> tuple[IntArray, IntArr
 
 
 def _shared(weight: IntArray, bus: IntArray, total_w: IntArray) -> IntArray:
-    """Share each bus's total among its resources in proportion to their weights. The first ones get the remainder."""
+    """Share each bus's total among its resources in proportion to their weights.
+
+    The rounding remainder goes to the first resources.
+    """
     shares = np.zeros_like(weight)
     for place in np.flatnonzero(total_w).tolist():
         here = np.flatnonzero((bus == place) & (weight > 0))

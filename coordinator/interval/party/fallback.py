@@ -4,7 +4,7 @@
 carry the loop flows of the other regions.
 
 `held`: the region keeps the exchange of its last agreement. The other regions plan with this exchange, and the region
-must deliver it when it clears its own market. Meters at its tie-lines show the actual exchange.
+must deliver the exchange when clearing its own market. Meters at its tie-lines show the actual exchange.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from topology.arrays import IntArray
 
 
 def stand_in(number: int, public: PublicNetwork, asset: str, inject_message: bytes | None) -> ExcludedRegion:
-    """Return an object that creates the messages of an excluded region in its place.
+    """Return an object that creates messages on behalf of an excluded region.
 
     `inject_message` is the region's INJECT message from its last agreement, with the injections at its boundary buses.
     None means zero exchange.

@@ -1,4 +1,4 @@
-"""The part of one hub validator in intervals: it follows the hub's chain, proposes statements and checks proposals."""
+"""A hub validator's role in intervals: it follows the hub's chain, proposes statements and checks proposals."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ class HubDuty:
         return self._party.stand_ins
 
     def follow(self, view: View) -> None:
-        """Process the statements that were added to the transcript. `view` is the state after its last block."""
+        """Process the statements that were added to the transcript. `view` is the state after the last added block."""
         books = HubIntervals.of(view)
         running = books.running
         if running is not None:

@@ -1,10 +1,10 @@
 """The computations of a hub validator in an interval: its own proposals, and its checks of other proposals.
 
-The validator signs a proposal only after it has verified it. There are three kinds:
+The validator signs a proposal only after verifying it. There are three kinds of proposal:
 
 result            The validator checks the integer conditions of optimality. The result may differ from its own, because
                   there may be several optimal solutions.
-boundary state    The voltage angles and prices at the ends of tie-lines may differ from its own only by rounding.
+boundary state    The voltage angles and prices at the ends of tie-lines must match the validator's, up to rounding.
 decision          It must equal the validator's own.
 
 `ExcludedRegion` creates the messages of excluded regions.
@@ -91,7 +91,7 @@ class HubParty:
         """The agreement of this attempt; None until a quorum has signed it."""
 
     def begin(self, topic: Topic, ties_out: tuple[str, ...] = ()) -> None:
-        """Begin an attempt. `topic` is that of the COMMIT statements, `ties_out` are the tie-lines out of service."""
+        """Begin an attempt. `topic` is its COMMIT topic, and `ties_out` lists the tie-lines out of service."""
         self._messages, self._awaits, self._blame, self.fault = [], topic, None, ""
         self._proposed = None
         self.outcome = None
@@ -148,7 +148,7 @@ class HubParty:
         self._awaits = Topic(topic.interval, FOLLOWING[topic.step], topic.attempt, topic.round)
 
     def _is_complete(self, messages: Mapping[int, bytes]) -> bool:
-        """Return True if every region's message is known. Otherwise abstain: the node began to follow too late."""
+        """Return True if every region's message is known. Otherwise abstain: the node joined the attempt too late."""
         count = self._known.public.interconnection.region_count
         complete = {*messages, *self._excluded_numbers} == set(range(count))
         if not complete:

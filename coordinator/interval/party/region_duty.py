@@ -203,7 +203,7 @@ class RegionDuty:
     def _without_readings(self, on_hub: HubIntervals, recent: Iterable[Interval]) -> dict[Interval, bool]:
         """Return the intervals whose tie-line readings the hub still needs from this region.
 
-        The value is True if the hub will soon settle the interval without them.
+        The value is True if the hub will soon settle the interval without these readings.
         """
         exchanges = Exchanges(on_hub)
         rules, regions = exchanges.rules, exchanges.books.parameters.regions
@@ -218,7 +218,10 @@ class RegionDuty:
         }
 
     def _amounts_to_accept(self, on_hub: HubIntervals) -> dict[Topic, int]:
-        """Return the amounts that the hub asks this region to accept, in micro-units. Positive amounts are received."""
+        """Return the amounts that the hub asks this region to accept, in micro-units.
+
+        A positive amount is paid to the region.
+        """
         pending = [one for one in Exchanges(on_hub).in_progress() if self._number in one.pending]
         amounts = {Topic(one.interval, Step.ACCEPT): one.amounts[self._number] for one in pending}
         topic = due_repayment(on_hub, self._number)

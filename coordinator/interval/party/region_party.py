@@ -1,8 +1,9 @@
 """The computations of a region's validator in an interval: the region's messages and its schedule.
 
-All validators of a region use the same input: the region's grid, a secret that hides its buses and offers from others,
-the offers and schedules on its chain, and the hub's statements. The messages of these validators differ only by
-rounding. A validator that restarts during an interval needs no other data and computes the same messages again.
+All validators of a region use the same input: the region's grid, the offers and schedules on its chain, the hub's
+statements, and a shared secret. The secret hides the region's buses and offers from outsiders. The messages of these
+validators differ only by rounding. A validator that restarts during an interval needs no other data and computes the
+same messages again.
 """
 
 from __future__ import annotations
@@ -73,10 +74,10 @@ class RegionParty:
         last_prices: Mapping[str, int],
         ties_out: tuple[str, ...] = (),
     ) -> None:
-        """Begin an attempt with the final offers of the interval. `topic` is that of the region's COMMIT statement.
+        """Begin an attempt with the final offers of the interval. `topic` is the attempt's COMMIT topic.
 
-        `last_prices` are the prices of the previous interval, by resource. The region first publishes offers near them.
-        `ties_out` are the tie-lines that are out of service.
+        `last_prices` are the prices of the previous interval, by resource. In the first round, the region publishes the
+        offers that are near these prices. `ties_out` are the tie-lines that are out of service.
         """
         assert topic.step is Step.COMMIT, "an attempt begins with commitments"
         self._messages, self._awaits, self.fault = {}, None, ""
@@ -93,7 +94,7 @@ class RegionParty:
         self._awaits = topic
 
     def _agent_without(self, ties_out: tuple[str, ...]) -> RegionAgent:
-        """Return the region's agent in the interconnection without these tie-lines."""
+        """Return the region's `RegionAgent`, set up for a topology in which these tie-lines are out of service."""
         known = self._known
         if self._agent is None or ties_out != self._ties_out:
             self._public, self._ties_out = known.public.without_ties(ties_out), ties_out

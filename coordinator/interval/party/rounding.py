@@ -1,7 +1,8 @@
-"""Compares messages of two validators of a region whose machines may round floats differently.
+"""Compares the messages of two validators in the same region. Their machines may round floats differently.
 
-Choices must be equal: published steps, accepted power, votes and flowgates. Results of linear algebra may differ in
-their last digits. A validator then signs the message of the other one, but keeps its own numbers for later steps.
+Discrete choices must be identical: published steps, accepted power, votes and flowgates. Results of linear algebra may
+differ in their last digits. A validator then signs the other validator's message, but keeps its own numbers for later
+steps.
 """
 
 from __future__ import annotations
@@ -22,7 +23,10 @@ from protos.gridaccord.v1 import coupling_pb2 as pb
 _UNITS, _BITS = 2, 36
 """Numbers may differ by `_UNITS` units plus 2**-`_BITS` of the largest number of their kind in the message."""
 _GAP_UNITS = 10**7 << PRICE_BITS
-"""Tolerance for the gap of an optimality certificate, which is a rounding error itself. It equals 1 W at 10 EUR/MWh."""
+"""Tolerance for the gap of an optimality certificate: the cost of 1 W at 10 EUR/MWh.
+
+The gap is itself only a rounding error.
+"""
 _BLOCKS = 16
 """A bill may use readings that are up to this many blocks older than the validator's own."""
 _Split = tuple[object, list[tuple[int, list[int]]]]
@@ -45,7 +49,7 @@ def is_same(step: Step, own: bytes, other: bytes) -> bool:
 
 
 def _is_same_bill(own: bytes, other: bytes) -> bool:
-    """Return True if both bills have the same energy, and the other one uses the readings of a recent block."""
+    """Return True if both bills have the same energy, and `other` uses the readings of a recent block."""
     mine, theirs = Bill.decode(own), Bill.decode(other)
     is_recent = mine.readings_height - _BLOCKS <= theirs.readings_height <= mine.readings_height
     return is_recent and theirs.rows == mine.rows

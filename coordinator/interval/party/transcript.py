@@ -1,4 +1,4 @@
-"""Collects the statements about the interval under way from the hub's final blocks. A node has one transcript."""
+"""Reads the hub's final blocks and collects the statements about the current interval. A node has one transcript."""
 
 from __future__ import annotations
 

@@ -46,7 +46,7 @@ class Blamed(Record):
 
 @dataclass(frozen=True, slots=True)
 class Transfer(Record):
-    """The sum that a region (or the owner of a link, on the hub) receives for the interval, in micro-units."""
+    """The sum that a region or a link's owner receives for the interval, in micro-units. Owners are paid on the hub."""
 
     name: str
     amount: Int64

@@ -1,8 +1,8 @@
 """Statements that open or close a tie-line, and the resulting state of its breakers in each interval.
 
 Each end of a tie-line has a breaker, which only the region at that end controls. The line is in service in an interval
-if both breakers are closed. Each of the two regions can therefore take the line out of service alone. It returns to
-service once each region that has opened its breaker has closed it again.
+if both breakers are closed. Either region can therefore take the line out of service on its own. The line returns to
+service once both breakers are closed again.
 
 A statement names the interval from which it applies. For this interval and later ones, it replaces all earlier
 statements about the same breaker.
@@ -37,7 +37,7 @@ class Outage(Record):
 class Breaker(Record):
     """The breaker at one end of a tie-line. It is closed at first.
 
-    `changes` are pairs (from_s, is_open) in the order of time. Each one differs from the previous state.
+    `changes` are pairs (from_s, is_open) in chronological order. Each one differs from the previous state.
     """
 
     changes: tuple[tuple[Height, bool], ...] = ()
@@ -47,7 +47,7 @@ class Breaker(Record):
         return next((is_open for from_s, is_open in reversed(self.changes) if from_s <= start_s), False)
 
     def changed(self, from_s: int, is_open: bool, known_from_s: int) -> Breaker:
-        """Return the breaker with a new state from `from_s` on. It no longer knows its states before `known_from_s`."""
+        """Return the breaker with a new state from `from_s` on. States before `known_from_s` are dropped."""
         earlier = [change for change in self.changes if change[0] < from_s]
         past = [change for change in earlier if change[0] <= known_from_s][-1:]
         kept = [change for change in past if change[1]]

@@ -116,8 +116,9 @@ class Schedule(Record):
 class Metered(Record):
     """The metered energy of a resource or a tie-line, injection positive.
 
-    `substituted` is true if readings are missing or suspected, and an estimate replaces them. `estimated_wh` is the
-    scheduled energy without readings, plus the energy that is added for suspects, as a positive number.
+    `substituted` is true if readings are missing or suspected, and an estimate replaces them. `estimated_wh` is never
+    negative. It is the scheduled energy of the metering points that have no readings, plus the energy added for
+    suspected meters.
     """
 
     resource: str
@@ -150,7 +151,7 @@ class TieMeters(Record):
 
 
 def credit(power_w: int, price: int, metered_wh: int, duration_s: int, imbalance_spread: int) -> int:
-    """Return what a resource receives for an interval, in micro-units. If it is negative, the resource pays.
+    """Return what a resource receives for an interval, in micro-units. A negative amount means that it pays.
 
         scheduled * LMP + (metered - scheduled) * imbalance price
 
@@ -165,14 +166,18 @@ def credit(power_w: int, price: int, metered_wh: int, duration_s: int, imbalance
 
 
 def is_plausible(energy_wh: int, duration_s: int) -> bool:
-    """Return True if a resource can have metered this energy. Implausible readings are treated as missing."""
+    """Return True if a resource could have injected or withdrawn this much energy.
+
+    Implausible readings are treated as missing.
+    """
     return abs(energy_wh) * WATT_SECONDS_PER_WH <= RESOURCE_MAX_W * duration_s
 
 
 def scheduled_wh(power_w: int, duration_s: int, silent: int = 1, points: int = 1) -> int:
     """Return the scheduled energy in Wh that replaces missing readings.
 
-    `silent` of the resource's `points` metering points have no reading. Each of them gets an equal share.
+    The resource has `points` metering points, and `silent` is the number without a reading. Each point accounts for an
+    equal share of the schedule.
     """
     return divide_half_even(power_w * duration_s * silent, WATT_SECONDS_PER_WH * points)
 
@@ -181,7 +186,8 @@ def scheduled_wh(power_w: int, duration_s: int, silent: int = 1, points: int = 1
 class Setpoint(Record):
     """The instruction to one resource for one interval: a leaf under the root of a `Dispatch`.
 
-    The salt keeps those who get one instruction from guessing the others, whose hashes they see.
+    The recipient of one instruction sees the hashes of other instructions. The salt keeps it from guessing their
+    content.
     """
 
     interval: Interval
@@ -192,7 +198,7 @@ class Setpoint(Record):
 
 
 def setpoints(interval: Interval, rows: Iterable[Scheduled], secret: bytes) -> list[bytes]:
-    """Return the encoded instructions of a schedule, in its order. `secret` is that of the region's chain."""
+    """Return the encoded instructions of a schedule, in row order. `secret` is the secret of the region's chain."""
     salts = ((row, salt_of(secret, interval.encode() + row.resource.encode())) for row in rows)
     return [Setpoint(interval, row.resource, row.power_w, row.price, salt).encode() for row, salt in salts]
 

@@ -1,4 +1,4 @@
-"""Sealed offers: an owner first publishes a hash of its offers, and the offers themselves after the gate is closed."""
+"""Sealed offers: an owner first publishes a hash of its offers, and reveals the offers after the gate is closed."""
 
 from __future__ import annotations
 

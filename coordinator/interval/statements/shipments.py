@@ -1,7 +1,8 @@
-"""Shipments: money of contracts and certificates of origin on their way from one region to another.
+"""Shipments: certificates of origin and contract payments on their way from one region to another.
 
 A region and the hub each keep a queue of numbered shipments for the other. The region's validators read both chains,
-and copy each queue to the other chain with a SHIPMENTS statement. So each shipment arrives once, and in its order.
+and copy each queue to the other chain with a SHIPMENTS statement. The numbering ensures that shipments arrive exactly
+once, and in order.
 
 Key                     entry
 <prefix>counts          Counts
@@ -42,10 +43,10 @@ class Cargo(IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class Shipment(Record):
-    """Micro-units or watt-hours of a participant that has the same name in both regions.
+    """Money (in micro-units) or certificates (in Wh) for a participant, which has the same name in both regions.
 
-    `region` is the destination on the way to the hub, and the sender after it. Certificates are those of the unit
-    `resource` in the `interval`, and cover the withdrawal of `meter`.
+    On the way to the hub, `region` names the destination. Once the hub has forwarded the shipment, it names the sender.
+    Certificates were issued to the unit `resource` for `interval`, and cover the energy withdrawn at `meter`.
     """
 
     cargo: Cargo
@@ -70,7 +71,10 @@ class Shipment(Record):
 
 @dataclass(frozen=True, slots=True)
 class Batch(Record):
-    """SHIPMENTS: a chain's shipments from the number `first` on, and how many it has `received` from the other one."""
+    """SHIPMENTS: a chain's shipments, starting with number `first`.
+
+    `received` counts the shipments that this chain has received from the other chain.
+    """
 
     first: Height
     received: Height
@@ -78,13 +82,16 @@ class Batch(Record):
 
     @property
     def topic(self) -> Topic:
-        """The topic of its statement. A batch belongs to no market interval, so its numbers identify it."""
+        """The topic of the batch's statement.
+
+        A batch belongs to no market interval, so the topic is built from shipment numbers instead.
+        """
         return Topic(Interval(self.first + len(self.shipments), 1), Step.SHIPMENTS, 0, self.received % 2**32)
 
 
 @dataclass(frozen=True, slots=True)
 class Counts(Record):
-    """Numbers of shipments since genesis. The other chain has `confirmed` some of those that were `sent`."""
+    """Shipment counts since genesis. `confirmed` counts the sent shipments that the other chain has confirmed."""
 
     sent: Height = 0
     confirmed: Height = 0
@@ -125,7 +132,10 @@ class Channel:
         return {batch.topic: batch.encode()}
 
     def receive(self, message: bytes) -> tuple[Shipment, ...]:
-        """Return the shipments of the next batch, and delete those that it confirms. Raises Rejected."""
+        """Return the shipments of the next batch, and delete the outgoing shipments that the batch confirms.
+
+        Raises Rejected.
+        """
         batch, counts = Batch.decode(message), self.counts
         if batch.first != counts.received or batch.received < counts.confirmed:
             raise Rejected("again", f"shipment {counts.received} is next, and {counts.confirmed} are confirmed")

@@ -1,7 +1,7 @@
 """A statement: a message on a topic, signed by a quorum of a chain's validators.
 
 Validators compute optima, boundary states and schedules with floats. A replicated state machine cannot repeat such
-computations exactly. Therefore one validator proposes its message, and the others check and sign it off the chain. One
+computations exactly. Therefore one validator proposes its message, and the others check and sign it off-chain. One
 transaction brings the message and the signatures to the chain, whose state machine checks signatures, order and
 integers.
 

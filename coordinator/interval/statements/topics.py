@@ -44,11 +44,11 @@ class Step(IntEnum):
     REPAY = 13
     """Region: it agrees to settle the balance of its collateral account at the hub."""
     OUTAGE = 14
-    """Region: its end of a tie-line is open or closed from this interval on. The topic's round is a running number."""
+    """Region: its end of a tie-line is open or closed from this interval on. The topic's round is a sequence number."""
     SUSPECTS = 15
-    """Region, on its own chain: the meters that show too little, from the readings until the end of this interval."""
+    """Region, on its own chain: the meters that show too little, based on readings up to this interval's end."""
     SHIPMENTS = 16
-    """Region, on either chain: the next shipments that wait on the other chain."""
+    """Region, on either chain: the next shipments from the other chain's queue."""
 
 
 HUB_STEPS = (Step.RESULT, Step.STATE, Step.DECISION)
@@ -86,7 +86,7 @@ class Interval(Record):
 
 
 INTERVAL_BYTES = len(Interval(0, 1).encode())
-"""Length of an encoded interval. Keys that begin with an interval are in the order of time."""
+"""Length of an encoded interval. Keys that begin with an interval sort chronologically."""
 _EXCHANGE, _CLAIM = b"gridaccord/v1/escrow/exchange\x00", b"gridaccord/v1/escrow/claim\x00"
 
 
@@ -127,7 +127,8 @@ ALONE = 2**32 - 1
 class Topic(Record):
     """The topic of a statement.
 
-    If an attempt fails, the next one starts with new commitments. It excludes the regions that caused the failure.
+    If an attempt fails, the next one starts with new commitments. The new attempt excludes the regions that caused the
+    failure.
     """
 
     interval: Interval

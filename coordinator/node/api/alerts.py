@@ -16,9 +16,9 @@ from coordinator.node.setup.identity import Identity
 
 _CERTIFICATE_DAYS = 60
 _CLOCK_S = 5.0
-"""Half of the difference at which validators no longer vote for each other's blocks."""
+"""Half of the clock difference at which validators no longer vote for each other's blocks."""
 BLOCKED_BLOCKS = 100
-"""A transaction that waits for more blocks counts as blocked."""
+"""A transaction that waits for more than this many blocks counts as blocked."""
 _CLEARING_S = 60
 """A gate can close at the start of its interval, so the schedule may be this late."""
 FREE_BYTES = 2 * 2**30
@@ -30,8 +30,8 @@ def alerts(
 ) -> list[str]:
     """Return a sentence with the remedy for each condition.
 
-    `identity` is that of the node's own certificate, and `folder` is the node's. `market_fault` says why the node
-    cannot sign statements about market intervals; it is empty if it can.
+    `identity` comes from the node's own certificate, and `folder` is the node's folder. `market_fault` says why the
+    node cannot sign statements about market intervals, and is empty if there is no such problem.
     """
     days = (identity.not_after - now).days
     found = []
@@ -66,7 +66,10 @@ def _of_chain(host: ChainHost, now: datetime.datetime) -> Iterator[str]:
 
 
 def _of_market(region: RegionIntervals, now: datetime.datetime) -> Iterator[str]:
-    """Yield an alert if a region has no schedule or is not coupled. With a stepper, the clock does not count."""
+    """Yield an alert if a region has no schedule or is not coupled.
+
+    A schedule is never overdue if a participant (the stepper) closes the gates instead of the clock.
+    """
     last, parameters = region.scheduled_topic, region.parameters
     until_s = parameters.opens_s if last is None else last.interval.end_s
     if not parameters.stepper and now.timestamp() > until_s + _CLEARING_S:

@@ -1,8 +1,9 @@
 """Receives batches of readings from gateways, checks and stores them, and commits to them on the chain.
 
 The node is responsible for the batches that it accepts. It signs the commitment with its validator key, as the
-participant `<organization>-validator`. A caller can send one batch at a time, and the total size is limited. This limit
-does not apply to the node's own organization, so that others cannot keep out its readings by sending slowly.
+participant `<organization>-validator`. A caller can send one batch at a time, and the total size of all uploads in
+progress is limited. The node's own organization is exempt from the size limit, so that slow uploads by others cannot
+block its readings.
 """
 
 from __future__ import annotations
@@ -27,7 +28,7 @@ _PART_S = 10.0
 
 
 class BatchIntake:
-    """Receives the batches of one chain. `organization` is the node's own."""
+    """Receives the batches of one chain. `organization` is the organization that runs this node."""
 
     def __init__(self, organization: str, batches: Batches, own: OwnTransactions) -> None:
         self._organization = organization

@@ -33,7 +33,10 @@ def verify_finality(proof: pb.FinalityProof, genesis: Genesis, scheme: Scheme) -
 def verify_account(
     proof: pb.StateEntryProof, owner: str, asset: str, genesis: Genesis, scheme: Scheme
 ) -> tuple[Header, Account]:
-    """Return a final header and the account after that block, or an empty one if the proof shows that none exists."""
+    """Return a final header and the account after that block.
+
+    The account is empty if the proof shows that it does not exist.
+    """
     header, key = verify_finality(proof.finality, genesis, scheme), Account.key(owner, asset)
     value = proof.value if proof.present else None
     try:

@@ -33,7 +33,7 @@ class Reader(StoreThread[TransactionIndex]):
         self._signer = signer
 
     def block(self, height: int, digest: bytes) -> pb.BlockReply:
-        """Return a final block by digest or, if that is empty, by height. Raises NotFound."""
+        """Return a final block by digest or, if `digest` is empty, by height. Raises NotFound."""
         store = self._now()
         if digest:
             header = store.header_by_digest(digest)
@@ -88,7 +88,7 @@ class Reader(StoreThread[TransactionIndex]):
     def history(self, size: int, height: int, inclusion: bool) -> pb.HistoryReply:
         """Return a proof that the history still begins with the same first `size` headers.
 
-        With `inclusion`, the proof is instead that the history has the block of this `height`. Raises NotFound.
+        With `inclusion`, prove instead that the history contains the block at `height`. Raises NotFound.
         """
         tree = self._now().history
         if inclusion and height < tree.size:

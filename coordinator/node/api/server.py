@@ -1,4 +1,4 @@
-"""The methods of the public gRPC API. `access.Gate` checks the caller before it calls them."""
+"""The methods of the public gRPC API. `access.Gate` checks the caller before any of them runs."""
 
 from __future__ import annotations
 
@@ -78,8 +78,8 @@ class LedgerService:
     async def _private(self, chain_id: bytes, context: Any, owner: str = "") -> None:
         """Abort the call unless the caller may read data of this chain.
 
-        A region's data is for its validators and for the organizations that the settings of this node name. The `owner`
-        of the data may always read it.
+        A region's data may be read by its validators, and by the organizations listed as `readers` in this node's
+        settings. The `owner` of the data may always read it.
         """
         host = await self._host(chain_id, context)
         region = host.genesis.name
@@ -220,9 +220,9 @@ class LedgerService:
         return await self._read(request.chain_id, context, "checkpoint")
 
     async def stream(self, request: pb.StreamRequest, context: Any) -> None:
-        """Send final blocks from a height on, and each new one once it is final, as fast as the caller reads.
+        """Send final blocks starting at a given height, then each new final block, as fast as the caller reads.
 
-        The caller must have the right to read each of them, because a stream can last longer than its certificate.
+        Access is checked again for each block, because a stream can outlast the caller's certificate.
         """
         host = await self._host(request.chain_id, context)
         await self._private(request.chain_id, context)
@@ -239,7 +239,7 @@ class LedgerService:
 def _has_key(host: ChainHost, caller: Identity) -> bool:
     """Return whether the caller's key is one that its organization has on the chain.
 
-    Otherwise the certificate authority could read a region's data in the name of any organization.
+    Without this check, the certificate authority could read a region's data in the name of any organization.
     """
     names = (caller.organization, validator_of(caller.organization))
     participants = (participant_of(host.durable_state.view, name) for name in names)

@@ -11,7 +11,7 @@ own_transactions    transactions that the node signs itself
 registering         registers regions on the hub
 turns               which of several nodes submits an item first
 relay               carries proofs between the hub and a region
-signature_exchange  collects validators' signatures under statements
+signature_exchange  collects validators' signatures on statements
 statement_signer    decides when a validator asks for signatures, and when it submits a statement
 interval_engine     takes part in the intervals of the node's chains
 paying              a payment from one region to another

@@ -27,7 +27,7 @@ _BLOCKS_PER_STEP = 1_000
 
 @dataclass(frozen=True, slots=True)
 class EventPlace:
-    """The place of an event: the height of its block, the place of its receipt there, and its number in the receipt."""
+    """The location of an event: the block's height, the receipt's index in the block, and the event's number."""
 
     height: int
     place: int
@@ -37,7 +37,7 @@ class EventPlace:
 class EscrowIndex:
     """The places of events by kind and settlement.
 
-    Writes are not synced to disk, because the ledger still has the rows that a crash loses.
+    Writes are not synced to disk, because rows lost in a crash can be rebuilt from the ledger.
     """
 
     def __init__(self, path: Path) -> None:

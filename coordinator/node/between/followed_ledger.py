@@ -1,8 +1,8 @@
 """The ledger of a followed chain. It stores only blocks that are proved final from genesis on.
 
-A certificate must be signed by the validators that the chain's own state names. It proves that its block and all
-ancestors are final. The node then executes every block itself, so it trusts nobody for the state. It never votes on
-this chain, so it keeps no record of votes.
+A certificate must be signed by the validators listed in the chain's own state. The certificate proves that its block
+and all ancestors are final. The node then executes every block itself, so it does not have to trust a peer's copy of
+the state. It never votes on this chain, so it keeps no record of votes.
 """
 
 from __future__ import annotations
@@ -23,12 +23,12 @@ from coordinator.ledger.storage.store import Finalized, Store
 from coordinator.node.setup.errors import ConfigurationError
 
 Claim = tuple[Block, Certificate | None]
-"""A block that a peer claims to be final. The certificate is None if only that of a later block proves the claim."""
+"""A block that a peer claims to be final. The certificate is None if a later block's certificate proves the claim."""
 _T = TypeVar("_T")
 
 
 def check_finality(machine: Machine, state: LedgerState, block: Block, certificate: Certificate) -> None:
-    """Raise InvalidCertificate unless a quorum of the validators that `state` names finalized this block."""
+    """Raise InvalidCertificate unless this block was finalized by a quorum of the validators in `state`."""
     header = block.header
     if certificate.kind is not VoteKind.FINALIZE or certificate.digest != header.digest:
         raise InvalidCertificate("the certificate does not finalize the block that it came with")
@@ -41,7 +41,7 @@ def finalized_run(machine: Machine, state: LedgerState, run: Sequence[Claim]) ->
     """Verify and execute a run of blocks. Each must be the parent of the next, and the last needs a certificate.
 
     Raises InvalidCertificate, or SafetyViolation if a final block is not valid. In the second case more validators are
-    faulty than the chain tolerates, or this node runs another version of the software than they do.
+    faulty than the chain tolerates, or this node and the validators run different versions of the software.
     """
     found: list[Finalized] = []
     waiting: list[Block] = []

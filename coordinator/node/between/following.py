@@ -46,7 +46,7 @@ _FIRST_PAUSE_S, _LAST_PAUSE_S = 1.0, 60.0
 _LAG_BLOCKS = 256
 _AHEAD_BLOCKS = 16
 _RUN_BLOCKS, _RUN_BYTES = 4096, 16 * PAYLOAD_MAX
-"""Limits on the blocks that one source may send before it sends a certificate for them: their number and size."""
+"""Maximum number and total size of the blocks that a source may send before it sends a certificate for them."""
 _IN_VAIN = 10
 """If no block arrives for `_IN_VAIN * Pace.stalled_after_s` seconds, the node reads from any peer, validator or not.
 
@@ -58,7 +58,7 @@ class Source(Protocol):
     """A connection to a node that has the chain."""
 
     def blocks(self, from_height: int) -> AsyncGenerator[pb.BlockReply, None]:
-        """Yield the final blocks from a height on, and then each new one. Raises CallFailed."""
+        """Yield the final blocks starting at `from_height`, and then each new one. Raises CallFailed."""
 
     async def submit(self, transaction: bytes) -> None:
         """Submit a transaction to the node. Raises CallFailed."""
@@ -226,9 +226,9 @@ class FollowedChain:
         return [peer for key, peer in self._peers.items() if key in keys]
 
     def _check_seat(self, peer: _Peer) -> None:
-        """Raise CallFailed if the peer is no longer a validator of the chain, but another current source is one.
+        """Raise CallFailed if the peer no longer validates the chain, provided that another current source does.
 
-        The error ends the reading from this peer. The caller therefore checks only when no write is running.
+        The error stops the node from reading from this peer, so call this method only when no write is in progress.
         """
         seated = self._seated()
         if peer not in seated and any(one.source is not None for one in seated):
@@ -332,11 +332,13 @@ class FollowedChain:
     def _contradiction(self, block: Block, certificate: Certificate | None, reason: str) -> Exception:
         """Return the error for a block that does not fit the known blocks.
 
-        This is SafetyViolation if a quorum finalized the block and another history is final too, otherwise PeerRefused.
+        The error is SafetyViolation if a quorum finalized the block although it conflicts with the final history.
+        Otherwise the error is PeerRefused.
         """
         height, parent, tip = block.header.height, block.header.parent_digest, self.durable_state.header
         refusal = PeerRefused(f"its block of height {height} {reason}")
-        # A block that continues the tip can contradict earlier blocks of this source, but no final block.
+        # A block that continues the tip can contradict earlier blocks of this source, but it cannot contradict a final
+        # block.
         continues = height == tip.height + 1 and parent == tip.digest
         if certificate is None or continues or height > tip.height + 1:
             return refusal

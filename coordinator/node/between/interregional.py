@@ -1,4 +1,4 @@
-"""Starts the services of a node between its chains: registration of regions, relays, and the interval engine."""
+"""Starts the services that connect a node's chains: registration of regions, relays, and the interval engine."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ from coordinator.node.setup.metrics import NodeMetrics
 
 
 class Interregional:
-    """The services of one node between its chains. A node without a hub has none."""
+    """The services that connect one node's chains. A node without a hub has none."""
 
     def __init__(
         self,
@@ -98,7 +98,7 @@ class Interregional:
 
     @property
     def mailboxes(self) -> dict[bytes, Chain]:
-        """The receiver of signature messages by its channel. Empty before `open`, or if there are no intervals."""
+        """The receiver of signature messages, keyed by channel. Empty before `open`, or if there are no intervals."""
         return {} if self._engine is None else {SIGNATURE_CHANNEL: self._engine.mailbox}
 
     async def run(self) -> None:

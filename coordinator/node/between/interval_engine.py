@@ -1,8 +1,8 @@
 """Computes, signs and submits a node's statements about market intervals.
 
-The final states of the chains, and the hub's blocks since the last interval ended, determine which statements are due.
-A node reads these blocks from its ledger when it starts. All computations run in a separate thread, so that consensus
-votes never wait for an optimization.
+The engine finds the due statements from the final state of each chain, and from the hub's blocks since the end of the
+last interval. A node reads these blocks from its ledger when it starts. All computations run in a separate thread, so
+that consensus votes never wait for an optimization.
 """
 
 from __future__ import annotations
@@ -124,8 +124,8 @@ class IntervalEngine:
     ) -> None:
         """`duty` computes the hub's statements; it is None if this node does not validate the hub.
 
-        `transcript` collects the statements about the current interval from the hub's blocks. The duties of the hub and
-        of the regions read it, and the engine adds each new block.
+        `transcript` collects the statements about the current interval from the hub's blocks. The engine adds each new
+        block to the transcript, and `HubDuty` and `RegionDuty` read from it.
         """
         self.mailbox = Mailbox()
         self._me = me
@@ -263,7 +263,7 @@ class IntervalEngine:
     def _follow_for_hub(self, seat: RegionSeat) -> None:
         """Update the region's statements for the hub.
 
-        The hub accepts only the signatures of validators that its light client of the region knows.
+        The hub tracks the region with a light client, and accepts signatures only from validators known to that client.
         """
         hub, region = self._hub_state.view, seat.side.host.durable_state.view
         chains = HubIntervals.of(hub).escrow.chains

@@ -1,9 +1,9 @@
 """Signs and submits the node's own transactions, and waits until they are final.
 
-Each transaction gets the next free sequence number. It is signed again if no block can contain it any more, because
-another transaction used its sequence number or its validity is over. Only durable blocks show this, so a running node
-never has a transaction carried out twice. After a restart, a caller may repeat a transaction that is already in a
-block; repeating it must therefore be harmless.
+Each transaction gets the next free sequence number. A transaction becomes void if it expires or another transaction
+uses its sequence number. The node then signs it again. The node relies only on durable blocks for this decision, so no
+transaction is carried out twice while the node keeps running. After a restart, a caller may repeat a transaction that
+is already in a block; repeating it must therefore be harmless.
 """
 
 from __future__ import annotations
@@ -89,7 +89,7 @@ class Transactions(ABC):
 
 
 class OwnTransactions(Transactions):
-    """Own transactions on a chain that this node validates. Several can be under way, and they stay in order."""
+    """The node's transactions on a chain that it validates. Several can be under way, and they stay in order."""
 
     def __init__(self, host: ChainHost, signer: Signer, participant: str, valid_blocks: int = _VALID_BLOCKS) -> None:
         super().__init__(host, participant)
@@ -111,7 +111,7 @@ class OwnTransactions(Transactions):
 
 
 class ForwardedTransactions(Transactions):
-    """Own transactions on a chain that this node only follows. Each waits for the outcome of the previous one."""
+    """The node's transactions on a chain that it only follows. Each waits for the outcome of the previous one."""
 
     def __init__(self, chain: FollowedChain, signer: Signer, participant: str) -> None:
         super().__init__(chain, participant)
@@ -124,7 +124,8 @@ class ForwardedTransactions(Transactions):
     ) -> Outcome:
         """Submit a transaction after all earlier ones.
 
-        `before_again` also runs before the first attempt, because earlier transactions may have made this one needless.
+        `before_again` also runs before the first attempt, because earlier transactions may have made this one
+        redundant.
         """
         async with self._turn:
             if before_again is not None:

@@ -1,6 +1,6 @@
 """A payment from one region to another: signs the proposal of the payment for the hub, and reads the outcome.
 
-The escrow protocol calls this proposal an OPEN. The owner of the paying account signs it.
+The escrow protocol calls this proposal an OPEN. The owner of the paying account signs the OPEN.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ from coordinator.node.setup.modules import MODULES
 from protos.gridaccord.v1 import service_pb2 as pb
 
 _INCLUSION_BLOCKS = 20
-"""Number of hub blocks that may pass before one contains the OPEN."""
+"""Number of hub blocks that may pass before the OPEN is included in a block."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,7 +74,8 @@ def payment(owner: str, source: str, target: str, asset: str, amount: int) -> Pa
 def sign_payment(wanted: Payment, hub: Genesis, height: int, signer: Signer, window_blocks: int = 0) -> Opening:
     """Return the signed OPEN of a payment. `height` is the hub's present height. Raises DecodeError.
 
-    The regions have `window_blocks` hub blocks to vote on the payment. If it is 0, they have as long as for a netting.
+    The regions have `window_blocks` hub blocks to vote on the payment. The value 0 selects the same voting window as
+    for a netting.
     """
     legs = (
         Leg(wanted.source, wanted.owner.encode(), wanted.asset, -wanted.amount),
@@ -92,7 +93,7 @@ def _parameters(hub: Genesis) -> HubParameters:
 
 
 def _window_blocks(parameters: HubParameters) -> int:
-    """Return the window of a netting. Extend a short one, because some blocks pass before one contains the OPEN."""
+    """Return the voting window of a netting, extended if necessary to give the OPEN time to reach a block."""
     wanted = max(parameters.netting_window_blocks, parameters.window_min_blocks + _INCLUSION_BLOCKS)
     return min(wanted, parameters.window_max_blocks)
 

@@ -1,7 +1,7 @@
 """Registers regions on the hub.
 
-Each validator of the hub signals the regions whose genesis files are in its folder: it asks for their registration in a
-transaction. The hub registers a region that a quorum has signalled.
+Each validator of the hub looks for the genesis files of regions in its folder. It signals each of these regions, that
+is, it requests the registration in a transaction. The hub registers a region that a quorum has signalled.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from coordinator.node.setup.log import Log
 
 
 def regions_of(home: Home, hub_chain_id: bytes) -> tuple[Registration, ...]:
-    """Return the regions of a hub whose genesis files are in the node's folder. Raises ConfigurationError."""
+    """Return the hub's regions that have a genesis file in the node's folder. Raises ConfigurationError."""
     names = sorted(path.parent.name for path in (home.path / "chains").glob("*/genesis.json"))
     found = [registration_of(home.genesis(name), hub_chain_id) for name in names]
     return tuple(region for region in found if region is not None)
@@ -47,7 +47,7 @@ def _has_to_signal(hub: FinalChain, region: Registration, validator: str) -> boo
 
 
 async def _signal(own: Transactions, region: Registration, log: Log) -> bool:
-    """Signal a region. Return False if the hub refused the region, but not if others have registered it meanwhile."""
+    """Signal a region. Return False if the hub refused it for any reason except that it is already registered."""
     try:
         receipt = (await own.submit("escrow_region", region.content)).receipt
     except (InvalidTransaction, ServiceError) as error:
@@ -61,7 +61,7 @@ async def _signal(own: Transactions, region: Registration, log: Log) -> bool:
 
 
 def _is_registered(hub: FinalChain, region: Registration, log: Log) -> bool:
-    """Return whether the hub has a region with this name. If that region has another chain, log an error."""
+    """Return whether the hub has a region with this name. If that region has a different chain id, log an error."""
     entry = hub_books(hub.durable_state).region(region.region)
     if entry is not None and entry.chain_id != region.chain_id:
         known, here = entry.chain_id.hex(), region.chain_id.hex()

@@ -2,7 +2,8 @@
 
 `missing` compares the final states of both chains, and finds the items that one of them has and the other still needs:
 events of settlements, and epoch boundaries. `turns` decides which node submits an item. `escrow_reader` creates the
-proof from the ledger of the chain that has the item. If two nodes submit the same one, the second changes nothing.
+proof from the ledger of the chain that has the item. If two nodes submit the same item, the second submission changes
+nothing.
 """
 
 from __future__ import annotations
@@ -25,7 +26,10 @@ from coordinator.node.setup.log import Log
 
 _UNDER_WAY_MAX = 32
 _ROUND_S, _REST = 0.02, 4
-"""After a search for missing events, the relay pauses `_REST` times as long as the search took, at least `_ROUND_S`."""
+"""After a search for missing events, the relay pauses `_REST` times as long as the search took.
+
+The pause lasts at least `_ROUND_S` seconds.
+"""
 _UNPROVABLE_S = 0.25
 """Pause before the next attempt to prove an event, if there is no proof yet that the target chain can verify."""
 _PATIENCE_DELAYS, _PATIENCE_HEARTBEATS = 10, 3

@@ -1,4 +1,4 @@
-"""Collects validators' signatures under statements, by messages between nodes. It does no I/O itself.
+"""Collects validators' signatures on statements by exchanging messages between nodes. It does no I/O itself.
 
 The validator whose turn it is asks the others to sign its message. Each of them replies with a signature if it agrees
 with the message. A statement with the signatures of a quorum is complete. The validator that asked then submits it.
@@ -53,7 +53,7 @@ class SignatureRequest(Record):
 
 @dataclass(frozen=True, slots=True)
 class SignatureReply(Record):
-    """The signature of a validator of `chain_id` under the message with this digest."""
+    """The signature of a validator of `chain_id` on the message with this digest."""
 
     MAGIC: ClassVar[bytes] = b"\x01"
     target: Hash
@@ -70,7 +70,7 @@ decode_signature_message = OneOf[SignatureMessage](SignatureRequest, SignatureRe
 
 @dataclass(slots=True)
 class _Collection:
-    """This validator's own statement, and the signatures under it by validator index."""
+    """This validator's own statement, and the signatures on it, keyed by validator index."""
 
     statement: Statement
     signatures: dict[int, bytes] = field(default_factory=dict)
@@ -112,7 +112,7 @@ class SignatureExchange:
             found.signatures[index] = reply.signature
 
     def follow(self, author: Author, due: Collection[Topic], validators: ValidatorSet) -> None:
-        """Drop own statements that are no longer due or correct, or belong to another epoch."""
+        """Drop this validator's statements that are no longer due or correct, or belong to another epoch."""
         self._validators = validators
         for topic, found in tuple(self._collections.items()):
             is_current = topic in due and found.statement.epoch == validators.epoch
@@ -135,7 +135,7 @@ class SignatureExchange:
                     yield peer, SignatureReply(self._target, validators.chain_id, topic, digest, signature)
 
     def propose(self, author: Author, topic: Topic) -> None:
-        """Start to collect signatures under this validator's own message, if it has one."""
+        """Start to collect signatures on this validator's own message, if it has one."""
         validators = self._validators
         own = None if validators is None else validators.index_of(self._signer.public_key)
         if validators is None or own is None or topic in self._collections:

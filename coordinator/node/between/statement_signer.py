@@ -16,7 +16,8 @@ from coordinator.node.between.turns import Moment, Turns
 class Agenda:
     """The topics on which statements are due, according to the final blocks, and the validators that sign them.
 
-    The validators in `ring` can submit statements and take turns. Those in `others` come after them.
+    The validators in `ring` can submit statements and take turns. For statements to the hub, the validators in `others`
+    get later turns.
     """
 
     author: Author
@@ -46,7 +47,10 @@ class _Delivery:
 
 
 class StatementSigner:
-    """Signs a chain's statements for one of its validators. The hub receives them if `to_hub`, otherwise a region."""
+    """Signs a chain's statements for one of its validators.
+
+    The statements go to the hub if `to_hub` is true, and to the region's chain otherwise.
+    """
 
     def __init__(self, own_name: str, exchange: SignatureExchange, patience_s: float, *, to_hub: bool) -> None:
         self._own_name = own_name

@@ -1,8 +1,9 @@
 """Decides when a node submits an item that several nodes could submit, so that usually only one of them does.
 
-The nodes form a ring that begins at a different node for each item. The first node submits the item at once. The next
-one does so if the item is still missing after some time and some blocks of the target chain, and so on. A slow chain
-therefore does not get more copies. Waiting times are only in memory; after a restart a node waits again.
+The nodes form a ring that begins at a different node for each item. The first node submits the item at once. Each
+further node submits the item only if it is still missing after a delay. The delay is measured both in seconds and in
+blocks of the target chain, so a slow chain does not get extra copies. Waiting times are only in memory; after a restart
+a node waits again.
 """
 
 from __future__ import annotations
@@ -61,8 +62,9 @@ class Turns(Generic[_D]):
     def update(self, items: Iterable[_D], ring: Sequence[str], now: Moment, others: Sequence[str] = ()) -> None:
         """Replace the missing items and the nodes that submit them. Known items keep their times.
 
-        Nodes in `ring` validate the hub and the region, nodes in `others` only the region. All of them take equal
-        turns for items to the region. For items to the hub, `others` come after `ring`. Any other node comes last.
+        Nodes in `ring` validate both the hub and the region; nodes in `others` validate only the region. All of them
+        take equal turns for items to the region. For items to the hub, `others` come after `ring`. Any other node comes
+        last.
         """
         self._size = max(1, len(ring) + len(others))
         known = self._turns
@@ -106,5 +108,5 @@ class Turns(Generic[_D]):
 
 
 def _first_index(subject: str, size: int) -> int:
-    """Return the index of the node that submits first. It is the same on every node."""
+    """Return the index of the node that submits first. Every node computes the same index."""
     return int.from_bytes(hashlib.sha256(subject.encode()).digest()[:8], "big") % size

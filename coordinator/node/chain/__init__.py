@@ -1,4 +1,4 @@
-"""One chain of a node: runs the consensus core, and writes state to disk before the messages that depend on it leave.
+"""One chain of a node: runs the consensus core, and writes state to disk before sending messages that depend on it.
 
 writer        writes to disk in separate threads
 commits       holds messages back until the data they depend on is durable

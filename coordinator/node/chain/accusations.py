@@ -1,10 +1,10 @@
 """Counts and logs the faults of peers, and submits evidence to the chain if a fault can be proven.
 
-The evidence is two votes of a validator that contradict each other. Every node that received both can submit it. Each
-node first waits a random time and then checks the chain, so one transaction is usually enough. A single conviction per
-epoch already costs a validator its seat. The nodes therefore submit no further evidence against it for that epoch.
-Otherwise a faulty validator could flood all nodes with work. A restart forgets evidence that is not on the chain yet,
-but the log and other nodes still have it.
+The evidence is two votes of a validator that contradict each other. Every node that received both votes can submit the
+evidence. Each node first waits a random time and then checks the chain, so one transaction is usually enough. A single
+conviction per epoch already costs a validator its seat. The nodes therefore submit no further evidence against that
+validator for that epoch. Otherwise a faulty validator could flood all nodes with work. A restart forgets evidence that
+is not on the chain yet, but the log and other nodes still have it.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ _EVIDENCE_MAX = 64
 _WAIT_DELAYS = 20
 """Longest random wait of a node before it submits evidence, as a multiple of the network delay.
 
-If another node submits it earlier, a final block contains it after a few delays, and this node need not submit it."""
+If another node is faster, its evidence is final after a few network delays, and this node submits nothing."""
 _LINES_PER_S, _LINES_BURST = 1.0, 20.0
 
 Submit = Callable[[str, bytes], Awaitable[Outcome]]

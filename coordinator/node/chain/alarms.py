@@ -1,4 +1,4 @@
-"""The timers of the consensus core. The event loop only knows the earliest one. Timers cannot be cancelled."""
+"""The timers of the consensus core. Only the earliest is scheduled on the event loop. Timers cannot be cancelled."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
 """Builds blocks for consensus to propose, and checks the blocks that others propose.
 
-Small blocks are executed at once, long ones in a thread. If a block commits to batches of meter readings, consensus
-gets a verdict on the block only when this node has all these batches and they are valid.
+Small blocks are executed at once, and large blocks in a thread. If a block commits to batches of meter readings,
+consensus gets a verdict on the block only when this node has all these batches and they are valid.
 """
 
 from __future__ import annotations
@@ -61,7 +61,7 @@ class Application:
         self._thread.shutdown()
 
     def take_build_start(self, digest: bytes) -> float | None:
-        """Return when this node began to build a block, in seconds of `time.perf_counter`, and forget it."""
+        """Return when this node began to build a block, in seconds of `time.perf_counter`, and forget that time."""
         return self._proposed.pop(digest, None)
 
     # Proposing.
@@ -84,7 +84,7 @@ class Application:
             self._changed()
         block, applied = await self._build_in_thread(parent, candidates, effect.time_ms)
         if len(committed_roots(applied.receipts)) != _batches_of(candidates):
-            # The block left out a batch. Later batches were checked as if the block had it, so leave them out too.
+            # The block left out a batch that the checks of later batches relied on, so build it without any batches.
             without = [one for one in candidates if one.transaction.kind != READINGS]
             block, applied = await self._build_in_thread(parent, without, effect.time_ms)
         self._built(effect, started, block, applied)

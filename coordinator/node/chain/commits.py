@@ -1,4 +1,4 @@
-"""Makes data durable before the messages that depend on it leave. One write covers several steps of the core."""
+"""Makes data durable before sending the messages that depend on it. One write covers several steps of the core."""
 
 from __future__ import annotations
 
@@ -14,7 +14,10 @@ from coordinator.node.setup.metrics import ChainMetrics
 
 
 class Commits:
-    """Collects writes and messages in a `Batch` while the last one is written. `post(peer, data)` sends a message."""
+    """Collects writes and messages in a `Batch` while the previous batch is being written.
+
+    `post(peer, data)` sends a message.
+    """
 
     def __init__(
         self,
@@ -62,9 +65,9 @@ class Commits:
     def deliver(self, effect: Deliver, entry: Finalized) -> None:
         """Add a final block to the batch.
 
-        A block without its own certificate is final because a descendant has one. It is held until that descendant is
-        delivered, because the ledger stores them together. After a restart, consensus delivers a held block again; its
-        payload is already durable.
+        A block without its own certificate is final because a descendant has a certificate. Such a block is held until
+        that descendant is delivered, because the ledger stores them together. After a restart, consensus delivers a
+        held block again; its payload is already durable.
         """
         self._held.append(entry)
         if effect.certificate is not None:
@@ -74,7 +77,7 @@ class Commits:
             self._batch.final_round = (effect.certificate.epoch, effect.certificate.view)
 
     def send(self, effect: Broadcast | Send | SendPayload, recipients: Sequence[bytes], data: bytes) -> None:
-        """Send a message once everything before it is durable."""
+        """Send a message once all earlier writes are durable."""
         batch = self._batch
 
         def release() -> None:
@@ -85,7 +88,7 @@ class Commits:
         batch.releases.append(release)
 
     def flush(self) -> None:
-        """Write the batch, unless a write is still running. The messages of a batch without writes leave at once."""
+        """Write the batch, unless a write is still running. If there is nothing to write, send the messages at once."""
         batch = self._batch
         if self._is_committing or not (batch.has_writes or batch.releases):
             return

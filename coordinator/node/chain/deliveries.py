@@ -1,7 +1,7 @@
-"""Passes final blocks to the disk in order. A block that commits to readings waits until this node has its batches.
+"""Passes final blocks to the disk in order. A block that commits to readings waits until this node has those readings.
 
 The ledger therefore has the readings of every block, as long as any validator still has them. While a block waits,
-later blocks wait too. After a restart, consensus delivers all of them again.
+later blocks wait too. After a restart, consensus delivers all waiting blocks again.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ class Deliveries:
 
     @property
     def is_full(self) -> bool:
-        """True if so many blocks wait that no more may be delivered for now."""
+        """True if so many blocks are waiting that no more may be delivered for now."""
         return len(self._waiting) >= _WAITING_MAX
 
     def add(self, effect: Deliver, before: LedgerState, block: Block, applied: Applied) -> None:

@@ -1,10 +1,10 @@
-"""Runs one chain: passes input from peers, disk, application and clock to consensus, and carries out its effects.
+"""Runs one chain: passes input from peers, disk, application and clock to consensus, and carries out the effects.
 
 Everything here runs on the event loop; a step takes well under a millisecond. Steps collect their writes and messages
-in a `writer.Batch`, which is not a batch of readings. As soon as the disk is free, this batch is written, and then its
-messages leave. The loop continues during a write, so under load one sync covers many steps. A payload counts as stored
-once it is in such a batch. This is safe: batches are written in order, so a message that depends on the payload cannot
-leave before the payload is on the disk.
+in a `writer.Batch` (not to be confused with a batch of readings). As soon as the disk is free, this batch is written,
+and then its messages are sent. The loop continues during a write, so under load one sync covers many steps. A payload
+counts as stored once it is in such a batch. This is safe: batches are written in order, so a message that depends on
+the payload cannot be sent before the payload is on the disk.
 """
 
 from __future__ import annotations
@@ -225,7 +225,7 @@ class ChainHost:
 
     @property
     def clock_ahead_s(self) -> float:
-        """Seconds by which this node's clock is ahead of the others, from the times in their last proposals."""
+        """Seconds by which this node's clock is ahead of the others, judging by their last proposals."""
         return median(self._clocks_ahead_s.values()) if self._clocks_ahead_s else 0.0
 
     @property
@@ -353,7 +353,7 @@ class ChainHost:
     # Effects.
 
     def _send_payload(self, effect: SendPayload) -> None:
-        """Send a long payload at once, so that it is there when the proposal arrives.
+        """Send a long payload at once, so that peers already have it when the proposal arrives.
 
         Send a short one together with the proposal, to save a frame and a write.
         """
@@ -394,7 +394,8 @@ class ChainHost:
     def _forget(self) -> None:
         """Drop unused payloads and expired transactions. `_deliver` calls this now and then.
 
-        A payload can be in use long before its block is delivered: a node that catches up stores the newest one first.
+        A payload can be in use long before its block is delivered: a node that catches up stores the newest payload
+        first.
         """
         self.mempool.drop_expired(self.execution.delivered)
         # If the PayloadStored of a payload is still queued, consensus does not know the payload yet, but will use it.

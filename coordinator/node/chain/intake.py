@@ -27,7 +27,10 @@ class _Inbox:
 
 
 class Intake:
-    """One queue per peer. While it is full, the node does not read from the peer, so HTTP/2 slows the peer down."""
+    """One queue per peer.
+
+    While a queue is full, the node does not read from that peer, so HTTP/2 slows the peer down.
+    """
 
     def __init__(self, wake: asyncio.Event) -> None:
         self._wake = wake

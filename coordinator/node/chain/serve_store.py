@@ -1,4 +1,4 @@
-"""Replies to peers that catch up, from the ledger file. These functions run in the disk thread."""
+"""Reads the ledger file to answer peers that are catching up. These functions run in the disk thread."""
 
 from __future__ import annotations
 
@@ -13,7 +13,10 @@ def serve_block(store: Store, digest: bytes) -> Message | None:
 
 
 def serve_range(store: Store, from_height: int, limit: int) -> Message | None:
-    """Return headers from a height on, up to the highest one within the limit that has its own certificate."""
+    """Return at most `limit` headers, starting at `from_height`.
+
+    The range ends at the last header that has its own certificate.
+    """
     headers = list(store.headers(from_height, limit))
     if headers and headers[0].height != from_height:
         return None

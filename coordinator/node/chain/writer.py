@@ -1,13 +1,15 @@
 """Writes the files of one chain in separate threads, so that the event loop never waits for the disk.
 
-A `Batch` holds the writes of several steps of the core, and the messages that may leave afterwards. Votes go first to
-the sign guard, a file that remembers every vote, without a sync. Then they go to the journal with all other records and
-payloads. A message therefore waits for one sync only. If the batch has final blocks, a second thread, which also serves
-readers, writes them to the ledger before the journal. The messages leave when both files are durable.
+A `Batch` holds the writes of several steps of the core, and the messages that may be sent afterwards. Votes are first
+written, without a sync, to the sign guard (a file that records every vote). Then they go to the journal with all other
+records and payloads. A message therefore waits for one sync only. If the batch has final blocks, they are written to
+the ledger before the journal is written. A second thread does this, and also serves readers. The messages are sent when
+both ledger and journal are durable.
 
 A crash between the writes to two files is harmless. A vote that only the guard has was never sent. At the next start
-the core gets this vote back, so that it signs no vote that contradicts it. If the ledger has a block but the journal
-lacks the records of the same batch, those records concern views below a final one, or messages that were never sent.
+the core gets this vote back, so that it never signs a conflicting vote. If the ledger has a block but the journal
+lacks the records of the same batch, nothing important is lost. Those records concern either views before a finalized
+view, or messages that were never sent.
 """
 
 from __future__ import annotations
@@ -73,8 +75,9 @@ class Recovered:
 class Writer:
     """Owns the ledger file, the journal, the sign guard and the index of transactions.
 
-    The disk thread accesses the ledger and the index, the journal thread everything else. The journal thread may wait
-    for the disk thread, which then also syncs the guard. The disk thread never waits for the journal thread.
+    The disk thread accesses the ledger and the index, and the journal thread accesses everything else. There is one
+    exception: the disk thread syncs the guard while the journal thread waits for a ledger write. The disk thread never
+    waits for the journal thread.
     """
 
     def __init__(self, folder: Path, genesis: Genesis, machine: Machine, public_key: bytes) -> None:
@@ -103,7 +106,7 @@ class Writer:
         return self._journaling.submit(self._write, batch)
 
     def payload(self, digest: bytes) -> Future[bytes | None]:
-        """Return a stored payload, of a final block or any other one."""
+        """Return a stored payload, whether or not its block is final."""
         return self._journaling.submit(self._payload, digest)
 
     @property
@@ -199,7 +202,7 @@ class Writer:
         self.index.catch_up(self.store)
 
     def _write_ledger(self, finalized: Sequence[Finalized]) -> None:
-        # The index comes first. So if a reader sees that a sequence number is used, it also finds the transaction.
+        # Write the index first, so that a reader that sees a used sequence number can also find the transaction.
         for entry in finalized:
             self.index.add(entry.block.header.height, entry.applied.receipts)
         self.store.commit(finalized)

@@ -1,4 +1,7 @@
-"""Decides who may call which method, how often and for how long. Callers and the log get the reason of each refusal."""
+"""Decides who may call which method, how often and for how long.
+
+Callers and the log get the reason for each refusal.
+"""
 
 from __future__ import annotations
 
@@ -101,7 +104,7 @@ def _configuration(mine: Credentials) -> grpc.ServerCertificateConfiguration:
 
 
 class Malformed:
-    """Replaces a request that cannot be parsed. If the parser raised an error, gRPC would log a traceback."""
+    """A placeholder for a request that cannot be parsed. If the parser raised an error, gRPC would log a traceback."""
 
 
 def tolerant(parse: Callable[[bytes], Any]) -> Callable[[bytes], Any]:
@@ -134,7 +137,7 @@ class Bucket:
         return max(0.0, -self._left / self._rate)
 
     def give_back(self, amount: float = 1.0) -> None:
-        """Return tokens that were taken but not used."""
+        """Put back tokens that were taken but not used."""
         self._left += amount
 
 

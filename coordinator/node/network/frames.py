@@ -1,7 +1,9 @@
-"""Packs messages into the frames of a stream: small ones together, long ones in parts, so that votes can overtake them.
+"""Packs messages into the frames of a stream.
+
+Small messages share a frame. Long messages are split into parts, so that votes can overtake them.
 
 Both sides use limited memory. An outbox drops its oldest small messages if the peer is too slow; consensus recovers
-them. An assembly holds one long message at a time and checks its hash.
+from the loss. The receiver's `Assembly` holds one long message at a time and checks its hash.
 """
 
 from __future__ import annotations
@@ -74,8 +76,8 @@ class Outbox:
     def next_frame(self) -> pb.Frame | None:
         """Return the next frame, or None if no message waits.
 
-        Small messages, such as votes, go first. Then come parts of long messages, or transactions. Requests for
-        readings and their replies share a frame with these.
+        Small messages, such as votes, go first. Parts of long messages come next, and transactions last. A request for
+        readings, or a part of a reply, can share a frame with either of those two.
         """
         frame, size = pb.Frame(), 0
         while self._small and size < SMALL_BYTES and len(frame.messages) < _MESSAGES_PER_FRAME:

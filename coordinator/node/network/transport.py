@@ -92,7 +92,10 @@ class Link:
         return max(0.0, self._barred_until - time.monotonic())
 
     def bar(self) -> None:
-        """Refuse streams for a while, each time for longer, so that a peer that repeats its faults costs little."""
+        """Refuse the peer's streams for a while.
+
+        The pause grows each time, so repeated faults cost this node little.
+        """
         now = time.monotonic()
         is_habit = now - self._barred_until < _FORGIVEN_S
         self._pause_s = min(_LAST_PAUSE_S, 2 * self._pause_s) if self._pause_s and is_habit else _FIRST_PAUSE_S
@@ -137,7 +140,7 @@ class Transport:
             self._dialing[link.key] = asyncio.get_running_loop().create_task(self._keep_dialing(link))
 
     def set_peers(self, peers: Sequence[PeerSettings]) -> None:
-        """Connect to new peers. End the streams to peers that are gone or have another address."""
+        """Connect to new peers. End the streams to peers that are gone or have a new address."""
         wanted = {link.key: link for link in map(Link, peers)}
         for key, link in tuple(self.links.items()):
             if key not in wanted or wanted[key].peer != link.peer:

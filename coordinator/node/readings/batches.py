@@ -1,10 +1,10 @@
 """Tracks one chain's batches of meter readings, and fetches a batch if a block needs it and this node lacks it.
 
 A transaction commits to each batch by the Merkle root of its readings. A validator that receives the transaction
-fetches the batch from the node that signed the transaction. It proposes the transaction only once it has the batch. It
-votes for a block only once it has stored all batches of the block, and they are valid after the block's ancestors.
-Until then it does not vote, and the view may time out. Missing or wrong readings never make a block invalid, because
-perhaps only this node's copy is wrong.
+fetches the batch from the node that signed the transaction. The validator proposes the transaction only once it has the
+batch. It votes for a block only once it has stored all batches of the block and has checked them against the readings
+in earlier blocks. Until then it does not vote, and the view may time out. Missing or wrong readings never make a block
+invalid, because the fault may lie in this node's copy alone.
 """
 
 from __future__ import annotations
@@ -53,7 +53,10 @@ _T = TypeVar("_T")
 
 @dataclass(slots=True)
 class _Above:
-    """A block above the last durable one. If `is_ready`, this node has all its batches, and `roots` lists them."""
+    """A block above the last durable one.
+
+    If `is_ready`, this node has all of the block's batches, and `roots` lists them.
+    """
 
     height: int
     parent: bytes
@@ -95,7 +98,7 @@ class Batches:
         self._above: dict[bytes, _Above] = {}
         self._proposers: FIFOCache[bytes, bytes] = FIFOCache(_PROPOSERS_MAX)
         self._held: dict[bytes, bytes] = {}
-        """Roots of the batches that transactions in the queue wait for, by the digests of these transactions."""
+        """Maps the digest of each held transaction to the root of the batch that it waits for."""
         self._ahead: dict[bytes | None, _Ahead] = {}
         self._ready = asyncio.Event()
 
@@ -221,7 +224,7 @@ class Batches:
     async def fetch_final(self, before: LedgerState, block: Block, applied: Applied) -> Mapping[int, MeterBatch]:
         """Return the batches of a final block by the place of their transactions, and fetch missing ones.
 
-        Omit a batch if the block is so old that nodes prune its readings, and no validator sends them any more.
+        Omit a batch if no validator supplies it and the block is old enough for its readings to have been pruned.
         """
         found: dict[int, MeterBatch] = {}
         roots: list[bytes] = []
@@ -306,7 +309,7 @@ class Batches:
     async def _obtain(
         self, wanted: Wanted, state: Callable[[], LedgerState], first: bytes | None, is_needed: Callable[[], bool]
     ) -> bool:
-        """Fetch a batch that the devices in `state` have signed. Return False if it is no longer needed."""
+        """Fetch a batch that the devices in `state` have signed. Return False once it is no longer needed."""
         delay_s = _FIRST_DELAY_S
         while is_needed():
             if wanted.root in self._sizes and await self._in_thread(self._checks.copy, wanted, state()) is not None:
@@ -337,7 +340,8 @@ class Batches:
     async def _ask(self, wanted: Wanted, state: LedgerState, first: bytes | None) -> bool | None:
         """Ask one validator after another for a batch.
 
-        Return True if this node has it now, False if a validator replied that it has no copy, and None otherwise.
+        Return True if this node now has the batch, False if a validator replied that it has no copy, and None
+        otherwise.
         """
         found: bool | None = None
         for peer in sorted(self._peers(), key=lambda key: key != first):

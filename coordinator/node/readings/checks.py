@@ -1,7 +1,7 @@
 """The slow work on batches of readings: decoding, signatures, order and disk access. It runs in one thread.
 
 The root of a batch covers its readings, but not their signatures. A copy with wrong signatures therefore never makes a
-block invalid. The node drops it and fetches another copy from another validator.
+block invalid. The node drops the copy and fetches a new one from another validator.
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ _ANOTHER = "the batch does not match the commitment in the transaction"
 _PROPOSED_READINGS = 2**17
 """Maximum readings in a block that this node proposes, because others must check them within the view.
 
-A single longer batch is allowed.
+A block with only one batch may exceed this limit.
 """
 _REMEMBERED_CHECKS = 4
 _UNCHECKED = object()
@@ -70,11 +70,11 @@ class _Copy:
         self.devices = frozenset(signed.column.device for signed in batch.columns)
         self.holds_after: deque[_Below] = deque(maxlen=_REMEMBERED_CHECKS)
         self.signed_under: object = _UNCHECKED
-        """The part of the state tree with the devices whose keys verified the signatures."""
+        """The device entries of the state tree against which the signatures were verified."""
 
 
 class BatchChecks:
-    """Stores and checks batches. One thread must call all methods except the constructor."""
+    """Stores and checks batches. All methods except the constructor must be called from the same thread."""
 
     def __init__(self) -> None:
         self._scheme = RememberedSignatures(Ed25519Scheme(), kept=2**18)
@@ -228,8 +228,8 @@ class BatchChecks:
     def _check(self, copy: _Copy, below: Sequence[bytes], state: LedgerState, now_s: int) -> None:
         """Check a batch against the ledger file and the batches before it. Raises InvalidReadings.
 
-        Only readings of the same device must be in order. If an earlier check found the batch valid after the same
-        readings of its devices, the order is not checked again, only signatures and times.
+        Only readings of the same device must be in order. The order is not checked again if the batch passed an earlier
+        check and the preceding readings of its devices have not changed. Signatures and times are always checked.
         """
         (committed,) = self._connection.execute("SELECT max(height) FROM reading_batches").fetchone()
         related = tuple(root for root in below if not copy.devices.isdisjoint(self._needed(root).devices))

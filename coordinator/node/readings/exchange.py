@@ -33,7 +33,7 @@ PostFrame = Callable[[bytes, pb.Frame], bool]
 
 @dataclass(frozen=True, slots=True)
 class Wanted:
-    """A batch to fetch, by its commitment. `height` and `place` are those of its final transaction, if known."""
+    """A batch to fetch, by its commitment. `height` and `place` locate its final transaction, if known."""
 
     commitment: ledger_pb2.ReadingsCommitment
     height: int = 0
@@ -92,7 +92,7 @@ class _Transfer:
         return b"".join(self._parts)
 
     def add(self, part: pb.BatchPart) -> None:
-        """Add the next part. Any other part breaks the transfer."""
+        """Add the next part. An invalid or out-of-order part makes the transfer fail."""
         if not part.size:
             self.is_missing = True
         elif (
@@ -118,7 +118,7 @@ class Fetches:
         self._transfers: dict[tuple[bytes, bytes], _Transfer] = {}
 
     async def fetch(self, peer: bytes, wanted: Wanted) -> bytes | None:
-        """Return the bytes of a batch from a peer, or None if it is not reachable or sends something else.
+        """Return the bytes of a batch from a peer, or None if the peer is unreachable or sends invalid parts.
 
         Raises BatchNotFound.
         """

@@ -22,7 +22,7 @@ _REQUESTS_PER_PEER = 2
 
 
 class Serving:
-    """Answers the requests of peers for batches, which it reads from the disk in a separate thread."""
+    """Answers peers' requests for batches. The batches are read from the disk in a separate thread."""
 
     def __init__(self, chain_id: bytes, post: PostFrame, spawn: Callable[[Coroutine[Any, Any, None]], None]) -> None:
         self._chain_id = chain_id

@@ -1,9 +1,9 @@
 """The folder of a node, and the documents that a consortium shares.
 
-The log, the metrics and the errors that all parts of a node use are here too.
+This package also has the log, the metrics and the errors, which all parts of a node share.
 
 errors            the errors of a node
-pauses            keeps garbage collection from stopping a node
+pauses            keeps garbage collection from stalling a node
 log               structured logs
 metrics           metrics for Prometheus
 modules           the modules of the state machine

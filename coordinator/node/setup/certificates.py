@@ -1,7 +1,7 @@
 """Issues, renews and revokes the certificates in a node's folder.
 
 If the authority's key and the organization's keys are in different places, a renewal takes three steps. `request_all`
-creates new TLS keys and requests for certificates, `certify_all` issues the certificates, and `install` stores them.
+creates new TLS keys and certificate requests, `certify_all` issues the certificates, and `install` stores them.
 """
 
 from __future__ import annotations
@@ -39,8 +39,7 @@ HOLDERS: Mapping[str, tuple[str, tuple[Role, ...]]] = {
     "gateway": ("participant", (Role.GATEWAY,)),
     "auditor": ("participant", (Role.AUDITOR,)),
 }
-"""The holders of certificates in a node's folder, each with the Ed25519 key that its certificate is bound to, and its
-roles."""
+"""Maps each certificate holder in a node's folder to the name of its Ed25519 key and to its roles."""
 _PEM = re.compile(rb"-----BEGIN ([A-Z ]+)-----.*?-----END \1-----\n?", re.DOTALL)
 
 
@@ -107,7 +106,7 @@ def authority_in(output: Path) -> Authority:
 
 
 def request_all(home: Home) -> bytes:
-    """Create new TLS keys in a node's folder. Return the requests for certificates, each after the present one."""
+    """Create new TLS keys in a node's folder. Return each current certificate, followed by the request to renew it."""
     requests = []
     for holder, (key, roles) in HOLDERS.items():
         organization = home.settings.organization
@@ -119,10 +118,10 @@ def request_all(home: Home) -> bytes:
 
 
 def certify_all(output: Path, requests: bytes, now: datetime.datetime, days: int) -> tuple[bytes, list[Identity]]:
-    """Sign requests, and return the certificates and whom they are for. Raises ConfigurationError or PeerRefused.
+    """Sign requests, and return the certificates and their identities. Raises ConfigurationError or PeerRefused.
 
-    The authority keeps no list of members and keys. So each request must come with a certificate that is still valid,
-    and ask for the same name, roles and Ed25519 key.
+    The authority keeps no list of members and keys. So each request must come with a certificate that is still valid.
+    The request must have the same name, roles and Ed25519 key as that certificate.
     """
     authority = authority_in(output)
     trusted = certificate_pem(authority.certificate)
@@ -139,7 +138,7 @@ def certify_all(output: Path, requests: bytes, now: datetime.datetime, days: int
             raise PeerRefused(f"the request of {holder.name} is not signed with its new key")
         certificate = certificate_pem(certify(authority, request, now, days))
         if _claims(read_identity(certificate, trusted)) != _claims(holder):
-            raise PeerRefused(f"the request of {holder.name} asks for another name, role or key than it has now")
+            raise PeerRefused(f"the request of {holder.name} differs from its certificate in name, role or key")
         certificates.append(certificate)
         identities.append(holder)
     return b"".join(certificates), identities

@@ -19,13 +19,13 @@ An organization has two keys. `validator.key` signs votes and belongs to the par
 `participant.key` signs transactions and belongs to the participant `<organization>`. `roles.py` describes the further
 settings of a chain with a `role`.
 
-An organization can make its keys itself. Then the file does not list it under `organizations`, but has the path of its
-`member.yaml` under `members`. `init` writes a folder without keys for it. The organization copies the content of this
-folder into the folder with its keys.
+An organization can create its own keys. The consortium file then lists the path of its `member.yaml` under `members`,
+instead of an entry under `organizations`. For such an organization, `init` writes a folder that contains no keys. The
+organization copies the contents of this folder into the folder that holds its keys.
 
 An organization may validate a region but not the hub. Its node then follows the hub: it reads and verifies the hub's
-blocks, but does not vote. `init` gives it the hub's genesis file and the public part of the grid. It also registers the
-organization as a participant of the hub, so that the node can relay the statements of its region.
+blocks, but does not vote. `init` gives the node the hub's genesis file and the public part of the grid. `init` also
+registers the organization as a participant of the hub, so that the node can relay the statements of its region.
 """
 
 from __future__ import annotations
@@ -93,7 +93,7 @@ class AccountSettings(Strict):
 
 
 class ParticipantSettings(Strict):
-    """A participant of a chain that is no organization, such as a household. Others can register later."""
+    """A participant other than an organization, such as a household. More participants can register later."""
 
     name: str
     public_key: Key
@@ -145,7 +145,8 @@ class Consortium(Strict):
 def create_consortium(consortium: Consortium, output: Path, now: datetime.datetime, base: Path = Path()) -> Consortium:
     """Create the consortium in a folder that does not exist yet. Raises ConfigurationError.
 
-    Paths in the consortium file are relative to `base`. In the returned consortium, the members are organizations too.
+    Paths in the consortium file are relative to `base`. In the returned consortium, `organizations` also includes the
+    organizations listed under `members`.
     """
     ready = [read_settings(base / member, Member) for member in consortium.members]
     consortium = consortium.model_copy(update={"organizations": (*consortium.organizations, *ready)})
@@ -222,7 +223,7 @@ def _write(consortium: Consortium, grid: CutGrid | None, output: Path, now: date
         home = output / organization.name
         (home / "tls" / "authority.pem").write_bytes(certificate_pem(authority.certificate))
         (home / "tls" / "revoked.pem").write_bytes(revoked)
-        # Certificates end on different days. If nobody renews them in time, not all nodes stop at once.
+        # Certificates expire on different days, so that the nodes do not all stop at once if nobody renews in time.
         earlier = number * consortium.certificate_days // (4 * len(consortium.organizations))
         certificates = certify_member(authority, members[organization.name], now, consortium.certificate_days - earlier)
         for holder, certificate in certificates.items():
@@ -238,7 +239,7 @@ def _write(consortium: Consortium, grid: CutGrid | None, output: Path, now: date
 
 
 def _member(home: Path, organization: Organization) -> Member:
-    """Return an organization with its keys, which are created in its folder if it has none."""
+    """Return an organization with its keys. If it has no keys yet, create them in its folder."""
     if not isinstance(organization, Member):
         return create_member(home, organization)
     (home / "tls").mkdir(parents=True, mode=0o700)
@@ -294,7 +295,7 @@ def _documents(
     members: Mapping[str, Member],
     now: datetime.datetime,
 ) -> dict[str, bytes]:
-    """Return the genesis documents by chain. The hub's comes first, because those of the regions refer to it."""
+    """Return the genesis documents by chain. The hub's document comes first, because the others refer to it."""
     documents: dict[str, bytes] = {}
     hub: Genesis | None = None
     for chain in sorted(consortium.chains, key=lambda chain: chain.role is not ChainRole.HUB):
@@ -328,7 +329,8 @@ def _genesis(
     named = {name: member.participant_key for name, member in members.items()}
     if chain.role is ChainRole.HUB:
         named |= {validator_of(name): members[name].validator_key for name in _followers(consortium)}
-    # Proofs show a hash of this document. Without the salt, others could guess the rest and compare the hash.
+    # Proofs show a hash of this document. Without the salt, others could guess the document's content and check their
+    # guess against the hash.
     parameters = {"salt": secrets.token_hex(16), **chain.parameters}
     content = {
         "format": FORMAT,

@@ -31,16 +31,16 @@ from topology.errors import suggestion
 
 
 class ContractTerms(Strict):
-    """One contract of a file with terms."""
+    """The terms of one contract in a contract file."""
 
     name: Annotated[str, Field(min_length=1, max_length=100)]
-    """A name for people. Two contracts with the same terms need different names."""
+    """A human-readable name. Two contracts with the same terms need different names."""
     payer: str
-    """The participant that pays the result of the formula. If the result is negative, it receives it."""
+    """The participant that pays the result of the formula. If the result is negative, the payee pays instead."""
     payee: str
     """The participant on the other side."""
     resources: Annotated[tuple[str, ...], Field(min_length=1)]
-    """The resource whose meter counts. The formula can also use the sums over all of them."""
+    """The contract uses the meter of the first resource. The formula can also use sums over all listed resources."""
     begins: AwareDatetime
     """The contract applies to market intervals from this time on."""
     ends: AwareDatetime
@@ -52,23 +52,23 @@ class ContractTerms(Strict):
     values: dict[str, int] = Field(default_factory=dict)
     """Numbers that the formula uses by name."""
     covers_percent: Annotated[float, Field(ge=0, le=100)] = 0.0
-    """The part of the meter's energy that the contract covers. All contracts together cover at most 100."""
+    """The part of the meter's energy that the contract covers. All contracts together cover at most 100%."""
     payer_collateral: Annotated[int, Field(ge=0)] = 0
-    """Money of the payer that stays locked during the contract, in micro-units. It pays if the account is empty."""
+    """Micro-units that the payer locks up during the contract. They cover payments if the payer's account is empty."""
     payee_collateral: Annotated[int, Field(ge=0)] = 0
     """The same for the payee."""
     notice_days: Annotated[int, Field(ge=0, le=36_500)] = 0
-    """Days before which a side must say that it ends the contract early."""
+    """The number of days' notice that a party must give to end the contract early."""
     baseline_days: Annotated[int, Field(ge=0, le=BASELINE_DAYS_MAX)] = 0
     """For events: `baseline_wh` is the mean of this number of earlier days."""
     noticed: AwareDatetime | None = None
-    """For events: when the customer hears of it. Later days do not count for the baseline."""
+    """For events: the time at which the customer is notified. Later days do not count for the baseline."""
     bus: str = ""
     """The bus whose price the formula uses as `bus_price`. Default: the bus of the first resource."""
     from_bus: str = ""
     """The same for `from_bus_price`. A transmission right goes from this bus to `bus`."""
     payer_region: str = ""
-    """The region where the payer keeps its money, if the meter is in another one."""
+    """The region where the payer keeps its money, if the meter is in a different region."""
     payee_region: str = ""
     """The same for the payee."""
     currency: str = ""
@@ -116,6 +116,6 @@ class ContractTerms(Strict):
 
 
 class ContractFile(Strict):
-    """A file with terms."""
+    """A YAML file with the terms of one or more contracts."""
 
     contracts: Annotated[tuple[ContractTerms, ...], Field(min_length=1)]

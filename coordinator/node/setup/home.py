@@ -5,7 +5,8 @@ member.yaml                     the organization's public keys, for the other me
 keys/validator.key              Ed25519, the consensus key
 keys/participant.key            Ed25519, signs the organization's transactions
 tls/node.key, tls/node.pem      the node's own certificate; a running node reloads it when it changes
-tls/gateway.key, .pem           for programs that submit;    tls/auditor.key, .pem    for those that only read
+tls/gateway.key, .pem           for programs that submit transactions or readings
+tls/auditor.key, .pem           for programs that only read
 tls/authority.pem, tls/revoked.pem
 chains/<name>/genesis.json, ledger.sqlite, consensus.journal, sign.guard, batches.sqlite, index.sqlite,
                                 escrow.sqlite
@@ -31,10 +32,10 @@ from coordinator.node.setup.identity import Credentials, read_revocations
 from coordinator.node.setup.setting_errors import KEY_FORM, NAME_FORM, explain
 
 INTERCONNECTION, EQUIVALENTS, GRID, SECRET = "interconnection.json", "equivalents", "grid.json", "region.secret"
-"""The files of a grid in the folders of chains. `interval_files` says who has which."""
+"""The names of the grid files in a chain's folder. `interval_files` explains which nodes have which files."""
 Name = Annotated[str, Field(pattern=NAME_FORM)]
 File = Annotated[Path, BeforeValidator(lambda given: str(given) if isinstance(given, int) else given)]
-"""A path. It can be a number, because YAML reads a folder name such as 2035 as one."""
+"""A path. Numbers are accepted too, because YAML reads a folder name such as 2035 as a number."""
 Key = Annotated[str, Field(pattern=KEY_FORM)]
 """An Ed25519 public key."""
 NODE = "node"
@@ -85,7 +86,7 @@ class ChainSettings(Strict):
     name: Name
     pace: Pace = Pace()
     readers: tuple[Name, ...] = ()
-    """For a region: organizations without a seat that may read its blocks, with offers and bills, from this node."""
+    """For a region: non-validating organizations that may read its blocks (including offers and bills) on this node."""
 
 
 class PeerSettings(Strict):
@@ -188,7 +189,10 @@ _Loader.add_implicit_resolver("tag:yaml.org,2002:bool", re.compile(r"([Tt]rue|[F
 
 
 def _values(node: yaml.Node, known: dict[int, int]) -> int:
-    """Return the number of values under a YAML node if aliases are written out. A few lines can describe billions."""
+    """Return the number of values under a YAML node if aliases are expanded.
+
+    With aliases, a few lines can expand to billions of values.
+    """
     if id(node) not in known:
         known[id(node)] = _VALUES_MAX + 1  # A node that contains itself gets this count, and so exceeds the limit.
         parts = node.value if isinstance(node, yaml.CollectionNode) else ()

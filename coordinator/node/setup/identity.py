@@ -1,14 +1,15 @@
 """Identifies nodes and clients by X.509 certificates. Each certificate is bound to one Ed25519 key and has roles.
 
 TLS proves that the peer holds a certificate of the consortium's authority. The certificate's subject alternative names
-contain the rest:
+identify the holder:
 
     DNS  <base32 of the Ed25519 key>.gridaccord, node.gridaccord         a dialer asks for one of these two names
     URI  gridaccord:name:<node>, gridaccord:organization:<name>, gridaccord:role:<role> for each role
     URI  gridaccord:key:<hex>          the Ed25519 key, which is the consensus key if the holder is a validator
     URI  gridaccord:binding:<hex>      that key's signature of the certificate's public key
 
-Because of the binding, not even the authority can issue a valid certificate for an Ed25519 key without its holder.
+Because of the binding, not even the authority can issue a valid certificate for an Ed25519 key without the key holder's
+cooperation.
 """
 
 from __future__ import annotations
@@ -212,7 +213,7 @@ def read_identity(certificate: bytes, authority: bytes) -> Identity:
     if not _SCHEME.verify(key, _BINDING_DOMAIN + spki, binding):
         raise PeerRefused(f"the certificate of {name} is not bound to its consensus key")
     if sorted(names.get_values_for_type(x509.DNSName)) != sorted((server_name(key), ANY_NODE)):
-        raise PeerRefused(f"the certificate of {name} has other DNS names than those of its consensus key")
+        raise PeerRefused(f"the certificate of {name} has DNS names that do not match its consensus key")
     times = parsed.not_valid_before_utc, parsed.not_valid_after_utc
     return Identity(name, organization, key, roles, parsed.serial_number, *times)
 
@@ -253,7 +254,7 @@ def check_answer(
         raise PeerRefused("the peer does not hold the key of its certificate") from None
     identity = read_identity(certificate_pem(parsed), authority)
     if identity.public_key != answerer:
-        raise PeerRefused(f"the dialed node is {identity.name}, which has another consensus key than expected")
+        raise PeerRefused(f"the dialed node is {identity.name}, which does not have the expected consensus key")
     return identity
 
 

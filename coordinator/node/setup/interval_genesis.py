@@ -2,7 +2,7 @@
 
 intervals:
   grid: ../rts_gmlc/2020-01-27       # a MATPOWER file or a folder of CSV files, relative to this file
-  regions: area                      # area, a number of regions or a CSV file; each region needs a chain of its name
+  regions: area                      # area, a number of regions or a CSV file; name one chain after each region
   asset: EUR
   opens: 2020-01-27T00:00:00+00:00   # start of the first interval
   duration_s: 3600
@@ -16,25 +16,25 @@ intervals:
   collateral: 1000000000000          # reserved for each region before it is coupled, in micro-units
   resources:                         # additional resources, such as storage
     - {name: battery-101, bus: "101", kind: battery}
-  renewable_kinds: [wind, solar]     # kinds of units that get certificates of origin; default: also hydro and others
-  contracts: []                      # contracts from the beginning, as in the file for `gridaccord contract propose`
-  fallback: zero_exchange            # exchange of an excluded region; or held: the exchange that it last agreed to
+  renewable_kinds: [wind, solar]     # kinds of units that get certificates of origin; default: `RENEWABLE_KINDS`
+  contracts: []                      # initial contracts, in the file format of `gridaccord contract propose`
+  fallback: zero_exchange            # an excluded region exchanges nothing; `held` keeps its last agreed exchange
   price_seed: 1f3a...                # for simulations: 32 bytes that determine the choice between equally good prices;
                                      # by default the block that closes the gate does this, and nobody can predict it
   tie_meters:                        # settle differences between metered and scheduled exchange; default: do not
-    tolerance_wh: 1000               # if both ends differ by no more, their mean counts
+    tolerance_wh: 1000               # if the readings at the two ends differ by at most this, their mean is used
     disagreement: schedule           # if they differ by more: mean, smaller, larger, from_end, to_end or schedule
-    patience_s: 600                  # after the first region's readings, the hub waits so long for the others
+    patience_s: 600                  # after the first region's readings, the hub waits this long for the others
     collateral: 100000000000         # additional collateral of each region until the differences are settled
   suspects:                          # meters that show too little, according to feeder meters
-    substitute: feeder               # suspects are billed for what the feeder meter shows besides; or schedule, reading
-    unaccounted: everyone            # if nobody is suspected, all behind the feeder meter share this; or operator
-    accredited: [delta]              # their check meters replace the readings of suspects
+    substitute: feeder               # suspects pay for the unaccounted energy; alternatives: schedule, reading
+    unaccounted: everyone            # with no suspect, the feeder's customers share that energy; alternative: operator
+    accredited: [delta]              # participants whose check meters override suspected meters
   least_score: 200                   # owners with a lower score cannot sell energy
 
-Each unit in service is a resource `unit-<id>`, and each bus with demand a resource `load-<bus>`. A tie-line is called
-`tie-<id>` in both of its regions. In each, the owner of the region's resources also operates the grid: it meters and
-switches the tie-lines, and agrees to new connections.
+Each unit in service is a resource `unit-<id>`, and each bus with demand is a resource `load-<bus>`. A tie-line is
+called `tie-<id>` in both of its regions. In each region, the owner of the resources also operates the grid: it meters
+and switches the tie-lines, and agrees to new connections.
 """
 
 from __future__ import annotations
@@ -72,12 +72,12 @@ from topology.regions import RegionCut, cut_network
 
 _HORIZON = 96
 _RESERVE_PPM = 50_000
-"""Part of each unit's certificates of origin that waits for corrections of its meter."""
+"""The share of each unit's certificates of origin that is held back in case its meter readings are corrected."""
 RENEWABLE_KINDS = ("wind", "solar", "pv", "rtpv", "csp", "hydro", "biomass", "geothermal")
 _PAYMENTS = 200
-"""The number of contracts that a block pays, so that many contracts do not delay it."""
+"""Maximum number of contract payments per block, so that a large number of contracts cannot delay a block."""
 _BELIEVED = 2
-"""Multiple of a tie-line's limit. The hub does not accept meter readings above it."""
+"""The hub ignores meter readings above this multiple of a tie-line's limit."""
 
 Seconds = Annotated[int, Field(ge=1, le=86_400)]
 
@@ -108,23 +108,23 @@ class SuspectSettings(Strict):
     """The consequences for meters that show too little, according to the feeder meters of the grid's operator."""
 
     period_s: Seconds = 86_400
-    """Validators look for such meters once in this time."""
+    """The time between two searches for such meters."""
     window_s: Annotated[int, Field(ge=1, le=3_888_000)] = 7 * 86_400
-    """They use the readings of the last `window_s` seconds."""
+    """Each search uses the readings of the last `window_s` seconds."""
     losses_per_mille: Annotated[int, Field(ge=0, le=500)] = 25
     """The part of a feeder meter's energy that the lines behind it may lose."""
     tolerance_per_mille: Annotated[int, Field(ge=1, le=100)] = 5
     """The accuracy class of the meters of feeders and tie-lines, for the check of each interval."""
     resistance_per_mille: Annotated[int, Field(ge=0, le=10_000)] = 150
-    """The usual ratio of resistance to reactance of the grid's lines. This check expects the losses that follow."""
+    """The usual ratio of resistance to reactance of the grid's lines. Validators estimate line losses from it."""
     substitute: Literal["feeder", "schedule", "reading"] = "feeder"
-    """The energy for which a suspect is billed. `feeder`: its reading, and its part of the energy that no meter behind
-    the feeder meter shows. `schedule`: the schedule. `reading`: its reading."""
+    """The energy for which a suspect is billed. `feeder`: its reading, plus its share of the unaccounted
+    energy behind the feeder meter. `schedule`: its scheduled energy. `reading`: its reading alone."""
     unaccounted: Literal["everyone", "operator"] = "everyone"
-    """Those who pay for energy that no meter shows, if no suspect is billed for it: all behind the feeder meter, or the
-    neutral account."""
+    """The party that pays for unaccounted energy if no suspect is billed for it. `everyone`: all customers behind the
+    feeder meter. `operator`: the region's neutral account."""
     accredited: tuple[Name, ...] = ()
-    """Participants whose check meters replace those of suspects."""
+    """Participants whose check meters override suspected meters."""
 
 
 class IntervalSettings(Strict):
@@ -137,7 +137,7 @@ class IntervalSettings(Strict):
     duration_s: Seconds = 3600
     gate_closure_s: Annotated[int, Field(ge=0, le=604_800)] = 0
     billing_delay_s: Annotated[int, Field(ge=0, le=31_536_000)] = 3600
-    """Seconds after an interval in which its bill waits for missing meter readings. Later readings correct the bill."""
+    """How long a bill waits for missing meter readings after its interval ends. Later readings correct the bill."""
     opening_s: Seconds = 30
     """Seconds after gate closure in which owners must open their sealed offers."""
     unopened_penalty: Micro = 10**9
@@ -162,7 +162,7 @@ class IntervalSettings(Strict):
     grace_s: Annotated[int, Field(ge=0, le=31_536_000)] = 14 * 86_400
     """Seconds after which a contract ends if one side does not pay."""
     recovery_threshold: Micro = 10**6
-    """A larger deficit of a region's neutral account is shared among its resources."""
+    """If the deficit of a region's neutral account exceeds this amount, the region's resources share the deficit."""
     suspects: SuspectSettings | None = SuspectSettings()
     least_score: Annotated[int, Field(ge=0, le=1000)] = 200
     """Owners with a lower score cannot sell energy."""
@@ -239,7 +239,7 @@ class CutGrid:
         }
 
     def _contracts(self, name: str) -> dict[str, object]:
-        """Return the rules for contracts, and those whose meter is in this region."""
+        """Return the rules for contracts, and the initial contracts whose meter is in this region."""
         section = {"grace_s": self.settings.grace_s, "payments_per_block": _PAYMENTS}
         here = {resource["name"] for resource in self.resources[name]}
         agreed = [one.terms() for one in self.settings.contracts if one.resources[0] in here]
@@ -247,7 +247,10 @@ class CutGrid:
         return {**section, "agreed": [Contracts(part).encode().hex() for part in parts], "debits": self._debits(name)}
 
     def _debits(self, name: str) -> list[dict[str, object]]:
-        """Let the regions with the meters debit the parties that keep their money here, up to `collateral`."""
+        """Return a debit permission for each contract party that keeps its money in this region.
+
+        The permission lets the region with the contract's meter debit the party by up to `collateral`.
+        """
         region_of = {one["name"]: other for other, own in self.resources.items() for one in own}
         return [
             {"party": party, "region": region_of[one.resources[0]], "amount": self.settings.collateral}
@@ -328,7 +331,7 @@ def _check_meters(agreed: Sequence[ContractTerms], region_of: Mapping[str, str])
                 problem = f"there is no resource {name}{suggestion(name, region_of)}"
                 raise ConfigurationError(f"contract {one.name}: {problem}")
             if region_of[name] != region_of[one.resources[0]]:
-                problem = f"{name} is in another region than {one.resources[0]}"
+                problem = f"{name} is not in the same region as {one.resources[0]}"
                 raise ConfigurationError(f"contract {one.name}: {problem}; write a contract for each region")
 
 

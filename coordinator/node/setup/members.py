@@ -138,7 +138,7 @@ def certify_member(authority: Authority, member: Member, now: datetime.datetime,
         wanted_key = bytes.fromhex(member.validator_key if key == "validator" else member.participant_key)
         wanted = certificate_name(member.name, holder), member.name, wanted_key, roles
         if not request.is_signature_valid or (found.name, found.organization, found.public_key, found.roles) != wanted:
-            raise PeerRefused(f"a request of {member.name} asks for another name, role or key than the member has")
+            raise PeerRefused(f"a request of {member.name} does not match the member's name, role or key")
         certificates[holder] = certificate
     return certificates
 
@@ -150,7 +150,7 @@ def write_settings(path: Path, settings: Strict) -> None:
 
 
 def add_peer(home: Home, member: Member) -> bool:
-    """Make a member a peer of a node, in place of an older entry. Return whether this changed `node.yaml`."""
+    """Add a member to a node's peers, replacing any older entry. Return whether this changed `node.yaml`."""
     settings = home.settings
     others = tuple(peer for peer in settings.peers if peer.organization != member.name)
     changed = settings.model_copy(update={"peers": (*others, member.peer)})

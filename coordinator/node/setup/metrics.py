@@ -91,7 +91,7 @@ class ChainMetrics:
         self.sync_samples.append(seconds)
 
     def finalized_own(self, seconds: float) -> None:
-        """Count a block of this node that became final this long after the node began to build it."""
+        """Record how long one of this node's own blocks took from the start of building to finality."""
         self._finality.observe(seconds)
         self.finality_samples.append(seconds)
 
@@ -111,7 +111,7 @@ def percentile(samples: deque[float], share: float) -> float:
 class PageCaller(WSGIRequestHandler):
     """Answers a caller of the metrics page.
 
-    Each connection holds a thread and one of the node's files. Silent callers are therefore disconnected, and so are
+    Each connection holds a thread and a file descriptor. Silent callers are therefore disconnected, and so are
     those that come while too many others are connected.
     """
 

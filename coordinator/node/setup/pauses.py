@@ -1,4 +1,4 @@
-"""Keeps Python's garbage collector from stopping a node for seconds.
+"""Keeps Python's garbage collector from stalling a node for seconds.
 
 A full collection visits all objects, and a large ledger has millions of them in memory. They form no cycles, so the
 collector cannot free them anyway.
@@ -34,5 +34,5 @@ def shorten_pauses() -> None:
     """Shorten the pauses of this process from now on."""
     if _FREEZER not in gc.callbacks:
         gc.callbacks.append(_FREEZER)
-        # Imported modules stay for ever. A visit of all their objects takes as long as several blocks.
+        # Imported modules are never freed, and scanning their objects takes as long as making several blocks.
         gc.freeze()

@@ -81,7 +81,7 @@ def check_roles(chains: Mapping[str, ChainSettlement]) -> None:
 def windows(validators: int, pace: Pace, slowest: Pace) -> Windows:
     """Return windows that suit the hub's validators, the hub's pace and the pace of the slowest region.
 
-    A busy hub makes about one block per message delay, and `delay_ms` is a multiple of that delay. The window must
+    A busy hub makes about one block per message delay, and `delay_ms` is several times that delay. The window must
     cover the hub blocks that pass while a region replies, which takes several delays on both chains. In addition, up
     to f faulty leaders in a row may leave out the reply.
     """

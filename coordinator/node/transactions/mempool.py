@@ -2,8 +2,8 @@
 
 It admits a transaction only if a block could carry it out. All signers share the room fairly: a full queue drops the
 last transactions of the signer that uses the most room. Transactions after a gap in their signer's sequence cannot be
-carried out yet, so each signer may only have a few of them. Transactions beyond their signer's allowance wait here, so
-that they take no room in blocks.
+carried out yet, so each signer may only have a few of them. Transactions that exceed their signer's allowance of bytes
+wait here, so that they take no room in blocks.
 """
 
 from __future__ import annotations
@@ -69,7 +69,7 @@ class Mempool:
         return next(iter(self._digests.values()), None)
 
     def is_waiting(self, state: LedgerState) -> bool:
-        """Return whether the next block could include a transaction that is in no block yet.
+        """Return whether the next block could include a transaction that is not yet in any block.
 
         Transactions after a gap in their signer's sequence do not count.
         """
@@ -143,7 +143,7 @@ class Mempool:
             )
 
     def _make_room(self, signer: str, room: int) -> None:
-        """Drop the last transactions of signers that use more room than this one. Raises InvalidTransaction."""
+        """Drop the last transactions of signers that use more room than `signer`. Raises InvalidTransaction."""
         while self._used_by.total() + room > BYTES_MAX:
             largest, used = self._used_by.most_common(1)[0]
             if used <= self._used_by[signer] + room:
@@ -194,7 +194,7 @@ class Mempool:
     def finalized(self, state: LedgerState, digests: Iterable[bytes]) -> None:
         """Drop transactions that are final or whose sequence number is used.
 
-        Transactions from blocks that did not become final wait again.
+        Transactions from blocks that did not become final count as waiting again.
         """
         height = state.header.height
         signers = dict.fromkeys(self._digests[digest][0] for digest in digests if digest in self._digests)

@@ -10,7 +10,10 @@ from cachetools import LRUCache
 from coordinator.consensus.signing import Scheme
 
 _KEPT = 2**15
-"""More than a full queue has transactions. Votes fill the rest, so a larger cache would only waste memory."""
+"""The cache size, which exceeds the number of transactions in a full queue.
+
+Extra room would only fill up with the signatures of votes.
+"""
 
 
 class RememberedSignatures:

@@ -57,7 +57,7 @@ def test_only_the_holder_of_a_valid_certificate_gets_a_new_one(folder: Path) -> 
     blocks = [certificates.request_all(Home(folder / name)).split(b"-----BEGIN") for name in ("alpha", "beta")]
     (_, alpha_now, _, *_), (_, _, beta_wants, *_) = blocks
     mixed = b"-----BEGIN" + alpha_now + b"-----BEGIN" + beta_wants
-    with pytest.raises(PeerRefused, match="asks for another name, role or key"):
+    with pytest.raises(PeerRefused, match="differs from its certificate in name, role or key"):
         certificates.certify_all(folder, mixed, LATER, 398)
     requests = certificates.request_all(Home(folder / "beta"))
     with pytest.raises(PeerRefused, match="expired"):
@@ -85,7 +85,7 @@ def test_a_certificate_has_only_the_dns_names_of_its_own_key(folder: Path, names
         .sign(key, hashes.SHA256())
     )
     requests = home.credentials().certificate + request.public_bytes(Encoding.PEM)
-    with pytest.raises(PeerRefused, match="other DNS names"):
+    with pytest.raises(PeerRefused, match="DNS names that do not match"):
         certificates.certify_all(folder, requests, LATER, 398)
 
 

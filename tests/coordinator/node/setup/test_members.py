@@ -54,7 +54,7 @@ def test_a_request_is_only_for_the_member_that_made_it(tmp_path: Path) -> None:
     )
     assert certify_member(authority, epsilon, NOW, 10).keys() == {"node", "gateway", "auditor"}
     for changes in ({"requests": other.requests}, {"name": "beta"}, {"validator_key": other.validator_key}):
-        with pytest.raises(PeerRefused, match="asks for another name, role or key"):
+        with pytest.raises(PeerRefused, match="does not match the member's name, role or key"):
             certify_member(authority, epsilon.model_copy(update=changes), NOW, 10)
 
 
