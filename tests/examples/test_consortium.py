@@ -29,7 +29,7 @@ def test_init_takes_the_consortium_file(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize(
     ("resources", "reason"),
-    [(["load-mil"], "no resource load-mil; did you mean load-mill"), (["load-mill", "unit-breeze"], "another region")],
+    [(["load-mil"], "no resource load-mil; did you mean load-mill"), (["load-mill", "unit-breeze"], "same region")],
 )
 def test_init_refuses_a_contract_whose_meters_no_region_has(tmp_path: Path, resources: list[str], reason: str) -> None:
     """Otherwise the contract would silently not exist."""
