@@ -18,7 +18,7 @@ BY_AREA = "area"
 
 
 def read_case(path: Path) -> Case:
-    """Read a folder of CSV files, a PyPSA network, or a MATPOWER `.m` file with the `series.csv` beside it, if any.
+    """Read a folder of CSV files, a PyPSA network, or a MATPOWER `.m` file with an optional `series.csv` beside it.
 
     Raise GridError with the name of the file.
     """
@@ -70,7 +70,7 @@ def regions_file(choice: str) -> Path | None:
 def choose_regions(grid: Grid, network: DcNetwork, choice: str) -> tuple[str, ...]:
     """Return the region of each bus.
 
-    `choice` is a number of automatic regions, 'area', or a CSV file with the columns bus,region.
+    `choice` is 'area', the number of regions to create automatically, or a CSV file with the columns bus,region.
     """
     file = regions_file(choice)
     if file is None:

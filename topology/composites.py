@@ -1,10 +1,11 @@
-"""Elements of a case that the grid composes of simpler ones, so that the market needs no rules for them.
+"""Builds complex elements of a case from simpler ones, so that the market needs no special rules for them.
 
-A converter with several operating points runs at any mix of them. It feeds a bus inside itself, and each point is a
-converter that draws from this bus. The balance of the bus keeps the points within their shared capacity.
+A converter with several operating points runs at any mix of them. It is modelled as a main converter that feeds an
+internal bus. Each operating point is a further converter that draws from this bus. The balance of the bus keeps the
+points within their shared capacity.
 
-A link with losses ends at a bus of its own, from which a converter passes on the power that arrives. Each direction is
-such a link, because a reverse flow would create energy.
+A link with losses ends at a bus of its own, from which a converter passes on the power that arrives. Each direction
+needs its own link and converter, because running the converter backwards would create energy.
 """
 
 from __future__ import annotations
@@ -17,7 +18,7 @@ from topology.grid import INSIDE, LINK_LOSSES, Bus, ControllableLink, Converter,
 
 
 class Mix(NamedTuple):
-    """The elements that represent a converter. If it has several points, the whole comes first, then its points."""
+    """The elements that represent a converter. The main converter comes first, followed by any operating points."""
 
     converters: tuple[Converter, ...]
     units: tuple[Resource, ...]
@@ -28,8 +29,8 @@ class Mix(NamedTuple):
 def mix(unit: Resource, from_bus: str, area: str, points: Sequence[tuple[Output, ...]]) -> Mix:
     """Return the elements for a converter with these points. `unit` offers the power that the converter draws.
 
-    Each point can draw more than the whole, so that only the limit of the whole binds. Points therefore earn nothing:
-    all profit belongs to `unit`.
+    Each point has more capacity than the main converter, so only the main converter's limit binds. Points therefore
+    earn nothing: all profit belongs to `unit`.
     """
     if len(points) == 1:
         return Mix((Converter(unit.id, from_bus, points[0]),), (unit,))
@@ -43,9 +44,9 @@ def mix(unit: Resource, from_bus: str, area: str, points: Sequence[tuple[Output,
 
 
 def lossy_link(link: ControllableLink, efficiency: float, tail: Bus, head: Bus) -> Iterator[Mix]:
-    """Yield the elements for each direction of a link from `tail` to `head`. Its limits count where power enters it.
+    """Yield the elements for each direction of a link from `tail` to `head`. Limits apply at the sending end.
 
-    The converter can draw more than the link carries, so that the congestion rent belongs to the owner of the link.
+    The converter has more capacity than the link. Only the link's limit binds, so its owner gets the congestion rent.
     """
     back = replace(link, id=f"{link.id}:back", from_bus=link.to_bus, min_mw=-link.max_mw, max_mw=-link.min_mw)
     for one, fed in ((link, head), (back, tail)):

@@ -76,7 +76,7 @@ _BUS_CELLS = attrgetter(
 )
 _LINK_CELLS = attrgetter(*_LAYOUTS["links.csv"].columns[:-1])
 _PIPE_REACTANCE_PU = 0.1
-"""Pipes form no loops, so every reactance gives the same flows."""
+"""Pipes form no loops, so the flows do not depend on this value."""
 _WH_PER_KWH = 1000
 _OUTPUT_COLUMNS = (("to_bus", "efficiency"), ("to_bus_2", "efficiency_2"), ("to_bus_3", "efficiency_3"))
 SERIES = "series.csv"
@@ -84,7 +84,7 @@ _REQUIRED_FILES = frozenset({"system.csv", "buses.csv", "branches.csv", "units.c
 _FLAGS = {"true": True, "1": True, "false": False, "0": False}
 _UNLIMITED = "unlimited"
 _NOWHERE = Bus("")
-"""Stands for a bus that does not exist, until the validation reports it."""
+"""A placeholder for an unknown bus. Validation reports the error later."""
 
 _Cell = str | float | bool | None
 
@@ -176,7 +176,7 @@ class _Row:
         return value * self._factor(column, unit) if unit else value
 
     def _factor(self, column: str, unit: str) -> float:
-        """Return the factor that converts a number in the unit of a carrier to the unit of its column."""
+        """Return the factor that converts a number from a carrier's own unit to the unit of the column."""
         factors = {}
         for one in self.measures:
             if column.endswith("_mw"):
@@ -291,7 +291,7 @@ def _measures(rows: Iterable[_Row]) -> tuple[Measure, ...]:
 
 
 def _with_heat_losses(buses: Iterable[Bus], pipes: Iterable[_Row]) -> tuple[Bus, ...]:
-    """Return the buses with the heat that pipes lose. Each end of a pipe withdraws half of it, whatever the flow is."""
+    """Return the buses with pipe heat losses added. Each end of a pipe bears half the loss, regardless of flow."""
     lost_mw: dict[str, float] = {}
     for row in pipes:
         if loss := row.number("loss_mw_per_k", 0.0):
@@ -311,7 +311,7 @@ def _pipe(row: _Row, bus_of: Mapping[str, Bus]) -> Branch:
 
 
 def _link_parts(row: _Row, bus_of: Mapping[str, Bus]) -> Iterable[Mix]:
-    """Return the elements of a link. A link with wrong limits stays as it is, so that the validation names it."""
+    """Return the elements of a link. A link with invalid limits is left unchanged, for validation to report."""
     link, efficiency = _link(row), row.number("efficiency", 1.0)
     if efficiency == 1 or link.min_mw > link.max_mw:
         return [Mix((), (), links=(link,))]
@@ -378,7 +378,7 @@ def _unit(row: _Row, bus_of: Mapping[str, Bus]) -> Resource:
 
 
 def _converters(rows: Iterable[_Row], bus_of: Mapping[str, Bus]) -> Iterator[tuple[Sequence[_Row], Mix]]:
-    """Return each converter with a row for each of its elements. Rows with the same id are its operating points."""
+    """Yield the source rows and the elements of each converter. Rows that share an id are operating points."""
     rows_of: dict[str, list[_Row]] = {}
     for row in rows:
         rows_of.setdefault(row.text("id"), []).append(row)
@@ -505,10 +505,10 @@ def _unread_files(path: Path) -> Iterator[str]:
 
 
 def write_csv_folder(case: Case, path: Path) -> None:
-    """Write `case` to the folder at `path`. Reading it gives the same grid, costs and series again.
+    """Write `case` to the folder at `path`. Reading the folder back gives the same grid, costs and series again.
 
     Branches between areas go to tie_lines.csv, so they come after the others. All files are written, some with only a
-    header, so that no file of an earlier case remains. Warnings are not written, because reading finds them again.
+    header, so that no file of an earlier case remains. Warnings are not written, because the reader regenerates them.
     """
     grid = case.grid
     validate(grid)

@@ -1,4 +1,4 @@
-"""The linear (DC) power flow model of a grid, in integers. Every validator computes flows from it.
+"""The linear (DC) power flow model of a grid, in integers. Every validator computes flows from this model.
 
 flow = susceptance * (angle_from - angle_to) + shift_flow, positive from `from_bus` to `to_bus`, lossless, voltages at 1
 per unit (Stott, Jardim, Alsac, "DC power flow revisited", IEEE Trans. Power Syst. 24(3), 2009). Two named conventions
@@ -43,7 +43,7 @@ class Conversions:
     """The converters of a network as integer arrays.
 
     `converter`, `bus` and `ratio` have an entry for each bus at which a converter draws or delivers power. `ratio` is
-    the power that the bus gets for each W that the converter draws, in 2**-24. Where it draws, the ratio is negative.
+    the power that the bus gets for each W that the converter draws, in 2**-24. At the input bus, the ratio is negative.
     """
 
     ids: tuple[str, ...]
@@ -101,7 +101,7 @@ class DcNetwork:
     measures: tuple[Measure, ...] = ()
 
     def measure(self, carrier: str) -> Measure:
-        """Return the unit in which people count a carrier."""
+        """Return the customary unit of a carrier, such as m3 for water."""
         return next((one for one in self.measures if one.carrier == carrier), Measure(carrier))
 
     @property
@@ -172,7 +172,7 @@ class DcNetwork:
         )
 
     def without_branches(self, branches: IntArray) -> DcNetwork:
-        """Return the network with the branches at these positions open."""
+        """Return the network without the branches at these positions."""
         kept = np.delete(np.arange(self.branch_count), branches)
         part = self.subnetwork(self.name, np.arange(self.bus_count), kept)
         links = ("link_ids", "link_owners", "link_from", "link_to", "link_min_w", "link_max_w", "conversions")
@@ -243,7 +243,7 @@ def build_dc_network(grid: Grid, convention: Convention = "pglib") -> DcNetwork:
     """Return the integer DC model of the in-service part of a grid.
 
     Raise GridError if a reactance is zero or outside the range of the integer model, or if the limits of a branch
-    exclude each other.
+    contradict each other.
     """
     position = grid.bus_position
     susceptance_of = _CONVENTIONS[convention]
@@ -356,7 +356,7 @@ class PowerTransferFactors:
 
 
 def factorized(matrix: sp.csc_matrix, name: str) -> Callable[[FloatArray], FloatArray]:
-    """Return a solver for a symmetric sparse matrix. Raise GridError with the network's name if it is singular."""
+    """Return a solver for a symmetric sparse matrix. Raise GridError naming the network if the matrix is singular."""
     if matrix.shape[0] == 0:
         return lambda right_hand_side: np.zeros_like(right_hand_side)
     try:

@@ -27,15 +27,15 @@ class Ratings(NamedTuple):
 
 
 ELECTRICITY = "electricity"
-"""The carrier of a bus that names no other."""
+"""The default carrier of a bus."""
 INSIDE = "inside a converter"
-"""The carrier of buses inside converters, see `topology.composites`. Results do not show them."""
+"""The carrier of buses inside converters (see `topology.composites`). Results omit these buses."""
 LINK_LOSSES = "link losses"
-"""The kind of the converter at the end of a link with losses. No other converter may feed the carrier that it draws."""
+"""The kind of the converter that models a link's losses. Only this kind may output the same carrier that it draws."""
 
 
 class Measure(NamedTuple):
-    """The unit in which people count a carrier, such as m3 for water. The market counts each one as `wh_per_unit`."""
+    """The customary unit of a carrier, such as m3 for water. The market treats one unit as `wh_per_unit` Wh."""
 
     carrier: str
     unit: str = "MWh"
@@ -103,8 +103,8 @@ class Branch:
 class ControllableLink:
     """An HVDC link, or a pipe with a pump. The market sets its flow between `min_mw` and `max_mw`.
 
-    Flow is positive from `from_bus` to `to_bus`. `owner` receives its congestion rent. For links with losses, see
-    `topology.composites`.
+    Flow is positive from `from_bus` to `to_bus`. `owner` receives the link's congestion rent. For links with losses,
+    see `topology.composites`.
     """
 
     id: str
@@ -117,11 +117,11 @@ class ControllableLink:
 
 
 HIGHEST_EFFICIENCY = 20
-"""More is a mistake. Heat pumps and chillers reach about 10."""
+"""A higher efficiency is treated as an input error. Heat pumps and chillers reach about 10."""
 
 
 class Output(NamedTuple):
-    """A bus that a converter feeds. It gets `efficiency` MW for each MW that the converter draws."""
+    """A bus that a converter feeds. The bus gets `efficiency` MW for each MW that the converter draws."""
 
     bus: str
     efficiency: float
@@ -201,19 +201,19 @@ class Grid:
 
     @cached_property
     def resource_names(self) -> Mapping[str, str]:
-        """The names that units have in runs: `unit-` or, at a converter, `converter-`, and then the id."""
+        """The name of each unit in a run: `unit-<id>`, or `converter-<id>` for a unit at a converter."""
         kinds = {unit.id: "unit" if unit.bus in self.bus_position else "converter" for unit in self.resources}
         return {unit: f"{kind}-{unit}" for unit, kind in kinds.items()}
 
     def region_of_site(self, region_of_bus: Sequence[str]) -> dict[str, str]:
-        """Return the region of each site, given that of each bus. A converter is in the region of its buses."""
+        """Return the region of each site, given the region of each bus. A converter is in its buses' region."""
         regions = dict(zip(self.bus_position, region_of_bus, strict=True))
         return regions | {converter.id: regions[converter.from_bus] for converter in self.converters}
 
     @cached_property
     def graph(self) -> nx.MultiGraph[str]:
         """The in-service AC network as a networkx multigraph; edge keys are branch ids."""
-        import networkx as nx  # Nodes need no graph, and start half a second earlier without this import.
+        import networkx as nx  # Imported lazily: this saves node processes half a second at start-up.
 
         graph: nx.MultiGraph[str] = nx.MultiGraph()
         graph.add_nodes_from(bus.id for bus in self.buses)

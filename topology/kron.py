@@ -91,7 +91,7 @@ class BoundaryImpedance:
     """
 
     def __init__(self, public: Interconnection, laplacians: list[FloatArray], internal: list[IntArray]) -> None:
-        """Compute Z. `internal[k]` says to which connected part of region k each of its boundary buses belongs."""
+        """Compute Z. `internal[k]` maps each boundary bus of region k to a connected part of that region."""
         size = len(public.boundary_ids)
         susceptance = public.tie_susceptance_w_per_rad.astype(np.float64)
         total = np.zeros((size, size))

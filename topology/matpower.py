@@ -1,8 +1,8 @@
-"""Reads MATPOWER case files (`.m`, case format 2). A library parses the tables; this module makes a grid of them.
+"""Reads MATPOWER case files (`.m`, case format 2). A library parses the tables; this module builds a grid from them.
 
-A case file is a program, but only literal assignments to `mpc` are read. A file that computes on its tables is an
-error, because reading it without running it would give another grid. Every statement must be finished, so that a
-truncated file is an error and never a smaller grid.
+A case file is a program, but only literal assignments to `mpc` are read. A file that modifies its tables in code is
+rejected, because ignoring that code would give the wrong grid. Every statement must be complete, so a truncated file
+raises an error instead of yielding a smaller grid.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ _READ = frozenset({*_REQUIRED, "gencost", "dcline"})
 # Names and obsolete tables, which do not change the grid.
 _HARMLESS = frozenset({"areas", "bus_name", "branch_name", "gen_name", "gentype", "genfuel"})
 
-# Number of columns that the case format requires, and the positions of those that are read.
+# Number of columns that the case format requires, and the positions of the columns that this module reads.
 _WIDTH = {"bus": 13, "gen": 10, "branch": 13, "gencost": 5, "dcline": 17}
 _COLUMN = {
     "bus": {"BUS_I": 0, "BUS_TYPE": 1, "PD": 2, "GS": 4, "BUS_AREA": 6, "BASE_KV": 9},
@@ -244,7 +244,7 @@ def _rating(rate: float) -> float | None:
 
 
 def _angles(low: float, high: float) -> tuple[float | None, float | None]:
-    """Return the angle limits, None for no limit. The format writes no limit as 0 and 0, or as a whole turn."""
+    """Return the angle limits, with None for "no limit". MATPOWER encodes that as two zeros or as +-360 degrees."""
     if low == 0 and high == 0:
         return None, None
     return (None if low <= -360 else low), (None if high >= 360 else high)
@@ -299,7 +299,7 @@ def _costs(gencost: _Table, units: int) -> Sequence[CostRow]:
 
 
 def _cost(gencost: _Table, number: int, model: str, count: int, values: Sequence[float]) -> CostRow:
-    """Return the cost in a row. NCOST determines how many cells are used; the others only fill the table."""
+    """Return the cost in a row. NCOST determines how many cells are used; the rest are padding."""
     if model not in ("1", "2"):
         raise gencost.error(number, f"MODEL is {model}", "give 1 (piecewise linear) or 2 (polynomial)")
     needed = 2 * count if model == "1" else count

@@ -1,6 +1,6 @@
 """Checks a case for values that are probably wrong: repairs rounding errors in costs, and reports kW or GW given as MW.
 
-`topology.case_files.read_case` calls this for every case, whatever its format.
+`topology.case_files.read_case` runs these checks on every case, whatever its format.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from topology.grid import INSIDE, LINK_LOSSES, Case, CostRow, SeriesRow
 from topology.validation import counted
 
 ROUNDING_PER_H = 0.01
-"""A cost curve that is at most this far from convex has a rounding error, which is repaired. In money per hour."""
+"""The largest deviation from a convex cost curve that is repaired as a rounding error, in money per hour."""
 _SMALLEST_MONEY = 1e-6
 _FAR = 100
 """A power that is too high or too low by this factor is probably in another unit, such as kW."""
@@ -28,7 +28,7 @@ Point = tuple[float, float]
 def check_plausibility(case: Case, source: str) -> Case:
     """Return the case with repaired costs and with warnings.
 
-    Raise GridError if the demand cannot be in MW.
+    Raise GridError if the demand is too large to be a value in MW.
     """
     costs, repaired = [], []
     for cost in case.costs:
@@ -62,8 +62,8 @@ def slope(left: Point, right: Point) -> float:
 def _repaired(cost: CostRow) -> tuple[tuple[Point, ...], float]:
     """Return convex cost points, and the largest change in money per hour.
 
-    Points that are further from convex than a rounding error stay as they are. The market rejects them with an error
-    that names the unit.
+    If the deviation from convexity is more than a rounding error, the points are left unchanged. The market then
+    rejects the curve with an error that names the unit.
     """
     if len(cost.points) < 3:
         return cost.points, 0.0

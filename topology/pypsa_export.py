@@ -98,7 +98,7 @@ def _loads(case: Case) -> Iterator[tuple[str, _Row]]:
 
 
 def _lines(grid: Grid, model: DcNetwork) -> Iterator[tuple[str, _Row]]:
-    """Return the branches in service. Their reactance in ohm gives the susceptance of the market's model."""
+    """Return the branches in service. Reactances (ohm) are chosen to reproduce the market's susceptances."""
     for branch, name in enumerate(model.branch_ids):
         ends = int(model.from_bus[branch]), int(model.to_bus[branch])
         voltage_kv = grid.buses[ends[0]].base_kv or 1.0
@@ -157,7 +157,7 @@ def _ends(from_bus: str, outputs: Sequence[tuple[str, float]], ports: int) -> _R
 def _operation(unit: Resource, cost: CostRow | None, series: _Series) -> Iterator[_Row]:
     """Return the limits and costs of a unit, for each piece of its cost.
 
-    In cases with series, units may run below their minimum, as in `gridaccord couple`.
+    If the case has time series, units may run below their minimum, as in `gridaccord couple`.
     """
     is_relaxed = bool(series)
     least_mw = series.get(("must_take", unit.id), [min(unit.min_mw, 0.0) if is_relaxed else unit.min_mw])

@@ -1,7 +1,7 @@
 """Reads PyPSA networks: folders of CSV files, and netCDF files. PyPSA parses them, so it has to be installed.
 
-A dispatch with given capacities needs only some of PyPSA's attributes. Each attribute that differs from its default and
-is not read leads to a warning, and so does each element for which a case has no place.
+A dispatch with given capacities needs only some of PyPSA's attributes. The reader warns about each ignored attribute
+that has a non-default value, and about each element that a case cannot represent.
 """
 
 from __future__ import annotations
@@ -59,14 +59,14 @@ def is_pypsa(path: Path) -> bool:
 
 
 def pypsa_library(source: str) -> Any:
-    """Import PyPSA. Raises GridError, which names `source`, if it is not installed."""
+    """Import PyPSA. Raises GridError, which names `source`, if PyPSA is not installed."""
     try:
         library = import_module("pypsa")
     except ModuleNotFoundError as error:
         remedy = "install it with `pip install 'gridaccord[pypsa]'`"
         raise GridError(source, "", f"PyPSA networks need the library {error.name}", remedy) from None
     library.options.general.allow_network_requests = False
-    library.options.api.legacy_string_dtype = True  # Its default leads to a warning.
+    library.options.api.legacy_string_dtype = True  # The default setting triggers a warning.
     logging.getLogger("pypsa").setLevel(logging.WARNING)
     return library
 
@@ -113,7 +113,7 @@ class _Elements:
         return fmean(values)
 
     def capacity(self, name: str, attribute: str) -> float:
-        """Return a capacity. Raises GridError if PyPSA still has to choose it."""
+        """Return a capacity. Raises GridError if the capacity is extendable, and so not yet fixed."""
         if self.rows[name][f"{attribute}_extendable"]:
             remedy = "run `n.optimize()` and `n.optimize.fix_optimal_capacities()` in PyPSA, and save the network again"
             raise GridError(self.source, f"{self.kind} {name}", "its capacity is not chosen yet", remedy)
@@ -125,7 +125,7 @@ class _Elements:
         return [capacity_mw * value if value else 0.0 for value in self.values(name, attribute)]
 
     def unread(self) -> list[str]:
-        """Return the attributes that are not read although an element has another value than the default."""
+        """Return the ignored attributes for which some element has a non-default value."""
         defaults = self.components.defaults
         inputs = {name for name, status in defaults["status"].items() if str(status).startswith("Input")}
         given = {name for row in self.rows.values() for name, value in row.items() if name not in defaults.index}
@@ -162,7 +162,7 @@ class _Reader:
         self._one_way: list[str] = []
 
     def case(self) -> Case:
-        """Return the case, with warnings about everything that it lacks."""
+        """Return the case, with warnings about everything that could not be imported."""
         buses = list(self._buses())
         bus_of = {bus.id: bus for bus in buses}
         for name, row in self._kinds["generators"].rows.items():
@@ -238,7 +238,8 @@ class _Reader:
     def _add_unit(self, kind: str, name: str, unit: str, bus: str, label: str) -> None:
         """Add the unit of a generator or converter, with its costs and series.
 
-        A unit that must run at `p_min_pu` gets the series `must_take`, because minima of cases with series are relaxed.
+        A unit that must run at `p_min_pu` gets the series `must_take`, because the market relaxes `min_mw` if a case
+        has time series.
         """
         elements = self._kinds[kind]
         most_mw, least_mw = (elements.limits_mw(name, limit) for limit in ("p_max_pu", "p_min_pu"))
@@ -270,7 +271,7 @@ class _Reader:
                 yield Output(bus, efficiency)
 
     def _link(self, name: str, row: Mapping[str, Any], output: Output, bus_of: Mapping[str, Bus]) -> list[Mix]:
-        """Return the elements of a link within a carrier, and add its costs."""
+        """Return the elements of a link between buses of the same carrier, and add its costs."""
         links = self._kinds["links"]
         capacity_mw = links.capacity(name, "p_nom")
         low, high = (capacity_mw * links.number(name, limit) for limit in ("p_min_pu", "p_max_pu"))
@@ -309,13 +310,13 @@ class _Reader:
             )
 
     def _warnings(self, branches: Sequence[Branch]) -> Iterator[str]:
-        """Return a warning for each kind of loss."""
+        """Return a warning for each kind of data that is lost or changed on import."""
         for kind, elements in self._kinds.items():
             if unread := elements.unread():
                 yield f"attributes of {kind} that are not read: {', '.join(unread)}"
             if elements.averaged:
                 yield counted(
-                    f"values of {kind} that vary, of which only the average counts", sorted(elements.averaged)
+                    f"values of {kind} that vary and are replaced by their average", sorted(elements.averaged)
                 )
         for kind in _LEFT_OUT:
             if rows := _Elements(self._source, kind, getattr(self._network.c, kind)).rows:
@@ -327,10 +328,10 @@ class _Reader:
         if self._lossy:
             yield counted("links whose losses and costs count in both directions, unlike in PyPSA", self._lossy)
         if self._one_way:
-            yield counted("links between carriers that run forwards only", self._one_way)
+            yield counted("links between carriers, restricted to forward flow", self._one_way)
         shifted = [branch.id for branch in branches if branch.shift_deg]
         if shifted:
-            yield counted("transformers with a phase shift, which only --convention matpower counts", shifted)
+            yield counted("transformers with a phase shift, ignored without --convention matpower", shifted)
 
 
 def _carrier(name: str) -> str:

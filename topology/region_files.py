@@ -1,11 +1,11 @@
-"""The files of a cut: one public document of the interconnection, and one private document per region.
+"""The files of a grid cut into regions: a public document for the interconnection, and a private one per region.
 
-Each document is one JSON object with its format, its version, and columns of names and whole numbers. The keys name the
-units. A document has no floating-point numbers, and no angles, prices or offers.
+Each document is one JSON object with its format, its version, and columns of names and whole numbers. Key suffixes give
+the units of measure. A document has no floating-point numbers, and no angles, prices or offers.
 
 Reading is strict. Unknown, repeated and missing keys, fractions, wrong lengths and values out of range are errors. The
-content that is read is therefore exactly the content that was written, and organizations that compare the digest of the
-public document know that they have the same one.
+content that is read is therefore exactly the content that was written. Organizations can compare digests to confirm
+that they have the same public document.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ VERSION = 1
 INTERCONNECTION_FORMAT = "gridaccord interconnection"
 REGION_FORMAT = "gridaccord region grid"
 MOST_ELEMENTS = 1 << 24
-"""No grid has so many elements of one kind. Positions are below this number."""
+"""An upper bound on element positions, far above the size of any real grid."""
 
 _T = TypeVar("_T")
 
@@ -239,7 +239,7 @@ def _measures(fields: _Fields) -> tuple[Measure, ...]:
 
 
 def _conversions(fields: _Fields, buses: int) -> Conversions:
-    """Return the converters of a region. Documents of regions without converters do not mention them."""
+    """Return the converters of a region. If the region has none, its document omits these fields."""
     if not fields.has("converters"):
         return NO_CONVERSIONS
     ids = fields.texts("converters", distinct=True)
@@ -342,7 +342,6 @@ class _Fields:
         return value
 
     def text(self, key: str) -> str:
-        """Return a name."""
         return self._name(key, self._take(key), False)
 
     def _name(self, key: str, value: object, empty: bool) -> str:

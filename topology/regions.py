@@ -35,9 +35,9 @@ def tie_name(branch_id: str) -> str:
 class Interconnection:
     """The public part of a cut: the boundary buses of each region, the tie-lines, and the controllable links.
 
-    Boundary positions are numbered through all regions: region k has those from `offsets[k]` up to `offsets[k + 1]`.
-    `tie_from` and `tie_to` are boundary positions; flow is positive from `tie_from`. The buses at which a link ends are
-    not public: each region knows only its own.
+    Boundary positions are numbered consecutively across all regions: region k has those from `offsets[k]` up to
+    `offsets[k + 1]`. `tie_from` and `tie_to` are boundary positions; flow is positive from `tie_from`. The buses at
+    which a link ends are not public: each region knows only its own.
     """
 
     region_names: tuple[str, ...]
@@ -116,8 +116,8 @@ class RegionGrid:
     """The private part of a cut, for the owner of region `index`: its network and its boundary buses.
 
     `boundary` holds positions among the region's own buses, in the published order. `buses`, `branches` and
-    `converters` hold positions in the uncut network. They serve to put results together, and are never sent to other
-    regions.
+    `converters` hold positions in the uncut network. These positions are used to combine the regions' results, and are
+    never sent to other regions.
     """
 
     index: int
@@ -171,7 +171,7 @@ def cut_network(network: DcNetwork, region_of_bus: Sequence[str]) -> RegionCut:
 
 
 def _check_converters(network: DcNetwork, region_of_bus: Sequence[str], owner: IntArray) -> None:
-    """Raise GridError if a converter has buses in two regions. Only the region that owns a converter knows it."""
+    """Raise GridError if a converter has buses in two regions. A converter is private to a single region."""
     conversions = network.conversions
     drawn = conversions.bus[conversions.ratio < 0][conversions.converter]
     for end in np.flatnonzero(owner[conversions.bus] != owner[drawn])[:1]:
@@ -313,7 +313,7 @@ def regions_automatic(network: DcNetwork, count: int) -> tuple[str, ...]:
 
 
 def _without_empty(parts: IntArray, count: int) -> IntArray:
-    """Give each empty part the last bus of the part that is then largest.
+    """Fill each empty part with one bus, taken from the currently largest part.
 
     METIS may leave parts empty on tiny networks.
     """

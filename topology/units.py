@@ -1,6 +1,6 @@
 """Conversion from megawatts, the unit of the input, to whole watts. The market computes with integers.
 
-This module loads no library, so ledgers and commands can use it at once.
+This module has no dependencies, so ledgers and commands can import it cheaply.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Checks a grid before anything is computed from it. It stops at the first error; warnings only inform.
+"""Checks a grid before anything is computed from it. Validation stops at the first error, but not at warnings.
 
 The functions that read a grid from files call `validate_source` at the end, so such a grid has passed these checks.
 """
@@ -208,7 +208,7 @@ def _carrier_problems(grid: Grid) -> Iterator[_Problem]:
 
 
 def _loops_of_pipes(grid: Grid) -> Iterator[_Problem]:
-    """Report pipes that close a loop. Balances alone do not determine the flows there, and reactances mean nothing."""
+    """Report pipes that close a loop. Flows in a loop would depend on reactances, which pipes do not have."""
     joined = nx.utils.UnionFind(grid.bus_position)
     for branch in grid.branches:
         carrier = grid.carrier_of[branch.from_bus]

@@ -1,6 +1,6 @@
 """Contracts between the participants of a region. Their payments follow from the bills of the market.
 
-formula      formulas with whole numbers, a part of the Common Expression Language
+formula      integer formulas, in a subset of the Common Expression Language
 prices       the prices and the congestion rent of an interval
 terms        the terms of a contract, and the facts that its formula can use
 templates    formulas for common contracts
@@ -8,7 +8,7 @@ baseline     the energy that a customer would have used without an event
 volumes      the energy of a meter since the start of the month
 remittances  the money of parties from other regions
 pseudonyms   a participant's change to another pseudonym
-matching     the share of an owner's use that certificates of origin cover
+matching     the share of an owner's consumption that certificates of origin cover
 sites        the carriers at the buses and converters of a region
 origin       the ledger module for certificates of origin
 contracts    the ledger module that begins, pays and ends contracts

@@ -1,12 +1,13 @@
 """The baseline of an event: the energy that a customer would have used if nobody had called the event.
 
-It is the mean of what the resource withdrew at the same time of day on earlier days. `Terms.baseline_days` is their
-number. These are the last days before the notice on which the resource took part in the market and had no event of the
-same payer. So nobody can raise the baseline after the notice, nor leave out days of low use by events among friends.
-Energy without a reading counts as 0, because nobody measured it.
+The baseline is the mean energy that the resource withdrew at the same time of day on `Terms.baseline_days` earlier
+days. A day qualifies if the resource took part in the market and had no event called by the same payer. The baseline
+uses the last qualifying days before the event was announced, so the customer cannot raise it afterwards. Nor can the
+customer exclude days of low consumption by having a friend call events on those days. Energy without a reading counts
+as 0, because nobody measured it.
 
-Late readings can correct an earlier day. The chain may already have forgotten the schedules of even earlier days by
-then. So it keeps a sample of each day that counts.
+Late readings can correct an earlier day. By then, the chain may have deleted the schedules of the baseline's other
+days. It therefore keeps a sample of each day that the baseline uses.
 
 Key                                entry
 sample/<earlier interval><id>      Sample, for the contract with this id
@@ -25,7 +26,7 @@ from coordinator.ledger.machine.view import Records
 
 SAMPLE = b"sample/"
 SEARCHED_DAYS = 45
-"""Days before an event among which those of the baseline are chosen."""
+"""How many days before an event are searched for baseline days."""
 DAY_S = 86_400
 Period = tuple[int, int]
 """The start of an event and its end, in seconds."""
@@ -33,21 +34,21 @@ Period = tuple[int, int]
 
 @dataclass(frozen=True, slots=True)
 class Sample(Record):
-    """The energy that a resource withdrew in an earlier interval. It counts for the event's interval at `start_s`."""
+    """The energy that a resource withdrew in an earlier interval. It is part of the baseline at `start_s`."""
 
     start_s: Height
     energy_wh: Int64
 
 
 def baseline_wh(terms: Terms, interval: Interval, books: RegionIntervals, events: Collection[Period]) -> int:
-    """Return the baseline that follows from the present bills. `events` are those that do not count."""
+    """Return the baseline according to the current bills. Days with one of the `events` are skipped."""
     return _mean(_withdrawn_wh(terms, books, earlier) for earlier in _days(terms, interval, books, events))
 
 
 def stored_baseline_wh(
     records: Records, contract: bytes, terms: Terms, interval: Interval, books: RegionIntervals, events: list[Period]
 ) -> int:
-    """Return the baseline of a contract on the chain. The first call for an interval chooses the days for good."""
+    """Return the baseline of a contract on the chain. The first call for an interval fixes the choice of days."""
     places = [SAMPLE + earlier.encode() + contract for earlier in _earlier(terms, interval)]
     samples = [found for place in places if (found := records.find(place, Sample)) is not None]
     if not samples:
@@ -60,7 +61,10 @@ def stored_baseline_wh(
 def correct_samples(
     records: Records, interval: Interval, books: RegionIntervals, terms_of: Callable[[bytes], Terms | None]
 ) -> set[int]:
-    """Correct the samples of an interval after a new bill. Return the starts of the events' intervals that change."""
+    """Correct the samples of an interval after a new bill.
+
+    Return the start times of the event intervals whose baseline changes as a result.
+    """
     changed, prefix = set(), SAMPLE + interval.encode()
     for key, value in records.items(prefix):
         terms, sample = terms_of(key[len(prefix) :]), Sample.decode(value)
@@ -77,7 +81,7 @@ def is_final(key: bytes, now_s: int, late_limit_s: int) -> bool:
 
 
 def _days(terms: Terms, interval: Interval, books: RegionIntervals, events: Collection[Period]) -> list[Interval]:
-    """Return the earlier intervals that count for an interval of an event, or none if there are too few."""
+    """Return the earlier intervals that make up the baseline of `interval`, or none if there are too few."""
     busy = {day for from_s, until_s in events for day in range(_day(terms, from_s), _day(terms, until_s - 1) + 1)}
     found: list[Interval] = []
     for earlier in _earlier(terms, interval):
@@ -90,7 +94,7 @@ def _days(terms: Terms, interval: Interval, books: RegionIntervals, events: Coll
 
 
 def _earlier(terms: Terms, interval: Interval) -> Iterator[Interval]:
-    """Yield the intervals at the same local time on earlier days, the last day first."""
+    """Yield the intervals at the same local time on earlier days, most recent first."""
     for days in range(1, SEARCHED_DAYS + 1):
         start_s = interval.start_s - days * DAY_S
         start_s += offset_at(terms.offsets, interval.start_s) - offset_at(terms.offsets, start_s)

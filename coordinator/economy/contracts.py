@@ -1,18 +1,18 @@
-"""The ledger module for contracts: payments between participants that follow from the bills of a region.
+"""The ledger module for contracts: payments between participants, computed from a region's bills.
 
 Agreement     contracts      `Contracts`, in force as soon as all parties have accepted
-Transactions  end_contract   one side ends a contract after its notice
+Transactions  end_contract   one side ends a contract after the notice period
               pay_debt       pays what a contract could not transfer
-Event         contracts_paid the contracts of an interval are paid, again after each new version of its bill
+Event         contracts_paid the contracts of an interval have been paid; repeated for each corrected bill
 
 Key                       entry
 rules                     Rules
 contract/<id>             Contract
-of/<resource> 0x00 <id>   Cover, for each contract whose first resource this is
+of/<resource> 0x00 <id>   Cover, for each contract that lists this resource first
 paid/<interval><id>       what the contract has paid for the interval, in 8 bytes; absent if nothing
 due/<late><interval>      Due: the contracts of the interval are being paid; first bills come before corrections
-closing/<time_s><id>      set for each contract: once the gate of this time is closed, no bill can change its payments
-prices/<interval>         Prices; with a bus behind the interval, the price there in 8 bytes
+closing/<time_s><id>      set for each contract: its payments are final after the gate closure for `time_s`
+prices/<interval>         Prices; if a bus name is appended to the key, the price at that bus in 8 bytes
 mark                      Mark of the last interval with a schedule
 bus/<bus> 0x00 <id>       set for each bus that a contract names
 right/<id>                set for each transmission right
@@ -20,9 +20,9 @@ abroad/, allowed/         see `remittances`
 sample/...                see `baseline`
 volume/, again/, turn      see `volumes`
 
-A new version of a bill pays only the difference. So corrected meters lead to the same balances as meters that were
-right at once. Each block pays a limited number of contracts, so that many contracts do not delay it. All times are
-those of the market's intervals. If the first resource gets another owner, its contracts end.
+When a bill is corrected, a contract pays only the difference. The balances end up as if the readings had been right
+from the start. Each block pays a limited number of contracts, which bounds its execution time. All times refer to
+market intervals. A contract ends if the first resource that it lists changes owner.
 """
 
 from __future__ import annotations
@@ -69,19 +69,21 @@ END, PAY_DEBT, PAID_EVENT = "end_contract", "pay_debt", "contracts_paid"
 _RULES, _CONTRACT, _OF, _PAID, _DUE, _CLOSING = b"rules", b"contract/", b"of/", b"paid/", b"due/", b"closing/"
 _PRICES, _MARK, _BUS, _RIGHT = b"prices/", b"mark", b"bus/", b"right/"
 _RIGHTS_MAX = 256
-"""The most transmission rights in a region, because the block with a schedule adds them all up."""
+"""Maximum number of transmission rights in a region. Each new schedule evaluates all of them in a single block."""
 _INTERVALS_PER_BLOCK = 64
 _METERS_PER_PAYMENT, _PAYMENTS_WITH_HISTORY = 16, 4
-"""Paying a contract takes as long as reading the bills of 16 further resources. It takes four times as long if it
-depends on earlier intervals."""
+"""Paying a contract takes as long as reading the bills of 16 further resources.
+
+A contract takes four times as long if its formula depends on earlier intervals.
+"""
 _ID_BYTES = 32
 RESOURCE_CONTRACTS_MAX = 64
-"""The most contracts with the same first resource. Those that have ended count until they close."""
+"""Maximum number of contracts with the same first resource. An ended contract counts until its payments are final."""
 
 
 @dataclass(frozen=True, slots=True)
 class Rules(Record):
-    """Rules from genesis: the time to pay a debt before its contract ends, and how many contracts a block pays."""
+    """Rules from genesis: the grace period before a debt ends a contract, and how many contracts a block pays."""
 
     grace_s: Uint32
     payments_per_block: Uint32
@@ -91,9 +93,9 @@ class Rules(Record):
 class Contract(Record):
     """A contract, which applies to intervals that start before `until_s`.
 
-    `owed` is what the payer could not pay yet since the gate of `since_s`; it is negative if the payee owes it. After
-    `closes_s` no bill can change its payments. `problem` says why the chain ended it early: `formula`, `price`,
-    `unpaid` or `owner`.
+    `owed` is the payer's unpaid debt, which dates from the interval at `since_s`. A negative amount is a debt of the
+    payee. After `closes_s`, no bill can change the contract's payments. `problem` says why the chain ended the contract
+    early: `formula`, `price`, `unpaid` or `owner`.
     """
 
     terms: Terms
@@ -104,13 +106,13 @@ class Contract(Record):
     problem: str = ""
 
     def is_in_force(self, interval: Interval) -> bool:
-        """Return whether it applies to an interval."""
+        """Return whether the contract applies to an interval."""
         return self.terms.from_s <= interval.start_s < self.until_s
 
 
 @dataclass(frozen=True, slots=True)
 class Cover(Record):
-    """When a contract applies, and the part of the meter that it covers. `caller` is the payer if it is an event."""
+    """When a contract applies, and the part of the meter that it covers. For an event, `caller` is the payer."""
 
     from_s: Height
     until_s: Height
@@ -120,7 +122,11 @@ class Cover(Record):
 
 @dataclass(frozen=True, slots=True)
 class Due(Record):
-    """The contracts of an interval are paid in the order of their ids, up to `last`. The sums are for the event."""
+    """Progress in paying the contracts of an interval.
+
+    Contracts are paid in order of id, and `last` is the latest id reached. `count` and `moved` are running totals for
+    the event `contracts_paid`.
+    """
 
     last: bytes = b""
     count: Uint32 = 0
@@ -129,7 +135,7 @@ class Due(Record):
 
 @dataclass(frozen=True, slots=True)
 class ContractsPaid(Record):
-    """The event `contracts_paid`: the number of contracts with a new payment, and the sum of all payments' sizes."""
+    """The event `contracts_paid`: how many contracts made a new payment, and the sum of the absolute amounts."""
 
     interval: Interval
     count: Uint32
@@ -159,7 +165,7 @@ class RegionContracts:
 
     @staticmethod
     def of(view: View) -> RegionContracts:
-        """Return the entries in a state."""
+        """Return the contracts stored in a state."""
         return RegionContracts(Records(view, CONTRACTS.prefix))
 
     def all(self) -> dict[bytes, Contract]:
@@ -171,7 +177,7 @@ class RegionContracts:
         return self.records.find(_CONTRACT + contract, Contract)
 
     def covering(self, resource: str) -> dict[bytes, Cover]:
-        """Return the contracts whose first resource this is, by id."""
+        """Return the contracts that list this resource first, by id."""
         prefix = _of(resource, b"")
         return {key[len(prefix) :]: Cover.decode(value) for key, value in self.records.items(prefix)}
 
@@ -181,7 +187,7 @@ class RegionContracts:
         return [(one.from_s, one.until_s) for one in covers if one.caller == terms.payer and one.from_s < one.until_s]
 
     def prices(self, interval: Interval) -> Prices | None:
-        """Return the prices of an interval, or None if it has no schedule or is too old."""
+        """Return the prices of an interval, or None if the interval has no schedule or is too old."""
         return self.records.find(_PRICES + interval.encode(), Prices)
 
     def bus_prices(self, interval: Interval, terms: Terms) -> dict[str, int]:
@@ -218,9 +224,9 @@ def _begin(context: Context, content: bytes) -> None:
     for terms in Contracts.decode(content).contracts:
         _check_parties(context, books, terms)
         if terms.from_s < books.first_open_s:
-            raise Rejected("too_late", f"{terms.name}: it must begin with an interval whose gate is open")
+            raise Rejected("too_late", f"{terms.name}: the contract must begin with an interval whose gate is open")
         if terms.noticed_s > books.first_open_s:
-            raise Rejected("too_late", f"{terms.name}: its parties have notice of it now, not only at `noticed_s`")
+            raise Rejected("too_late", f"{terms.name}: `noticed_s` is in the future, but the parties have notice now")
         _add(context, books, terms)
 
 
@@ -246,7 +252,7 @@ def _add(context: Context, books: RegionIntervals, terms: Terms) -> None:
 
 
 def _index_keys(contract: bytes, terms: Terms) -> list[bytes]:
-    """Return the keys by which a new schedule finds named buses and transmission rights."""
+    """Return the index keys of a contract: one for each bus that it names, and one if it is a transmission right."""
     rights = [_RIGHT + contract] if terms.payer == RENT else []
     return [*rights, *(_BUS + bus.encode() + b"\0" + contract for bus in terms.buses)]
 
@@ -270,7 +276,7 @@ def signer_for(books: RegionIntervals, side: str) -> str:
 
 
 def _check_parties(context: Context, books: RegionIntervals, terms: Terms) -> None:
-    """Both sides must have agreed, and the owner of each resource, because the contract shows its energy."""
+    """Check that both sides have agreed. Resource owners must agree too, because the contract reveals their energy."""
     needed = {terms.payer: "its payer", terms.payee: "its payee"}
     for name in terms.resources:
         resource = books.resource(name)
@@ -287,7 +293,7 @@ def _check_cover(context: Context, terms: Terms) -> None:
     """Raise Rejected if contracts would cover more than the whole meter at any time."""
     others = RegionContracts(context.records).covering(terms.resources[0]).values()
     if len(others) >= RESOURCE_CONTRACTS_MAX:
-        raise Rejected("too_many", f"{terms.name}: {terms.resources[0]} has {len(others)} contracts, the most possible")
+        raise Rejected("too_many", f"{terms.name}: {terms.resources[0]} has {len(others)} contracts, the maximum")
     beside = [one for one in others if one.from_s < terms.until_s and terms.from_s < one.until_s]
     covered = _covered_ppm(beside)
     if covered + terms.covers_ppm > PPM:
@@ -334,7 +340,7 @@ def _put(context: Context, contract: bytes, changed: Contract) -> None:
 
 
 def _ended(context: Context, contract: Contract, until_s: int, problem: str = "") -> Contract:
-    """Return a contract that ends earlier. If it has not begun yet, it never will."""
+    """Return the contract, shortened to end by `until_s`. A contract that has not begun by then never applies."""
     until_s = min(contract.until_s, until_s)
     problem = contract.problem if contract.problem == "unpaid" else problem
     return replace(contract, until_s=until_s, closes_s=_closes_s(context, until_s), problem=problem)
@@ -360,7 +366,7 @@ def _on_pay_debt(context: Context, content: bytes) -> None:
 
 
 def _on_new_owner(context: Context, payload: bytes) -> None:
-    """End the contracts of a resource that has another owner, because the new owner has not agreed to them."""
+    """End the contracts of a resource that has changed hands, because the new owner has not agreed to them."""
     until_s = RegionIntervals(context).first_open_s
     for contract, cover in RegionContracts(context.records).covering(payload.decode()).items():
         found = context.records.find(_CONTRACT + contract, Contract)
@@ -391,7 +397,7 @@ def _on_dispatch(context: Context, payload: bytes) -> None:
     for right, _ in records.items(_RIGHT):
         found = records.find(_CONTRACT + right[len(_RIGHT) :], Contract)
         if found is not None and found.is_in_force(interval):
-            with suppress(FormulaError):  # It fails again with the bill, which ends it.
+            with suppress(FormulaError):  # The error recurs at billing, and the contract ends then.
                 wanted += max(0, payment(found.terms, interval, {}, Prices(mean), at_buses))
     transfer = books.escrow.mandate(books.nonce(interval), NEUTRAL, books.parameters.asset) or 0
     mark = (earlier or Mark()).following(interval.start_s, mean)
@@ -409,7 +415,7 @@ def _electric(context: Context, positions: Mapping[str, Position]) -> list[Posit
 
 
 def _on_billed(context: Context, payload: bytes) -> None:
-    """Record that the contracts of an interval are due, and the events whose baseline it corrects."""
+    """Mark the contracts of a billed interval as due, along with any events whose baseline the bill changes."""
     billed, books = Billed.decode(payload), RegionIntervals(context)
     if not any(context.records.items(_CONTRACT)):
         return
@@ -429,7 +435,7 @@ def _put_due(context: Context, interval: Interval, *, is_late: bool) -> None:
 
 @contextmanager
 def _reporting_rent(context: Context) -> Iterator[None]:
-    """Emit the sum that the neutral account receives from transmission rights meanwhile."""
+    """Emit the sum that the neutral account receives from transmission rights during the `with` block."""
     books = RegionIntervals(context)
     before = accounts.balance(context.view, RENT, books.parameters.asset)
     yield
@@ -470,7 +476,7 @@ def _pay_due(context: Context, rules: Rules) -> int | None:
 
 
 def _repeat(context: Context, left: int, rules: Rules) -> None:
-    """Repeat payments for which the earlier energy of the month has changed. The contracts take turns."""
+    """Recompute payments whose month-to-date energy has changed. The contracts take turns."""
     while left > 0 and (wanted := volumes.next_repeated(context.records)) is not None:
         key, interval, volume = wanted
         contract = key[-_ID_BYTES:]
@@ -485,7 +491,7 @@ def _repeat(context: Context, left: int, rules: Rules) -> None:
 
 
 def _effort(terms: Terms) -> int:
-    """Return the number of simple contracts that a block could pay in the same time."""
+    """Return the work of paying this contract, as a multiple of the work for a simple contract."""
     reads_others = terms.baseline_days or terms.needs_volumes
     return (_PAYMENTS_WITH_HISTORY if reads_others else 1) + len(terms.resources) // _METERS_PER_PAYMENT
 
@@ -497,9 +503,9 @@ def _after(context: Context, last: bytes) -> Iterator[tuple[bytes, Contract]]:
 
 
 def _pay(context: Context, interval: Interval, contract: bytes, found: Contract, rules: Rules) -> int:
-    """Pay a contract for an interval, and return the difference to what it had paid before.
+    """Pay a contract for an interval, and return the difference from any earlier payment for that interval.
 
-    If its formula fails, it pays nothing for this interval, and ends.
+    If the formula fails, the contract pays nothing for this interval and ends.
     """
     books, paid_key = RegionIntervals(context), _PAID + interval.encode() + contract
     rows = {name: books.position(interval, name) for name in found.terms.resources}
@@ -530,7 +536,7 @@ def _pay(context: Context, interval: Interval, contract: bytes, found: Contract,
 
 
 def _defaulted(context: Context, found: Contract) -> Contract:
-    """Count a default of the side that owes money, once for each contract."""
+    """Record a default against the side that owes money, at most once per contract."""
     if found.problem != "unpaid":
         debtor = found.terms.payer if found.owed > 0 else found.terms.payee
         count(context.view, present_name(context.view, debtor), DEFAULTS)
@@ -540,7 +546,10 @@ def _defaulted(context: Context, found: Contract) -> Contract:
 def _month_wh(
     context: Context, interval: Interval, contract: bytes, terms: Terms, own: Position | None
 ) -> tuple[int, int]:
-    """Return what was injected and withdrawn earlier in the month, and count the interval, if the formula needs it."""
+    """Return the energy injected and withdrawn earlier in the month, and add this interval to the monthly totals.
+
+    If the formula does not use these totals, return zeros and store nothing.
+    """
     if not terms.needs_volumes:
         return 0, 0
     energy_wh = 0 if own is None else own.metered_wh
@@ -574,7 +583,7 @@ def _move(context: Context, contract: bytes, found: Contract, amount: int) -> Co
 
 
 def _transfer(view: View, asset: str, debtor: str, creditor: str, amount: int, collateral: bytes) -> int:
-    """Transfer as much as an account and its collateral allow, and return what is missing."""
+    """Transfer as much as an account and its collateral allow, and return the shortfall."""
     debtor, creditor = present_name(view, debtor), present_name(view, creditor)
     if amount <= 0 or debtor == creditor:
         return 0
@@ -586,7 +595,7 @@ def _transfer(view: View, asset: str, debtor: str, creditor: str, amount: int, c
 
 
 def _transfer_part(view: View, asset: str, debtor: str, creditor: str, amount: int, collateral: bytes) -> int:
-    """Transfer what an account has, then collateral, if the whole amount is not possible. Return what is missing."""
+    """Pay as much as possible, first from the account and then from collateral. Return the shortfall."""
     possible = min(amount, INT64_MAX, INT64_MAX - accounts.balance(view, creditor, asset))
     free = min(possible, max(0, accounts.available(view, debtor, asset)))
     if free:
@@ -603,7 +612,7 @@ def _transfer_part(view: View, asset: str, debtor: str, creditor: str, amount: i
 
 
 def _close(context: Context, most: int) -> None:
-    """Delete payments that are final, and then the contracts that no longer have any others."""
+    """Delete payments that are final, and then the contracts whose payments are all final."""
     now_s, late_limit_s = _gate_s(context), reading_rules(context.view).late_limit_s
 
     def is_final(key: bytes) -> bool:
@@ -625,9 +634,9 @@ def _close(context: Context, most: int) -> None:
 
 
 def _forget(context: Context, contract: bytes) -> None:
-    """Return the collateral of a contract, and forget it unless somebody still owes money.
+    """Release the collateral of a contract, and delete the contract unless somebody still owes money.
 
-    If an account has no room for the collateral, the contract stays until it has.
+    If the collateral would overflow an account's balance, the contract is kept until the account has room.
     """
     found = context.records.find(_CONTRACT + contract, Contract)
     assert found is not None, "a contract stays until it closes"
@@ -649,7 +658,7 @@ def _forget(context: Context, contract: bytes) -> None:
 
 
 def _check(view: View) -> None:
-    """Raise BooksBroken if contracts cover more than a meter, pay outside their period, or overdraw the rent."""
+    """Raise BooksBroken if contracts cover more than a whole meter, pay outside their period, or overdraw the rent."""
     books = RegionContracts.of(view)
     known = books.all()
     for resource in {one.terms.resources[0] for one in known.values()}:
@@ -682,7 +691,7 @@ def _genesis(context: Context, section: Mapping[str, object]) -> None:
 
 
 def blocks_to_pay(section: Mapping[str, object]) -> int:
-    """Return the greatest number of blocks that pay the contracts of a genesis document for an interval."""
+    """Return the maximum number of blocks needed to pay the genesis contracts for one interval."""
     contracts = _agreed(section.get("agreed", []))
     return 1 + sum(map(_effort, contracts)) // number_of(section, "payments_per_block", NAME, most=SMALL)
 
@@ -698,7 +707,7 @@ def _agreed(agreed: object) -> list[Terms]:
 
 
 def _begin_at_genesis(context: Context, agreed: object) -> None:
-    """Begin the contracts of the genesis document, to which all organizations agree with the document."""
+    """Begin the contracts of the genesis document. By accepting that document, all organizations accept them."""
     for terms in _agreed(agreed):
         for name in (terms.payer, terms.payee):
             if participant_of(context.view, name) is None:

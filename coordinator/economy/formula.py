@@ -1,4 +1,4 @@
-"""Formulas of contracts: a part of the Common Expression Language (CEL) with whole numbers only.
+"""Formulas of contracts: a subset of the Common Expression Language (CEL) with whole numbers only.
 
     withdrawn_wh * (hour >= 7 && hour < 22 ? day_price : night_price) / 1000000
 
@@ -7,7 +7,7 @@ CEL: -7 / 2 is -3. There are no loops, no calls and no fractions. So a formula g
 and its length limits the time that it takes. CEL fails if an intermediate result exceeds 64 bits; here only the final
 result must fit.
 
-The text is checked once and becomes a Python function, because a chain evaluates thousands of formulas an interval.
+The text is checked once and becomes a Python function, because a chain evaluates thousands of formulas per interval.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from coordinator.ledger.formats.codec import INT64_MAX, INT64_MIN
 LENGTH_MAX = 1_000
 _DEPTH_MAX = 32
 _OPERATIONS_MAX = 100
-"""Maximum number of levels of operations; `1 + 2 + 3` has two. Python itself reads at most 200 parentheses."""
+"""Maximum number of levels of operations; `1 + 2 + 3` has two. Python itself allows 200 nested parentheses."""
 _TOKEN = re.compile(r"\s*(?:(\d+)|([A-Za-z_]\w*)|(\|\||&&|[<>=!]=|[-+*/%<>!?:()]))", re.ASCII)
 _NAME = re.compile(r"[a-z][a-z0-9_]{0,31}", re.ASCII)
 _COMPARED = ("<", "<=", ">", ">=", "==", "!=")
@@ -128,7 +128,7 @@ class _Parser:
         return self._tokens[self._place] if self._place < len(self._tokens) else ""
 
     def _take(self, *wanted: str) -> str:
-        """Return the next token if it is one of these, and go on. Otherwise return an empty string."""
+        """Consume and return the next token if it is in `wanted`. Otherwise return an empty string."""
         token = self._next
         if token not in wanted:
             return ""
@@ -145,18 +145,18 @@ class _Parser:
 
     def _number(self, part: _Part) -> str:
         if part.is_condition:
-            self._fail("a condition stands where a number is needed; write `condition ? 1 : 0`")
+            self._fail("found a condition where a number is needed; write `condition ? 1 : 0`")
         return part.python
 
     def _condition(self, part: _Part) -> str:
         if not part.is_condition:
-            self._fail("a number stands where a condition is needed; compare it, as in `number > 0`")
+            self._fail("found a number where a condition is needed; compare it, as in `number > 0`")
         return part.python
 
     def _choice(self) -> _Part:
         self._depth += 1
         if self._depth > _DEPTH_MAX:
-            self._fail(f"the formula is nested more than {_DEPTH_MAX} times; simplify it")
+            self._fail(f"the formula is nested more than {_DEPTH_MAX} levels deep; simplify it")
         part = self._either()
         if self._take("?"):
             condition, yes = self._condition(part), self._choice()

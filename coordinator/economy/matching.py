@@ -1,10 +1,10 @@
-"""The matching score: the share of an owner's use that certificates of the same interval cover.
+"""The matching score: the share of an owner's consumption that is covered by certificates from the same interval.
 
-Single entries have the whole score, so that `gridaccord prove` can show it without showing any meter.
+Each score is stored in a single entry, so `gridaccord prove` can prove the score without revealing any meter data.
 
 Key                         entry
 matched/<interval><owner>   Matched, as long as the interval's certificates exist
-month/<month><owner>        Matched: the sums of a month in UTC, for two years
+month/<month><owner>        Matched: the sums of a month in UTC, kept for two years
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ _MONTHS_KEPT, _FORGOTTEN_MAX = 24, 1000
 
 @dataclass(frozen=True, slots=True)
 class Matched(Record):
-    """The energy that an owner withdrew, and the energy that it has claimed for this. Storage does not count."""
+    """The energy that an owner withdrew, and the certificates claimed for that energy. Storage does not count."""
 
     used_wh: Int128 = 0
     claimed_wh: Int128 = 0
@@ -45,7 +45,7 @@ def in_month(records: Records, owner: str, at_s: int) -> Matched:
 
 
 def count(records: Records, owner: str, interval: Interval, *, used_wh: int | None = None, more_wh: int = 0) -> None:
-    """Replace an owner's use in an interval, or add to its claims."""
+    """Replace an owner's consumption in an interval, or add to the owner's claims."""
     before = in_interval(records, owner, interval)
     after = Matched(before.used_wh if used_wh is None else used_wh, before.claimed_wh + more_wh)
     if after == before:
@@ -58,7 +58,7 @@ def count(records: Records, owner: str, interval: Interval, *, used_wh: int | No
 
 
 def forget(records: Records, final_s: int) -> None:
-    """Delete some sums of old months. Bills can no longer change intervals before `final_s`."""
+    """Delete a limited number of old monthly sums. Bills can no longer change intervals before `final_s`."""
     first, keys = _month(final_s, _MONTHS_KEPT), (key for key, _ in records.items(_MONTH))
     for key in islice(takewhile(lambda key: key < first, keys), _FORGOTTEN_MAX):
         records.delete(key)

@@ -1,11 +1,11 @@
-"""The ledger module for certificates of origin: who used the energy of which renewable unit, in the same interval.
+"""The ledger module for certificates of origin, which match consumption to renewable generation in the same interval.
 
 Each bill of a renewable unit issues certificates for the watt-hours that its meter counted. The owner can sell all or
 some of them. The holder can claim them once, for energy that its own meter withdrew in the same interval.
 
 Transactions  transfer_origin  gives certificates to somebody else
               claim_origin     uses them for the withdrawal of a meter, in this region or in another one
-              reissue_origin   issues certificates for a store, which has claimed others when it charged
+              reissue_origin   issues certificates for a store that claimed certificates while charging
 
 Key                                       entry
 rules                                     Rules
@@ -16,16 +16,16 @@ used/<interval><resource>                 the withdrawal of a meter that is cove
 spent/<interval><resource>                the part of a store's claims that it has reissued or lost, in 8 bytes
 escrow/<interval><digest>                 certificates that wait for the reply of another region, in 8 bytes
 import/<interval><carrier>                the scheduled net import of a carrier, in 8 bytes
-imported/<interval><carrier>              the claims from other regions for it, in 8 bytes
+imported/<interval><carrier>              the claims from other regions for that carrier, in 8 bytes
 site/<name>                               see `sites`
 matched/, month/                          see `matching`
 
 A claim for a meter in another region puts the certificates into escrow. That region accepts claims up to its scheduled
-import in the interval. Only its reply ends the escrow, so no certificate counts in both regions.
+import in the interval. Only that region's reply ends the escrow, so no certificate counts in both regions.
 
 Late readings can correct a bill. A part of each lot therefore stays in reserve until the deadline for late readings.
-A correction takes missing energy from there first, and then from the unit's owner. Certificates that nobody has claimed
-by then expire.
+A correction takes any excess certificates from the reserve first, and then from the unit's owner. Certificates that
+nobody has claimed by the deadline expire.
 """
 
 from __future__ import annotations
@@ -63,7 +63,10 @@ _SPENT, _ESCROW = b"spent/", b"escrow/"
 _IMPORT, _IMPORTED = b"import/", b"imported/"
 _DAY_S = 86_400
 _WAITING_MAX = 1024
-"""Claims are refused while so many shipments wait, so that they cannot delay the money of contracts for long."""
+"""Claims for other regions are refused while this many shipments are queued.
+
+The limit keeps claims from holding up contract payments, which use the same queue.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -82,7 +85,8 @@ class Rules(Record):
 class Totals(Record):
     """The certificates of an interval. issued = in reserve + held + escrowed + claimed + withdrawn + expired.
 
-    Meters of this region have claimed `imported_wh` of other regions. `import_wh` is the scheduled net import.
+    `imported_wh` counts certificates from other regions that were claimed for meters in this region. `import_wh` is the
+    scheduled net import.
     """
 
     issued_wh: Int128 = 0
@@ -95,7 +99,7 @@ class Totals(Record):
 
 @dataclass(frozen=True, slots=True)
 class Lot(Record):
-    """The certificates of a unit for an interval. `short_wh` was sold or claimed, but proved not to be produced."""
+    """The certificates of a unit for an interval. `short_wh` was sold or claimed, but was never produced."""
 
     owner: str
     kind: str
@@ -118,7 +122,7 @@ class Transfer(Record):
 class Claim(Record):
     """The content of `claim_origin`: the signer uses certificates of `resource` for what its `meter` withdrew.
 
-    `region` is that of the meter, if it is another one.
+    `region` names the meter's region, and is needed only if the meter is in another region.
     """
 
     interval: Interval
@@ -130,7 +134,10 @@ class Claim(Record):
 
 @dataclass(frozen=True, slots=True)
 class Reissue(Record):
-    """The content of `reissue_origin`: a store injected energy in `interval` that it had claimed in `charged`."""
+    """The content of `reissue_origin`: new certificates for energy that a store injected in `interval`.
+
+    The store must have claimed certificates for that energy in the earlier interval `charged`.
+    """
 
     interval: Interval
     resource: str
@@ -146,7 +153,7 @@ class Certificates:
 
     @staticmethod
     def of(view: View) -> Certificates:
-        """Return the entries in a state."""
+        """Return the certificates stored in a state."""
         return Certificates(Records(view, ORIGIN.prefix))
 
     @property
@@ -163,7 +170,7 @@ class Certificates:
         return site_of(self.records, name)
 
     def escrowed_wh(self, interval: Interval) -> int:
-        """Return the certificates of an interval that wait for the reply of another region."""
+        """Return the energy of an interval's certificates that are awaiting another region's reply."""
         return sum(_number(value) for _, value in self.records.items(_ESCROW + interval.encode()))
 
     def lots(self) -> dict[tuple[Interval, str], Lot]:
@@ -235,7 +242,7 @@ def _measured_wh(position: Position) -> int:
 
 
 def _on_billed(context: Context, payload: bytes) -> None:
-    """Issue certificates for what the renewable units injected, or correct them. Count the use of each owner."""
+    """Issue certificates for renewable injection, or correct earlier ones. Record each owner's consumption."""
     records, billed, books = context.records, Billed.decode(payload), RegionIntervals(context)
     rules, interval, used_wh = Certificates(records).rules, billed.interval, Counter[str]()
     if not rules.kinds or books.is_settled(interval):
@@ -272,7 +279,7 @@ def _set_import(records: Records, interval: Interval, import_w: Mapping[str, int
 
 
 def _correct(records: Records, key: bytes, lot: Lot, energy_wh: int, rules: Rules) -> None:
-    """Change a lot to this energy."""
+    """Issue or withdraw certificates so that the lot matches `energy_wh`."""
     more = energy_wh - lot.issued_wh
     holder = _held(lot.owner, key)
     held_wh = _number(records.get(holder))
@@ -298,7 +305,7 @@ def _unclaimed_wh(prefix: bytes, value: bytes) -> int:
 
 
 def _expire(records: Records, final_s: int) -> None:
-    """Forget the intervals that ended before this time, because their readings are too late to count."""
+    """Forget the intervals that ended before this time, because late readings can no longer change them."""
     for prefix in (_LOT, _HELD, _ESCROW, _USED, _SPENT, _IMPORT, _IMPORTED, matching.MATCHED, _TOTALS):
         for key, value in records.items(prefix):
             interval = Interval.of_key(key[len(prefix) :])
@@ -343,7 +350,7 @@ def _own_position(context: Context, owner: str, interval: Interval, meter: str) 
     books = RegionIntervals(context)
     position = books.position(interval, meter)
     if position is None or position.owner != owner or books.is_settled(interval):
-        raise Rejected("not_owner", f"{owner} had no meter {meter[:60]!r} in this interval, or it is too long ago")
+        raise Rejected("not_owner", f"{owner} had no meter {meter[:60]!r} in this interval, or the interval is too old")
     return position
 
 
@@ -379,7 +386,7 @@ def _on_reissue(context: Context, content: bytes) -> None:
 
 
 def _take(context: Context, lot: bytes, energy_wh: int) -> None:
-    """Take certificates from the signer. Raises Rejected if it holds fewer."""
+    """Take certificates from the signer. Raises Rejected if the signer holds too few."""
     holder = _held(context.signer, lot)
     held_wh = _number(context.records.get(holder))
     if not 0 < energy_wh <= held_wh:
@@ -391,13 +398,13 @@ def _take(context: Context, lot: bytes, energy_wh: int) -> None:
 
 
 def _escrow(shipment: Shipment) -> bytes:
-    """Return the key of an escrow. A claim and its reply have the same one, and no third region can name it."""
+    """Return the key of an escrow. A claim and its reply share the key; a third region cannot produce it."""
     claim = replace(shipment, cargo=Cargo.CLAIM)
     return _ESCROW + claim.interval.encode() + hashlib.sha256(claim.encode()).digest()
 
 
 def _on_delivered(context: Context, payload: bytes) -> None:
-    """Reply to the claims from other regions, and end the escrows that they have replied to."""
+    """Answer claims from other regions, and close the escrow of each outgoing claim that has been answered."""
     records = context.records
     for one in Batch.decode(payload).shipments:
         if one.cargo is Cargo.CLAIM:
@@ -425,7 +432,10 @@ def _import(context: Context, claim: Shipment) -> Cargo:
 
 
 def _return(records: Records, refused: Shipment) -> None:
-    """Give certificates back. The unit's owner loses those that a correction has shown missing meanwhile."""
+    """Give back the certificates of a refused claim.
+
+    If the claimant owns the unit, first deduct any shortfall that a corrected bill has revealed.
+    """
     key = refused.interval.encode() + refused.resource.encode()
     lot = records.find(_LOT + key, Lot)
     assert lot is not None, "a lot and its escrows expire together"

@@ -19,8 +19,9 @@ _DAY_S = 86_400
 class Mark(Record):
     """The price at which forwards are valued in the interval at `start_s`, in micro-units per MWh.
 
-    It is the mean of the region's mean prices on the last earlier day (UTC) with schedules. On the first day, it is the
-    first mean price. `total` adds up the mean prices of the `count` intervals of the present day.
+    `price` is the region's mean price, averaged over the most recent earlier day (UTC) that had schedules. On the first
+    day, it is the mean price of the first interval. `total` adds up the mean prices of the `count` intervals of the
+    present day.
     """
 
     start_s: Height = 0
@@ -29,7 +30,7 @@ class Mark(Record):
     count: Uint32 = 0
 
     def following(self, start_s: int, mean: int) -> Mark:
-        """Return the mark of the next interval, which has this mean price."""
+        """Return the mark of the next interval, given that interval's mean price."""
         if self.count and start_s // _DAY_S == self.start_s // _DAY_S:
             return Mark(start_s, self.price, self.total + mean, self.count + 1)
         return Mark(start_s, self.total // self.count if self.count else mean, mean, 1)
@@ -39,7 +40,8 @@ class Mark(Record):
 class Prices(Record):
     """The region's mean price in micro-units per MWh, and the marks of this interval and of the one before.
 
-    `rent` is the congestion rent, and `wanted` the sum that transmission rights would get in full, in micro-units.
+    `rent` is the congestion rent, and `wanted` the sum that transmission rights would get if paid in full. Both are in
+    micro-units.
     """
 
     mean: Int64

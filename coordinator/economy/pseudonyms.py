@@ -1,7 +1,7 @@
-"""Changes a participant's pseudonym. Its money, credit, debts, defaults and score go to the new one.
+"""Changes a participant's pseudonym. Money, credit, debts, defaults and score move to the new pseudonym.
 
-Both keys accept the agreement `new_pseudonym`. Bills and contracts that name the old pseudonym then use the account of
-the new one. Only those who read the region's chain see that the two belong together.
+The old and the new pseudonym must both accept the agreement `new_pseudonym`. Bills and contracts that name the old
+pseudonym then use the account of the new one. Only those who read the region's chain can link the two pseudonyms.
 """
 
 from __future__ import annotations

@@ -1,16 +1,17 @@
 """Moves the money of contracts between the region of the meter and the region where a party keeps its money.
 
 A contract always pays on the chain of its meter. The chain adds up the payments of each party from another region.
-After the interval it ships a gain to that region, or asks that region for a loss. The party must allow such debits
-there. Shipped money passes through the neutral accounts, which the hub nets once per interval.
-A shipment has the party's name from the terms, because a new pseudonym applies only in one region.
+After the interval, the chain sends a net gain to the party's home region, or asks that region to cover a net loss. The
+party must have allowed such debits in its home region. Shipped money passes through the neutral accounts, which the hub
+nets once per interval. Each message between regions (a shipment) uses the party's name as written in the terms, because
+a new pseudonym applies only in one region.
 
 Transaction   allow_debits   lets another region take money from the signer's account, up to a sum
 Event         remitted       the sum that the neutral account received for shipments
 
 Key                            entry
 abroad/<region> 0x00 <party>   the gain of a party since its last shipment, in micro-units
-allowed/<region> 0x00 <party>  the sum that this region may still debit
+allowed/<region> 0x00 <party>  the sum that the named region may still debit
 """
 
 from __future__ import annotations
@@ -34,7 +35,7 @@ _ABROAD, _ALLOWED = b"abroad/", b"allowed/"
 
 @dataclass(frozen=True, slots=True)
 class Allowance(Record):
-    """The content of `allow_debits`: the sum of all further debits in micro-units. 0 withdraws the permission."""
+    """The content of `allow_debits`: a cap on total future debits, in micro-units. A cap of 0 forbids them."""
 
     region: RegionName
     amount: Int64
@@ -60,14 +61,14 @@ def on_allow(context: Context, content: bytes) -> None:
 
 
 def count(records: Records, region: str, party: str, gain: int) -> None:
-    """Add to the next shipment of a party, if it keeps its money in another region."""
+    """Add `gain` to a party's next shipment, if the party keeps its money in another region."""
     if region:
         key = money_key(_ABROAD, region.encode(), party)
         set_sum(records, key, money(records, key) + gain)
 
 
 def ship(context: Context, most: int) -> None:
-    """Ship the gains and ask for the losses of at most this number of parties."""
+    """Send gains to the parties' home regions and request debits for losses, for up to `most` parties."""
     books, received = RegionIntervals(context), 0
     for key, _ in islice(context.records.items(_ABROAD), most):
         region, _, party = key[len(_ABROAD) :].decode().rpartition("\0")
@@ -83,7 +84,7 @@ def ship(context: Context, most: int) -> None:
 
 
 def on_delivered(context: Context, payload: bytes) -> None:
-    """Pay out the money that has arrived, and answer debits as far as they are allowed."""
+    """Pay out the money that has arrived, and honour debit requests up to each party's allowance."""
     books, received = RegionIntervals(context), 0
     for shipment in Batch.decode(payload).shipments:
         if shipment.cargo is Cargo.MONEY:
@@ -99,7 +100,7 @@ def on_delivered(context: Context, payload: bytes) -> None:
 
 
 def _send_money(books: RegionIntervals, request: Shipment, most: int) -> int:
-    """Ship as much as the party's account has left after its unpaid bills, and return this amount."""
+    """Send as much of the request as the party can afford after its unpaid bills. Return the amount sent."""
     view, asset, neutral = books.context.view, books.parameters.asset, NEUTRAL.decode()
     owner = present_name(view, request.party)
     free = accounts.available(view, owner, asset) + min(0, books.owed(owner))

@@ -1,6 +1,6 @@
 """The carriers at the sites of a region. Certificates of origin count only for the carrier that a unit has injected.
 
-Genesis lists all converters, and all buses with another carrier than electricity.
+Genesis lists all converters, and all buses whose carrier is not electricity.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ _SITE, _ONE = b"site/", 1 << RATIO_BITS
 
 @dataclass(frozen=True, slots=True)
 class Share(Record):
-    """The energy that a carrier gets for each Wh at a site, in 2**-24."""
+    """The energy that a carrier gets for each Wh at a site, in units of 2**-24."""
 
     carrier: str
     ratio: Int64
@@ -32,13 +32,13 @@ class Share(Record):
 
 @dataclass(frozen=True, slots=True)
 class Site(Record):
-    """A bus with its carrier, or a converter with the carrier that it draws and its shares of all carriers."""
+    """A bus or a converter. For a converter, `carrier` is the input, and `converts` has the share of each carrier."""
 
     carrier: str = ELECTRICITY
     converts: Annotated[tuple[Share, ...], Size(0, 64)] = ()
 
     def by_carrier(self, amount: int) -> dict[str, int]:
-        """Return the injection into each carrier for the power or energy of a resource here."""
+        """Return the injection into each carrier, given the power or energy of a resource at this site."""
         return {one.carrier: amount * one.ratio // _ONE for one in self.converts} or {self.carrier: amount}
 
     def injected(self, amount: int) -> int:
@@ -54,7 +54,7 @@ def site_of(records: Records, name: str) -> Site:
 
 
 def has_sites(records: Records) -> bool:
-    """Return whether a region has converters, or other carriers than electricity."""
+    """Return whether a region has converters, or carriers other than electricity."""
     return any(records.items(_SITE))
 
 

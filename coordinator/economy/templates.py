@@ -1,4 +1,4 @@
-"""Formulas for common contracts. `gridaccord contract new NAME` writes the terms of one, to be filled in.
+"""Formulas for common contracts. `gridaccord contract new NAME` writes draft terms for you to fill in.
 
 Money and prices are in micro-units: 30 EUR/MWh is 30000000. Each formula is what the payer pays for one interval, on
 top of the bills of the market. `energy * price / 1000000` turns watt-hours and a price per MWh into money.
@@ -16,7 +16,7 @@ from coordinator.economy.terms import RENT, RIGHT
 class Template:
     """A common contract: what it is for, who pays, its formula, and the values with examples.
 
-    `keys` are examples of further terms, as a file has them.
+    `keys` are examples of further terms, as written in a contract file.
     """
 
     purpose: str
@@ -31,7 +31,7 @@ class Template:
 
 TEMPLATES: Mapping[str, Template] = {
     "tariff": Template(
-        "A customer pays fixed prices for energy by time of day and a standing charge, instead of the market's prices.",
+        "A customer pays fixed time-of-day energy prices plus a standing charge, instead of the market's prices.",
         "the customer",
         "the supplier",
         "billed + withdrawn_wh * (hour >= day_begins && hour < day_ends ? day_price : night_price) / 1000000"
@@ -47,8 +47,8 @@ TEMPLATES: Mapping[str, Template] = {
         covers_ppm=1_000_000,
     ),
     "block_tariff": Template(
-        "A customer pays one price for the first energy of each month and another one for the rest. It keeps what it"
-        " earns when it injects.",
+        "A customer pays one price for the first block of energy each month and another for the rest. The customer"
+        " keeps any earnings from injection.",
         "the customer",
         "the supplier",
         "injected_wh > 0 ? 0 : billed + (month_withdrawn_wh >= first_wh ? withdrawn_wh * further_price"
@@ -81,7 +81,7 @@ TEMPLATES: Mapping[str, Template] = {
         {"power_w": 1_000_000, "strike": 45_000_000},
     ),
     "forward": Template(
-        "A buyer takes the same power during the last `delivery_s` at a fixed price. Each day, the side that has lost"
+        "A buyer takes the same power during the last `delivery_s` at a fixed price. Each day, the losing side"
         " pays the change in value as margin.",
         "the buyer",
         "the seller",
@@ -93,7 +93,7 @@ TEMPLATES: Mapping[str, Template] = {
         keys={"notice_days": "365  # no side can leave before the end"},
     ),
     "peer_to_peer": Template(
-        "A neighbour buys the surplus of a prosumer, as far as it uses energy in the same interval.",
+        "A neighbour buys the surplus of a prosumer, up to the neighbour's own consumption in the same interval.",
         "the buyer",
         "the seller",
         "(injected_wh < group_withdrawn_wh ? injected_wh : group_withdrawn_wh) * (strike - bus_price) / 1000000",
@@ -102,7 +102,7 @@ TEMPLATES: Mapping[str, Template] = {
         keys={"resources": "[roof-7, load-101]  # the meters of the seller and of the buyer"},
     ),
     "transmission_right": Template(
-        "The congestion rent pays the price difference between two buses. The grid's operator must agree.",
+        "Pays the price difference between two buses out of the congestion rent. The grid's operator must agree.",
         "the region's congestion rent",
         "the holder",
         RIGHT,
@@ -118,7 +118,7 @@ TEMPLATES: Mapping[str, Template] = {
         {"strike": 50_000_000},
     ),
     "capacity": Template(
-        "A payment for being available, with a penalty for what is missing when the price is high.",
+        "A payment for being available, with a penalty for any shortfall when the price is high.",
         "the buyer of capacity",
         "the provider",
         "capacity_w * fee_per_mw_day / 1000000 * duration_s / 86400 - (mean_price >= scarcity_price"
@@ -127,8 +127,8 @@ TEMPLATES: Mapping[str, Template] = {
         {"capacity_w": 1_000_000, "fee_per_mw_day": 150_000_000, "penalty": 500_000_000, "scarcity_price": 200_000_000},
     ),
     "community": Template(
-        "Neighbours share the generation of their community by use, at a price between them. The terms of each member"
-        " name its own meter first, then those of all members.",
+        "Neighbours share their community's generation in proportion to consumption, at an agreed price. Each"
+        " member's terms list that member's meter first, then the meters of all other members.",
         "the member",
         "the community",
         "group_withdrawn_wh == 0 || group_injected_wh == 0 ? 0 : "
@@ -139,7 +139,7 @@ TEMPLATES: Mapping[str, Template] = {
         covers_ppm=1_000_000,
     ),
     "community_fixed": Template(
-        "A member gets a fixed share of a common plant's generation, as far as it uses energy in the same interval.",
+        "A member gets a fixed share of a common plant's generation, up to the member's consumption in each interval.",
         "the member",
         "the owner of the plant",
         "(withdrawn_wh < group_injected_wh * share_ppm / 1000000 ? withdrawn_wh"
@@ -149,7 +149,7 @@ TEMPLATES: Mapping[str, Template] = {
         keys={"resources": "[load-101, roof-7]  # the meters of the member and of the plant"},
     ),
     "community_ranked": Template(
-        "Members share a common plant by preference. Each gets the generation that those before it leave over.",
+        "Members share a common plant in order of rank. Each gets the generation left over by higher-ranked members.",
         "the member",
         "the owner of the plant",
         "(group_injected_wh >= group_withdrawn_wh ? withdrawn_wh"
@@ -161,7 +161,7 @@ TEMPLATES: Mapping[str, Template] = {
     ),
     "demand_response": Template(
         "An event: a premium for each unit of energy that a customer saves compared with earlier days, up to the"
-        " wanted power. The customer also saves the market's price.",
+        " requested power. The customer also avoids paying the market price for that energy.",
         "whoever calls the event",
         "the customer",
         "withdrawn_wh >= baseline_wh ? 0 : (baseline_wh - withdrawn_wh < wanted_w * duration_s / 3600"

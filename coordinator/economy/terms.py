@@ -1,32 +1,31 @@
 """The terms of a contract, and the facts of an interval from which its formula computes a payment.
 
-Every contract is a payment from one participant to another, on top of the bills of the market. So its sum is always
-zero, and it changes neither the dispatch nor the bill of anybody else. A tariff, for example, refunds the price of the
-market to the customer and charges another one.
+Every contract is a payment from one participant to another, on top of the bills of the market. One side gains exactly
+what the other loses, and the contract changes neither the dispatch nor the bill of anybody else. A tariff, for example,
+refunds the market price to the customer and charges the tariff price instead.
 
 A formula can use the `values` of the terms by their names, and these facts:
 
 injected_wh, withdrawn_wh     energy that the first resource injected or withdrew on balance; one of them is 0
-scheduled_wh, available_wh    energy that it should inject (negative: withdraw), and the most that it offered to inject
-billed                        what the market paid to its owner, in micro-units; negative if the owner paid
-price, mean_price             the price at its bus, and the region's mean by demand, in micro-units per MWh
+scheduled_wh, available_wh    the resource's scheduled injection (negative: withdrawal), and its largest offered one
+billed                        what the market paid to the resource's owner, in micro-units; negative if the owner paid
+price, mean_price             the resource's price, and the region's demand-weighted mean, in micro-units per MWh
 bus_price, from_bus_price     the prices at the buses that the terms name; `price` if they name none
-mark_price, remaining_s       the region's mean price of the day before, and the contract's time after this interval
-earlier_mark_price, earlier_remaining_s   the same in the contract's interval before this one; 0 in its first
+mark_price, remaining_s       the region's mean price on the previous day; contract time left after this interval
+earlier_mark_price, earlier_remaining_s   the same two facts for the previous interval; 0 in the first interval
 group_injected_wh, group_withdrawn_wh     the first two facts, added up over all resources of the terms
 month_injected_wh, month_withdrawn_wh     energy of the resource in earlier intervals of the same month
-baseline_wh                   energy that it withdrew at this time on earlier days, if the contract is an event
+baseline_wh                   for events: energy that the resource withdrew at this time on earlier days
 duration_s                    length of the interval
-year, month, day, weekday, hour, minute   local time at its start; Monday is 1
+year, month, day, weekday, hour, minute   local time at the start of the interval; Monday is 1
 
 If `covers_ppm` is above 0, the contract sets the price for this part of the meter's energy. The market still bills the
 energy, and the payment turns the market's price into the agreed one. The energies of the first resource, and `billed`,
-are then those of the part. The `group_` energies are always whole.
-
-The energies of a month count from the first interval of the contract on, and months are those of its time zone.
+are then scaled to the covered part. The `group_` energies are never scaled. The `month_` energies exclude intervals
+before the contract began, and use the months of the contract's time zone.
 
 If `baseline_days` is above 0, the contract is an event: somebody asks a customer to use less. `baseline_wh` is 0 if too
-few days count, or if the resource has no readings during the event. `baseline` chooses the days.
+few earlier days qualify, or if the resource has no readings during the event. The module `baseline` chooses the days.
 """
 
 from __future__ import annotations
@@ -66,7 +65,7 @@ FACTS = (
 RENT = NEUTRAL.decode()
 """The account with the region's congestion rent. It is the payer of transmission rights."""
 RIGHT = "power_w * duration_s / 3600 * (bus_price - from_bus_price) / 1000000"
-"""The only formula that the congestion rent pays."""
+"""The only formula that may be paid out of the congestion rent."""
 
 
 class MissingPrice(FormulaError):
@@ -75,7 +74,7 @@ class MissingPrice(FormulaError):
 
 @dataclass(frozen=True, slots=True)
 class Offset(Record):
-    """The difference between local time and UTC from a time on. Winter and summer time are two of them."""
+    """The difference between local time and UTC, valid from `from_s`. Each clock change starts a new offset."""
 
     from_s: Height
     offset_s: Int64
@@ -85,10 +84,11 @@ class Offset(Record):
 class Terms(Record):
     """A contract between two participants, for the intervals that start between `from_s` and `until_s`.
 
-    In each of them the `payer` pays the result of the formula to the `payee`, in micro-units. A negative result goes
-    the other way. Either side can end the contract `notice_s` ahead. Both can leave a collateral.
+    In each of these intervals, the `payer` pays the result of the formula to the `payee`, in micro-units. A negative
+    result goes the other way. Either side can end the contract with `notice_s` seconds of notice. Either side can post
+    collateral.
 
-    An event has a baseline, the mean of `baseline_days` earlier days before the customer heard of it at `noticed_s`.
+    An event has a baseline, the mean of `baseline_days` days before the event was announced at `noticed_s`.
 
     A side that keeps its money in another region names this region. If the terms name a `currency`, only a chain with
     this currency accepts them.
@@ -122,11 +122,11 @@ class Terms(Record):
 
     @property
     def needs_volumes(self) -> bool:
-        """True if the formula depends on earlier energy of the month."""
+        """True if the formula depends on month-to-date energy."""
         return not _words(self.formula).isdisjoint(("month_injected_wh", "month_withdrawn_wh"))
 
     def check(self) -> None:
-        """Raise DecodeError for terms that mean nothing."""
+        """Raise DecodeError if the terms are invalid."""
         check_ascending([offset.from_s for offset in self.offsets], "the times of offsets")
         if len({*self.resources}) < len(self.resources):
             raise DecodeError("resources: one is listed twice; name each once")
@@ -139,7 +139,7 @@ class Terms(Record):
         if self.covers_ppm > PPM:
             raise DecodeError(f"covers_ppm: {self.covers_ppm} is more than the whole meter, {PPM}")
         if any(abs(offset.offset_s) > _DAY_S for offset in self.offsets):
-            raise DecodeError("offsets: local time differs from UTC by at most a day")
+            raise DecodeError("offsets: local time may differ from UTC by at most a day")
         _check_formula(self.formula, tuple([name for name, _ in self.values]))
         self._check_baseline()
         if RENT in (self.payer, self.payee):
@@ -154,7 +154,7 @@ class Terms(Record):
     def _check_baseline(self) -> None:
         if not self.baseline_days:
             if self.noticed_s or "baseline_wh" in _words(self.formula):
-                raise DecodeError("baseline_days: say how many earlier days `baseline_wh` is the mean of")
+                raise DecodeError("baseline_days: give the number of earlier days to average for `baseline_wh`")
             return
         if self.baseline_days > BASELINE_DAYS_MAX:
             raise DecodeError(f"baseline_days: {self.baseline_days} are too many; use at most {BASELINE_DAYS_MAX}")
@@ -171,11 +171,14 @@ def _words(formula: str) -> frozenset[str]:
 
 @lru_cache(maxsize=4096)
 def _check_formula(formula: str, names: tuple[str, ...]) -> None:
-    """Raise DecodeError for a bad formula or bad names of values. Thousands of contracts can have the same ones."""
+    """Raise DecodeError for a bad formula or value name.
+
+    The check is cached, because many contracts share a formula.
+    """
     check_ascending(names, "the names of values")
     wrong = next((name for name in names if not is_name(name) or name in FACTS), None)
     if wrong is not None:
-        reason = "the name of a fact" if wrong in FACTS else "no lower-case name of at most 32 characters"
+        reason = "the name of a fact" if wrong in FACTS else "not a lower-case name of at most 32 characters"
         raise DecodeError(f"values: {wrong[:40]!r} is {reason}; choose another name")
     try:
         check_formula(formula, (*FACTS, *names))
@@ -251,7 +254,7 @@ def facts(
 
 
 def _share(amount: int, part: int) -> int:
-    """Return a part of an amount, rounded towards zero, so that it does not depend on the sign."""
+    """Return a part of an amount, rounded towards zero, so that its magnitude does not depend on the sign."""
     return amount * part // PPM if amount >= 0 else -(-amount * part // PPM)
 
 
@@ -283,7 +286,7 @@ def _calendar(local_s: int) -> Mapping[str, int]:
 def offsets_of(zone: str, from_s: int, until_s: int) -> tuple[Offset, ...]:
     """Return the offsets of a time zone such as Europe/Rome during a contract.
 
-    The terms contain them, so that the chain does not depend on the time zones that a machine knows.
+    The terms store the offsets, so that the chain does not depend on any machine's time zone database.
     """
     from zoneinfo import ZoneInfo
 

@@ -1,7 +1,7 @@
-"""The energy of a meter since the start of the month, for prices that depend on it, such as those of a block tariff.
+"""The month-to-date energy of a meter, for volume-dependent prices such as those of a block tariff.
 
-The chain keeps the sums after each interval until no bill can change the month. If a bill corrects an interval, the
-chain repeats the payments of all later intervals of the month, one after another.
+The chain stores running totals for each interval, and keeps them until no bill can change the month. If a bill corrects
+an interval, the chain recomputes the payments of all later intervals of the month, one after another.
 
 Key                            entry
 volume/<month><id><interval>   Volume, for the contract with this id. The last interval comes first
@@ -22,12 +22,12 @@ from coordinator.ledger.machine.view import Records
 VOLUME, AGAIN, _TURN = b"volume/", b"again/", b"turn"
 _MONTH_BYTES = 4
 _TWO_DAYS_S = 2 * 86_400
-"""Months begin at most a day earlier or later than in UTC, and an interval can end after its month."""
+"""A margin: local months begin up to a day earlier or later than in UTC, and an interval can end after its month."""
 
 
 @dataclass(frozen=True, slots=True)
 class Volume(Record):
-    """Energy of an interval (positive if injected), and the sums of the month up to its end."""
+    """Energy of an interval (positive if injected), and the month's totals up to and including that interval."""
 
     energy_wh: Int64 = 0
     injected_wh: Int128 = 0
@@ -35,7 +35,7 @@ class Volume(Record):
 
 
 def count(records: Records, contract: bytes, terms: Terms, interval: Interval, energy_wh: int) -> tuple[int, int]:
-    """Add the energy of an interval. Return what was injected and withdrawn before it in the same month.
+    """Add the energy of an interval. Return what was injected and withdrawn earlier in the same month.
 
     If the sums have changed, the payment of the next interval must be repeated.
     """
@@ -56,7 +56,7 @@ def count(records: Records, contract: bytes, terms: Terms, interval: Interval, e
 
 
 def _next(records: Records, prefix: bytes, interval: Interval) -> bytes:
-    """Return the end of the next interval's key, or nothing if there is no later one. Some intervals have no entry."""
+    """Return the key suffix of the next interval that has an entry, or empty bytes if there is none."""
     following = prefix + _reversed(replace(interval, start_s=interval.end_s).encode())
     if records.get(following) is not None:
         return following[len(prefix) :]

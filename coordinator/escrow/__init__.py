@@ -5,8 +5,8 @@ ledger/    the same rules as transactions of a chain, with the books in its stat
 
 A settlement consists of legs: each credits or debits one account. The hub opens a settlement (OPEN). Each region locks
 its debits and votes YES, or votes NO. The hub decides COMMIT or ABORT, and the regions apply the decision. All
-deadlines are block heights of the hub, and no rule reads a clock. A chain learns about another one only from events in
-finalized blocks (`proofs.ProvenEvent`), so anyone can relay them.
+deadlines are block heights of the hub, and no rule reads a clock. A chain learns about another chain only from events
+in finalized blocks (`proofs.ProvenEvent`), so anyone can relay these events.
 
     D            deadline: the last hub height at which a YES counts
     sid          height and index of the OPEN on the hub: unique, ascending
@@ -25,12 +25,12 @@ finalized blocks (`proofs.ProvenEvent`), so anyone can relay them.
                    at the latest `window_max_blocks` after D. Closed records are pruned.
 
     Region record  NONE -> YES -> (COMMITTED | ABORTED),  NONE -> NO -> ABORTED,  NONE -> ABORTED (tombstone)
-      P1 PREPARE   At once, lock the debits and vote YES, or vote NO and lock nothing. Ignore a settlement that is known
-                   or not above the watermark.
+      P1 PREPARE   In one step, lock the debits and vote YES, or vote NO and lock nothing. Ignore a settlement that is
+                   already known, or is at or below the watermark.
       P2 APPLY     Apply the decision once. If the hub commits without the region's YES, the region halts. An ABORT
                    refunds the debits. An ABORT of an unknown settlement leaves a tombstone: a record that prevents a
                    later vote.
-      P3           Only the hub's decision ends a YES, never a timeout.
+      P3           A YES never times out: it holds until the hub's decision arrives.
       P4           The region's light client of the hub is part of the region's own state.
 
 Reasons for some of the rules:
@@ -40,18 +40,18 @@ Reasons for some of the rules:
     prune their records again. The decision can be proved without the hub's record, and a region that voted YES keeps
     its own record until the decision arrives.
   * The hub does not know the keys of account owners, so it cannot check their signatures. With forged payments, anyone
-    could use up the collateral of a region and the limits. The hub therefore accepts payments only from submitters that
-    the debited regions have registered. Every region still checks the signatures itself.
+    could use up a region's collateral and exhaust the limits on open settlements. The hub therefore accepts payments
+    only from submitters that the debited regions have registered. Every region still checks the signatures itself.
   * Account owners sign the whole body of the OPEN (hub, nonce, kind, D, legs). If they signed only the nonce, others
     could change the legs.
-  * A decision names its participants. Otherwise anyone could relay it to a region that does not take part. By P2, a
-    COMMIT would halt this region, and ABORTs would fill its state with tombstones.
+  * A decision names its participants. Otherwise anyone could relay the decision to a region that does not take part. By
+    P2, a COMMIT would halt this region, and ABORTs would fill its state with tombstones.
   * If a region votes NO on a netting before D, the netting that follows excludes only this region. The others still
     have time to vote; if they were excluded, their debits would be taken from their collateral.
-  * A netting that replaces an aborted one names it (`replaces`), so its OPEN proves the ABORT. A region may receive the
-    new OPEN before the ABORT. It then releases the old escrow before it checks its funds.
-  * The hub also records a vote that arrives after the decision. If it conflicts with the region's earlier vote, the hub
-    still freezes the region.
+  * A replacement netting names the aborted netting in `replaces`, so the new OPEN also proves the ABORT. A region may
+    receive the new OPEN before the ABORT. The region then releases the old escrow before it checks its funds.
+  * The hub also records a vote that arrives after the decision. If that vote conflicts with the region's earlier vote,
+    the hub still freezes the region.
   * A COMMIT must not fail. A region's money in escrow is therefore not spendable, and accounts keep room for pending
     credits within int64. If the ledger still cannot book a credit or refund, it holds the amount in suspense until the
     account has room.

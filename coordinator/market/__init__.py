@@ -3,8 +3,8 @@
 errors             one class for each kind of failure
 fixed_point        exact arithmetic on 64-bit integers
 offers             offers, and the order book of an interval
-sites              places of offers: buses, and converters between buses of different carriers
-costs              converts unit costs of a case into offers
+sites              where offers are placed: buses, and converters between buses of different carriers
+costs              converts the cost curves of units into offers
 clearing           the clearing problem, and its outcome in integers
 linear_program     calls the solver HiGHS and checks its answer
 component_balance  the balance rows: which step or link injects into which part of the network

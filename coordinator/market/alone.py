@@ -1,4 +1,4 @@
-"""Clearing of a single region without the others. Its exchange with them is fixed, and is zero by default.
+"""Clearing of a single region without the others. Its exchange with other regions is fixed, and is zero by default.
 
 An excluded region clears this way. Studies compare this clearing with the coupling to show what coupling is worth.
 """
@@ -20,7 +20,7 @@ from topology.regions import RegionGrid
 
 @dataclass(frozen=True, slots=True)
 class ClearedAlone:
-    """The problem of a region that clears its own market, its outcome, and its certificate.
+    """The problem of a region that clears its own market, together with the outcome and the certificate.
 
     Anyone who may see the problem can check the outcome again with `certificate.verify`.
     """
@@ -36,7 +36,7 @@ def clear_alone(
     """Return the certified optimum of a region that clears without the others.
 
     `fixed_injection_w` is the power that the region must deliver to the others at each of its boundary buses, at any
-    cost. Without it, the exchange is zero. Controllable links that end in the region carry nothing. Raises
+    cost. By default, the exchange is zero. Controllable links that end in the region carry nothing. Raises
     InfeasibleError if no dispatch can deliver this exchange, and CertificateError if the outcome fails its check.
     """
     problem = Problem(region.network, _with_exchange(region, steps, fixed_injection_w), rules)

@@ -1,9 +1,9 @@
 """Central clearing by one solver that knows the whole problem: the reference for the coupling.
 
 `solve_central` solves the textbook DC optimal power flow in bus angles (B-theta). `solve_central_flowgates` uses the
-method of the coupling, but without regions and messages: it adds a limit only when a flow exceeds it. Its time shows
-what regions and messages cost. Both functions return floats. `rounded_clearing` turns them into the integers that a
-certificate covers.
+method of the coupling, but without regions and messages: it adds a limit only when a flow exceeds that limit. Its run
+time is the baseline for measuring the overhead of regions and messages. Both functions return floats.
+`rounded_clearing` turns these floats into the integers that a certificate covers.
 """
 
 from __future__ import annotations
@@ -55,8 +55,8 @@ class CentralSolution:
 def solve_central(problem: Problem, algorithm: Algorithm = "simplex") -> CentralSolution:
     """Solve the B-theta linear program.
 
-    Limits are hard at first. If no dispatch respects them, or if a shadow price exceeds the line violation price, they
-    become elastic: flows can exceed them at that price. Raises SolverError if no optimum is proven.
+    Limits are hard at first. If no dispatch respects them, or if a shadow price exceeds the line violation price, the
+    limits become elastic: flows can exceed them at that price. Raises SolverError if no optimum is proven.
     """
     started = time.perf_counter()
     hard = _AngleProgram(problem, elastic=False, algorithm=algorithm)
@@ -163,7 +163,7 @@ def _unbounded(limits: FloatArray) -> FloatArray:
 def solve_central_flowgates(problem: Problem, seed: bytes = b"") -> CentralSolution:
     """Solve the flowgate program of the whole network: add violated lines and solve again until none is violated.
 
-    Every round adds at least one line, so this ends. Raises SolverError after `MAXIMUM_ROUNDS`.
+    Every round adds at least one line, so the loop terminates. Raises SolverError after `MAXIMUM_ROUNDS`.
     """
     started = time.perf_counter()
     network, steps = problem.network, problem.steps
@@ -254,7 +254,8 @@ def _flows(problem: Problem, transfer: PowerTransferFactors, accepted: FloatArra
 def rounded_clearing(problem: Problem, solution: CentralSolution) -> Clearing:
     """Round a central solution to integers: a dispatch that balances to the watt, its angles, and consistent prices.
 
-    Converters are rounded first. They can leave a few watts in a component whose other steps are all at their bounds.
+    Converters are rounded first. This can leave an imbalance of a few watts in a component whose other steps are all at
+    their bounds.
     """
     network, steps = problem.network, problem.steps
     component, components = network.components, int(network.components.max()) + 1

@@ -1,10 +1,10 @@
-"""The integer certificate: it proves that a clearing is feasible, and bounds the welfare that the clearing can miss.
+"""The integer certificate: it proves that a clearing is feasible, and bounds how far its welfare is from the optimum.
 
 `verify` does not solve anything. It checks these conditions in integers, with the same result on every machine:
 
 1. range       every accepted quantity lies between 0 and its width, every link within its limits;
-2. balance     accepted injections sum to zero exactly in each AC component, except for the few watts that whole
-               watts at converters can leave there (`sites.rounding_w`);
+2. balance     accepted injections sum to zero exactly in each AC component, except for a few watts caused by
+               rounding at converters (`sites.rounding_w`);
 3. bus         at every bus the injection equals the outgoing flows within `tolerance_w`, and angles are within
                ANGLE_BOX_RAD;
 4. limit       no flow exceeds its limit by more than the violation that the clearing publishes, plus `tolerance_w`;
@@ -28,8 +28,8 @@ If the gap is too large, the error names its largest term. If every term is zero
 conditions of the problem.
 
 A region checks its own part with `certify_region`. The parts and the public terms of the tie-lines add up to the
-certificate of the whole (see `coordinator.market.coupling.public`). A network that is not divided into regions counts
-as one region without tie-lines.
+certificate of the whole grid (see `coordinator.market.coupling.public`). A network that is not divided into regions
+counts as one region without tie-lines.
 """
 
 from __future__ import annotations
@@ -47,7 +47,7 @@ from topology.arrays import IntArray
 from topology.dc import UNLIMITED_W
 
 ANGLE_BOX_RAD = 256
-"""The largest angle that a clearing may have. In the gap, it only multiplies rounding errors."""
+"""The largest angle that a clearing may have. The gap uses this bound only to scale rounding errors."""
 _PRICE_TOLERANCE = 1 << (PRICE_BITS - 4)
 _PRICE_TOLERANCE_SHIFT = 34
 _RESIDUAL_BITS = 10
@@ -127,7 +127,7 @@ def verify(problem: Problem, clearing: Clearing) -> Certificate:
 def certify_region(problem: Problem, clearing: Clearing, ties: TieTerms, injection_w: IntArray) -> Certificate:
     """Check one region's part of a clearing and return its certificate.
 
-    It leaves out the balance of components and the size of the total gap, which everybody can check with public data.
+    This function skips the component balances and the total gap, because anyone can check those with public data.
     `injection_w` is the net injection at each of the region's buses, including links. Raises CertificateError.
     """
     network, steps, rules = problem.network, problem.steps, problem.rules
@@ -167,9 +167,9 @@ def highest_price_micro_per_mwh(
 ) -> int:
     """Return the highest of the announced prices and the prices of the steps in use.
 
-    A step with a positive price is in use if any of it is accepted; a step with a negative price, if any of it is not.
-    The announced prices come from a problem that differs by a few watts (see `flowgate_program`). If only a few
-    watts of a step are accepted, it can therefore cost more than every announced price.
+    A step with a positive price is in use if any of it is accepted. A step with a negative price is in use unless it is
+    fully accepted. The announced prices come from a problem that differs by a few watts (see `flowgate_program`). A
+    step with only a few accepted watts can therefore cost more than every announced price.
     """
     in_use = np.where(price_micro_per_mwh > 0, accepted_w > 0, accepted_w < width_w)
     return max(-(-largest(*announced) >> PRICE_BITS), largest(price_micro_per_mwh[in_use]))
@@ -277,7 +277,7 @@ def _bus_residual(
 
 
 def _check_limits(problem: Problem, clearing: Clearing, flow_w: IntArray) -> int:
-    """Return the largest overload in W beyond published violations. Raises CertificateError if it is too large."""
+    """Return the largest overload in W beyond published violations. Raises CertificateError above the tolerance."""
     network = problem.network
     excess = np.maximum(flow_w - network.flow_max_w, network.flow_min_w - flow_w) - clearing.violation_w
     worst = int(excess.argmax()) if excess.size else 0
@@ -297,8 +297,8 @@ def _check_limits(problem: Problem, clearing: Clearing, flow_w: IntArray) -> int
 def _price_residual(problem: Problem, clearing: Clearing, ties: TieTerms) -> WideArray:
     """Return a residual for each bus, which is zero if the LMPs follow from the shadow prices.
 
-    It is the sum of +-susceptance * (LMP at the from-end - LMP at the to-end - shadow price) over the lines at the bus.
-    Raises CertificateError if a residual exceeds the tolerance.
+    The residual is the sum of +-susceptance * (LMP at the from-end - LMP at the to-end - shadow price) over the lines
+    at the bus. Raises CertificateError if a residual exceeds the tolerance.
     """
     network, size = problem.network, problem.network.bus_count
     slack = clearing.price[network.from_bus] - clearing.price[network.to_bus] - clearing.shadow_price
@@ -334,7 +334,7 @@ def _step_terms(problem: Problem, clearing: Clearing) -> WideArray:
 
 
 def _conversion_terms(problem: Problem, clearing: Clearing) -> int:
-    """Return the most that rounding can change at all buses of converters: half a watt, and half a unit of price."""
+    """Return the gap term for rounding at converters: half a watt and half a price unit at each of their buses."""
     conversions, steps = problem.network.conversions, problem.steps
     if not conversions.ids:
         return 0
@@ -385,7 +385,7 @@ def _unserved(problem: Problem, clearing: Clearing) -> tuple[dict[str, int], dic
 
 
 def _raise_largest_term(problem: Problem, clearing: Clearing, gap: int, tolerance: int) -> None:
-    """Raise the error for a gap that is too large. It names the largest term."""
+    """Raise the error for a gap that is too large. The message names the largest term."""
     network = problem.network
     flow_w = _flow_exact(problem, clearing).rounded() + network.shift_flow_w
     step_terms, line_terms = _step_terms(problem, clearing), _line_terms(problem, clearing, flow_w)

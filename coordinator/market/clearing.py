@@ -32,7 +32,7 @@ class Clearing:
     * shadow_price   per branch, on the same scale (d cost / d limit): positive if the lower flow limit
                      binds, negative if the upper one does
     * link_w         per controllable link, positive from its from-end to its to-end
-    * violation_w    per branch: how far the flow exceeds its limit, because respecting it would be impossible or
+    * violation_w    per branch: how far the flow exceeds its limit, because respecting the limit would be impossible or
                      cost more than the line violation price
 
     LMP = energy price of the bus's component + sum over branches of shadow price * sensitivity.
@@ -64,8 +64,8 @@ def rounded_balanced(
     """Round quantities to whole watts within their bounds so that each group sums to its target exactly.
 
     `target_w[g]` is the sum of group g. Watts that are left after rounding go first to the quantities that are farthest
-    from their bounds; position decides between equals. Quantities at a bound stay there if at most `slack_w[g]` watts
-    are left, so that group g misses its target. Raises RoundingError if the bounds leave too little room.
+    from their bounds; ties are broken by position. Group g may miss its target by up to `slack_w[g]` watts if this
+    avoids moving a quantity off its bound. Raises RoundingError if the bounds leave too little room.
     """
     rounded = np.clip(np.rint(quantity_w).astype(np.int64), low_w, high_w)
     slacks = np.zeros_like(target_w) if slack_w is None else slack_w

@@ -1,8 +1,8 @@
-"""Converts published unit costs, polynomial or piecewise linear as in MATPOWER files, into offers with step curves.
+"""Converts the cost curves of units, polynomial or piecewise linear as in MATPOWER files, into offers with step curves.
 
-A linear cost converts exactly. A quadratic cost is divided into equal segments. Each segment has the slope of its
-secant as price, so that the offer has the published cost at both ends of each segment. Prices are rounded to
-micro-units and powers to watts, half to even.
+A linear cost converts exactly. A quadratic cost is divided into equal segments. The price of a segment is the slope of
+its secant, so the offer matches the published cost at both ends of each segment. Prices are rounded to micro-units and
+powers to watts, half to even.
 """
 
 from __future__ import annotations
@@ -31,10 +31,10 @@ def offer_from_cost(
 ) -> Offer:
     """Return the offer of a unit at its published cost, from its minimum to its available power.
 
-    With `relax_minimum`, the offer starts at zero, as if the unit could run below its minimum and start for free. Its
-    cost is then the lower convex envelope of (0, 0) and the published cost between the unit's minimum and maximum. A
-    unit without a cost offers at a price of zero. Raises OfferError, which names the unit, if less than its minimum is
-    available or its cost cannot be offered.
+    With `relax_minimum`, the offer starts at zero, as if the unit could run below its minimum and start for free. The
+    offered cost is then the lower convex envelope of (0, 0) and the published cost between the unit's minimum and
+    maximum. A unit without a cost offers at a price of zero. Raises OfferError, which names the unit, if the available
+    power is below the minimum or the cost cannot be expressed as an offer.
     """
     low, high = resource.min_mw, resource.max_mw if available_mw is None else min(resource.max_mw, available_mw)
     if relax_minimum and low > 0:

@@ -4,7 +4,10 @@ from __future__ import annotations
 
 
 class RoundingError(ValueError):
-    """The quantities of a group cannot be rounded to their target sum: `missing_w` are missing (negative: too many)."""
+    """The quantities of a group cannot be rounded to their target sum.
+
+    `missing_w` is the shortfall in watts, and is negative for a surplus.
+    """
 
     def __init__(self, group: int, missing_w: int) -> None:
         self.group = group
@@ -15,7 +18,7 @@ class RoundingError(ValueError):
 
 
 class FixedPointRangeError(ArithmeticError):
-    """A value is too large for the agreed integer format; the message names it and the bound."""
+    """A value is too large for the agreed integer format; the message names the value and the bound."""
 
 
 class OfferError(ValueError):

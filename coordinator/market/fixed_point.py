@@ -1,7 +1,7 @@
 """Exact arithmetic on 64-bit integer arrays whose products need more than 64 bits.
 
-A `WideArray` holds value = high * 2**40 + low with 0 <= low < 2**40. This form is unique, and sums do not depend on
-their order. No operation overflows silently: `multiply` checks the range of its factors first.
+A `WideArray` holds value = high * 2**40 + low with 0 <= low < 2**40. This form is unique, and sums do not depend on the
+order of addition. No operation overflows silently: `multiply` checks the range of its factors first.
 
 All agreed numbers have these scales: power in W, angles in 2**-40 rad, factors (sensitivities) in 2**-40, prices in
 2**-20 micro-units per MWh. An offer price in micro-units therefore converts exactly, by a shift. Rounding is half up
@@ -168,7 +168,7 @@ def to_fixed(values: FloatArray, bits: int) -> IntArray:
 def to_fixed_price(micro_per_mwh: FloatArray) -> IntArray:
     """Convert prices to 2**-20 micro-units per MWh.
 
-    Raises FixedPointRangeError for prices of `PRICE_LIMIT` or more, so that differences of prices fit, too.
+    Raises FixedPointRangeError for prices of `PRICE_LIMIT` or more. The limit leaves room for price differences.
     """
     try:
         fixed = to_fixed(micro_per_mwh, PRICE_BITS)

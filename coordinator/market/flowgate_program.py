@@ -10,16 +10,16 @@ far; the central reference solves it over all steps.
 
 Flowgate rows are elastic: they can be violated at the line violation price. A balance row is elastic only while
 unpublished steps could restore the balance. An imbalance costs ten times the line violation price, or less if there are
-converters. At such a price, regions must publish the steps that restore the balance.
+converters. Such an extreme price forces regions to publish the steps that restore the balance.
 
 The optimal duals of a problem with step curves are often not unique. The price rule selects one solution that anyone
 can check: the duals of the same problem with displaced right-hand sides. `displacements_w` derives the displacements
 from a hash. On a chain nobody can predict this hash when offers are made. `Optimum.witness_w` is the solution of the
-displaced problem. It proves the duals (see `coordinator.market.coupling.price_rule`).
+displaced problem. This witness proves that the duals are correct (see `coordinator.market.coupling.price_rule`).
 
 Limits are displaced outwards, so that a feasible dispatch stays feasible. Balances are displaced up or down. If a
-component cannot follow its displacement, it is displaced the other way. If it cannot follow that either, it is not
-displaced. `balance_sign` records this choice, which anyone can check.
+component has no room for its displacement, the direction is reversed. If there is no room in either direction, the
+component is not displaced. `balance_sign` records this choice, which anyone can check.
 """
 
 from __future__ import annotations
@@ -41,13 +41,13 @@ _LOG = logging.getLogger(__name__)
 POWER_UNIT_W = 1e8
 BALANCE_PRICE_FACTOR = 10.0
 DUAL_NOISE_MICRO = 0.02
-"""Smaller shadow prices come from the solver's tolerance, often with the wrong sign. They count as zero."""
+"""Shadow prices below this value are solver noise, often with the wrong sign. They count as zero."""
 DUAL_NOISE_SHARE = 1e-12
 """Shadow prices below this share of the largest one also count as zero."""
 FEW_GATES = 48
 LAZY_TOLERANCE_W = 0.25
 MISS_W = 4.0
-"""An optimum that misses a row by more than this is solved again, more accurately."""
+"""If a solution violates a row by more than this, the program is solved again, more accurately."""
 ROOM_W = 1_000
 DISPLACEMENT_MIN_W = 16
 DISPLACEMENT_MAX_W = 63
@@ -57,8 +57,8 @@ GATE_EXTRA_W = 48
 def imbalance_price_factor(balance: ComponentBalance) -> float:
     """Return the price of an imbalance relative to the line violation price.
 
-    A heat pump can raise the price of electricity to several times that of heat. The highest price must still fit the
-    integer format.
+    A heat pump can raise the price of electricity to several times that of heat. The factor is therefore divided by the
+    largest conversion ratio, so that the highest price still fits the integer format.
     """
     return BALANCE_PRICE_FACTOR / max(1.0, float(balance.coefficient.max(initial=1.0)))
 
@@ -66,7 +66,8 @@ def imbalance_price_factor(balance: ComponentBalance) -> float:
 def displacements_w(seed: bytes, row_names: Sequence[str], balances: int) -> IntArray:
     """Return the displacement of each row: balances by 16 to 63 W either way, limits outwards by 64 to 111 W.
 
-    Every limit moves further than any balance. The watts that a displaced balance adds to a full line therefore fit.
+    Every limit moves further than any balance. Even a full line thus has room for the flow that a displaced balance
+    adds.
     """
     balance = [_displacement_w(seed, name) for name in row_names[:balances]]
     gates = [abs(_displacement_w(seed, name)) + GATE_EXTRA_W for name in row_names[balances:]]
@@ -127,11 +128,11 @@ class Optimum:
 
 
 def solve_flowgates(program: FlowgateProgram, seed: bytes, likely: BoolArray | None = None) -> Optimum:
-    """Return the optimal quantities, with prices by the price rule.
+    """Return the optimal quantities, with prices chosen by the price rule.
 
     The quantities come from the program itself. The prices come from the same program with displaced right-hand sides.
-    The solver begins with the gate rows that are `likely` to bind (all, if there are few). Then it also gets the rows
-    that its solution violates, until there are none. The result is therefore the optimum of the whole program.
+    The solver begins with the gate rows that are `likely` to bind (all, if there are few). Violated rows are then added
+    until the solution violates none. The result is therefore the optimum of the whole program.
     """
     shift = displacements_w(seed, program.row_names, program.component_count).astype(np.float64)
     model = _LazyProgram(program, likely)
@@ -246,7 +247,7 @@ class _LazyProgram:
         self._blocks.append(len(gates))
 
     def solve_or_relax(self, shift: FloatArray) -> _LazySolution:
-        """Return the result of `solve`. If it is infeasible, make all balances elastic to show which ones fail."""
+        """Return the result of `solve`. If the program is infeasible, make all balances elastic to show which fail."""
         try:
             return self.solve(shift)
         except InfeasibleError:
@@ -283,7 +284,8 @@ class _LazyProgram:
         """Return an optimum that satisfies its rows, with its quantities and gate flows (W).
 
         The tolerances of HiGHS apply to its scaled problem, and its row activities drift from the matrix when rows are
-        added to a basis. A solution is therefore checked against the program itself, and solved again more accurately.
+        added to a basis. A solution is therefore checked against the program itself, and recomputed more accurately if
+        it violates a row.
         """
         for solve in (self._model.solve, self._model.solve_unscaled, self._model.solve_from_scratch):
             solution = solve()
@@ -307,7 +309,7 @@ class _LazyProgram:
         return float(np.maximum(below, above).max(initial=0.0))
 
     def _violated(self, flow_w: FloatArray, shift: FloatArray) -> IntArray:
-        """Return the gates outside the solver whose limits these flows exceed."""
+        """Return the flowgates that are overloaded but have not been added to the solver yet."""
         outside = np.ones(len(flow_w), dtype=np.bool_)
         outside[self._rows] = False
         gates = np.flatnonzero(outside)
@@ -327,7 +329,10 @@ class _LazyProgram:
         )
 
     def _stretch(self, solution: Solution) -> FloatArray:
-        """Return how far the slack columns stretch each row in the solver, in W. They come in blocks: up, then down."""
+        """Return how far the slack columns stretch each row in the solver, in W.
+
+        Each block of slack columns has the upward slacks first, then the downward slacks.
+        """
         first = len(self._program.price_micro_per_mwh)
         parts = []
         for size in (self._program.component_count, *self._blocks):

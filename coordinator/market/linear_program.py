@@ -121,7 +121,7 @@ class LinearProgram:
         )
 
     def solve_unscaled(self) -> Solution:
-        """Solve again from the current basis, without scaling. With scaling, a solution can miss rows by too much."""
+        """Solve again from the current basis, without scaling. With scaling, a solution can violate rows too much."""
         self._set("simplex_scale_strategy", 0)
         return self.solve()
 

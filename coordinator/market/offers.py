@@ -1,7 +1,7 @@
 """Offers, and the order book of an interval, in integers.
 
 An offer is a step curve at a bus. It has a fixed injection (positive) or withdrawal (negative), `fixed_w`, and steps of
-increasing price on top of it. Generation, demand response and storage all have this form. For example, a load that
+increasing price on top of that. Generation, demand response and storage all have this form. For example, a load that
 would buy `w` watts up to price `p` has fixed_w = -w and one step of width w at price p. If the market accepts the step,
 the load gives up its `w` watts.
 
@@ -23,7 +23,7 @@ from topology.arrays import IntArray
 
 MICRO = 1_000_000
 POWER_LIMIT_W = 1 << 50
-"""Every quantity must be smaller. As the limit of a line, this value means "no limit"."""
+"""Every quantity must be below this value. A line with this value as its limit is unlimited."""
 PRICE_LIMIT_MICRO_PER_MWH = 1 << 40
 
 
@@ -134,8 +134,8 @@ class OfferBook:
     step's offer in `offer_ids`, and `bus` the position of its bus in the network.
 
     `injection_w`, `withdrawal_w` and `sheddable_w` have an entry for each bus, and are never negative. Fixed injections
-    can be curtailed. `sheddable_w` is the part of the fixed withdrawal that no step offers to give up at a price. It is
-    shed only if it cannot be served.
+    can be curtailed. `sheddable_w` is the part of the fixed withdrawal that no step offers to give up at a price. That
+    part is shed only if it cannot be served.
     """
 
     offer_ids: tuple[str, ...]
@@ -154,8 +154,8 @@ def build_book(
 ) -> OfferBook:
     """Check offers and combine them with the demand per bus (W, positive withdraws, negative injects).
 
-    Raises OfferError, which names the offer, if a curve is invalid or an offer is given twice. The same holds for an
-    unknown bus, and for another asset than that of the first offer.
+    Raises OfferError, which names the offer, if a curve is invalid or an offer is given twice. Also raises OfferError
+    for an unknown bus, or if the offers are not all in the same asset.
     """
     injection, withdrawal, sheddable = np.zeros((3, len(bus_position)), dtype=np.int64)
     for bus, power_w in demand_w.items():
@@ -198,7 +198,7 @@ def build_book(
 def sheddable_w(fixed_w: int, steps: Sequence[Step]) -> int:
     """Return the withdrawal that is left when all steps of a curve are accepted.
 
-    Only this part can be shed. The steps offer to give up the rest at a price.
+    Only this part can be shed, because the steps already put a price on the rest.
     """
     return max(0, -fixed_w - sum(step.width_w for step in steps))
 
@@ -247,7 +247,7 @@ class StepKind(IntEnum):
 
 @dataclass(frozen=True)
 class StepTable:
-    """The decisions of the clearing problem: each step injects between 0 and `width_w` at a bus, at a price.
+    """The decision variables of the clearing problem: each step injects between 0 and `width_w` at a bus, at a price.
 
     Equal offers (same bus, same price) form one step and share it pro rata. Two more kinds of steps make every demand
     and every fixed injection flexible, so that each bus can have a net injection of zero:
@@ -255,7 +255,7 @@ class StepTable:
     * Demand that offers no price can be shed at the value of lost load.
     * A fixed injection is a step at minus the value of lost load. The part that is not accepted is curtailed.
 
-    LMPs normally stay between these two prices. Where a line is full, they can be beyond them.
+    LMPs normally stay between these two prices. Where a line is full, LMPs can fall outside this range.
     """
 
     bus: IntArray
@@ -296,14 +296,14 @@ class StepTable:
 
 @dataclass(frozen=True)
 class TabulatedBook:
-    """A step table, and the way back to offers: `step_of_row` is the position in the table of each step of `book`."""
+    """A step table with its offer book. `step_of_row` maps each step of `book` to its position in the table."""
 
     book: OfferBook
     steps: StepTable
     step_of_row: IntArray
 
     def accepted_by_row(self, accepted_w: IntArray) -> IntArray:
-        """Divide each step's accepted quantity among its equal offers, pro rata, in whole watts.
+        """Divide each step's accepted quantity among the offers merged into it, pro rata, in whole watts.
 
         The result has one entry for each step of `book`. Watts that are left after rounding go to the first of these
         steps that have room.

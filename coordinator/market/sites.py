@@ -1,11 +1,11 @@
 """Converts between sites and buses. An offer is at a site: a bus, or a converter between buses.
 
-One W of an offer at a converter is one W that the converter draws at its input bus. Its other buses get this power
+One W of an offer at a converter is one W that the converter draws at its input bus. Each output bus receives this power
 times a ratio. The price at a converter is therefore the value of its outputs less the price of its input. With these
 two rules, a converter clears like any other unit.
 
-Sites are numbered through: first the buses of the network, then its converters. A network without converters has no
-other sites than its buses, and these functions then return their arguments.
+Sites are numbered consecutively: first the buses of the network, then its converters. In a network without converters,
+the sites are just the buses, and the conversion functions return their arguments.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from topology.units import RATIO_BITS
 
 
 def injection_at_buses(network: DcNetwork, site_w: IntArray) -> IntArray:
-    """Return the injection at each bus, given that at each site. Each power of a converter is rounded to whole W."""
+    """Convert injections per site to injections per bus. Converter inputs and outputs are rounded to whole W."""
     conversions = network.conversions
     if not conversions.ids:
         return site_w
@@ -34,7 +34,7 @@ def injection_at_buses(network: DcNetwork, site_w: IntArray) -> IntArray:
 
 
 def price_at_sites(network: DcNetwork, price: IntArray) -> IntArray:
-    """Return the price at each site, given that at each bus."""
+    """Return the price at each site, given the price at each bus."""
     conversions = network.conversions
     if not conversions.ids:
         return price
@@ -81,7 +81,10 @@ NO_CONVERTED_STEPS = ConvertedSteps(*np.zeros((3, 0), dtype=np.int64))
 
 
 def component_at_sites(component: IntArray, components: int, network: DcNetwork) -> IntArray:
-    """Return the component of each site, given that of each bus. Converters belong to none, which is `components`."""
+    """Return the component of each site, given the component of each bus.
+
+    A converter belongs to no component, and gets the placeholder value `components`.
+    """
     return np.concatenate([component, np.full(len(network.conversions.ids), components, dtype=np.int64)])
 
 
@@ -102,7 +105,7 @@ def joined_conversions(parts: Sequence[ConvertedSteps]) -> ConvertedSteps:
 def rounding_w(components: int, converted: ConvertedSteps) -> IntArray:
     """Return by how much each component can miss its balance because powers at converters are whole watts.
 
-    One W more or less at a converter changes the component by its ratio. Components without converters miss nothing.
+    Each watt at a converter shifts the balance by the conversion ratio. Components without converters balance exactly.
     """
     missed = np.zeros(components, dtype=np.int64)
     np.add.at(missed, converted.component, (np.abs(converted.ratio) >> RATIO_BITS) + 1)

@@ -1,7 +1,7 @@
 """The escrow protocol on a ledger: its transactions, and its data (the books) as entries of the state.
 
 money           amounts as entries of the state
-hub_index       finds the settlements that the end of a block decides or closes
+hub_index       finds the settlements to decide or close at the end of a block
 chains          light clients of other chains, kept in the state
 books           the books of hub and region
 region_section  a region's section of its genesis document

@@ -18,7 +18,7 @@ suspense/<account> 0x00 <asset>           money that the account could not hold,
 watermark                                 id of a settlement
 
 A region's balances and escrows are in its ledger (`coordinator.ledger.machine.accounts`). After a COMMIT, the region
-that pays burns the money in escrow, and the region that receives it mints the same amount. Account names are the
+that pays burns the money in escrow, and the receiving region mints the same amount. Account names are the
 owners' names in ASCII.
 """
 
@@ -55,12 +55,12 @@ _PENDING, _SUSPENSE, REGION = b"pending/", b"suspense/", b"region/"
 
 
 _DECODED_MAX = 512
-"""Maximum number of decoded settlements in memory. They are read often: each OPEN reads all that are not closed."""
+"""Maximum number of decoded settlements in memory. Caching helps because each OPEN reads every unclosed settlement."""
 
 
 @dataclass(frozen=True, slots=True)
 class _Registered(Record):
-    """A region of the hub's registry. Its epoch is not stored here, because the light client of its chain has it."""
+    """A region in the hub's registry. The region's epoch is stored in its light client, not here."""
 
     chain_id: Hash
     active: bool
@@ -159,7 +159,7 @@ class HubLedger:
         return money(self.records, money_key(b"limit/", region.encode(), asset))
 
     def claim(self, region: str, asset: str) -> int:
-        """Return what a region owes for debits that its collateral paid. Negative if the hub owes the region."""
+        """Return what a region owes for debits paid from its collateral. Negative if the hub owes the region."""
         return money(self.records, money_key(b"claim/", region.encode(), asset))
 
     def put_limit(self, region: str, asset: str, amount: int) -> None:
@@ -303,7 +303,10 @@ class RegionLedger:
         return money(self.records, money_key(_SUSPENSE, account, asset))
 
     def pay_suspense(self, account: bytes, asset: str) -> None:
-        """Credit as much of the money in suspense as the account can hold. Raises Rejected if this is zero."""
+        """Credit as much of the money in suspense as the account can hold.
+
+        Raises Rejected if nothing can be credited.
+        """
         held = self.suspense(account, asset)
         amount = min(held, AMOUNT_MAX - max(0, self.free(account, asset))) if held else 0
         if amount <= 0:
@@ -327,7 +330,7 @@ class RegionLedger:
         set_money(self.records, money_key(b"mandate/" + nonce, account, asset), amount)
 
     def authorises(self, account: bytes, message: bytes, signature: bytes) -> bool:
-        """Return whether the account's owner signed the message. An owner that the validators froze cannot sign."""
+        """Return whether the account's owner signed the message. A frozen owner cannot sign."""
         owner = participant_of(self.context.view, account.decode())
         if owner is None or owner.frozen:
             return False

@@ -1,8 +1,8 @@
 """Light clients of other chains, stored in a chain's own state (P4).
 
-They advance only by epoch boundaries, in order. A boundary is the last block of an epoch, with the validators of the
-next one. A light client keeps the validators of the current and the previous epoch. An older block is proved by the
-certificate of a later block, whose `history_root` covers all blocks before it.
+A light client advances one epoch boundary at a time. A boundary is the last block of an epoch, together with the
+validators of the next epoch. A light client keeps the validators of the current and the previous epoch. An older block
+is proved by the certificate of a later block, whose `history_root` covers all blocks before it.
 
 Key                        entry
 chain/<chain id>           blocks per epoch, current epoch
@@ -127,7 +127,7 @@ class Chains:
         return ProvenEvent(chain_id, decoded.certified.epoch, proven.header.height, proven.event.payload)
 
     def fork(self, fork: Fork) -> ProvenFork:
-        """Return the fork that two finalized headers of one height prove. Raises Rejected."""
+        """Verify that two finalized headers at the same height conflict, and return the fork. Raises Rejected."""
         first, second = (
             (decode_header(found.header), decode_certificate(found.certificate)) for found in (fork.first, fork.second)
         )

@@ -1,4 +1,7 @@
-"""Reads the data of the escrow protocol (the books) in a finalized state. Relays, servers and observers use it."""
+"""Reads the data of the escrow protocol (the books) in a finalized state.
+
+Relays, servers and observers call this module.
+"""
 
 from __future__ import annotations
 

@@ -121,7 +121,7 @@ def _subject(content: bytes) -> bytes:
 
 
 def has_signalled(books: HubLedger, content: bytes, validator: str) -> bool:
-    """Return whether this validator's signal for exactly this content of `escrow_region` waits for a quorum."""
+    """Return whether the validator has signalled this exact `escrow_region` content, and a quorum is still lacking."""
     return books.records.get(_subject(content) + validator.encode()) is not None
 
 
@@ -174,7 +174,7 @@ def _region_genesis(context: Context, section: Mapping[str, object]) -> None:
 
 
 def _open_neutral_account(context: Context, limits: Mapping[str, int]) -> None:
-    """Create the account that nettings debit and credit. It may owe as much as the region may owe the others.
+    """Create the neutral account, used by nettings. Its credit limit is the most that the region may owe others.
 
     Nobody can register its name or sign for it: its public key is a digest, for which no private key is known.
     """

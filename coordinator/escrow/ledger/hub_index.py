@@ -1,13 +1,13 @@
-"""An index of the hub's settlements by height. At the end of each block, the hub aborts and closes settlements with it.
+"""An index of the hub's settlements by height. It shows which ones to abort or close at the end of each block.
 
 Key                          meaning
-due/<height><sid>            the settlement is undecided. The end of this block aborts it, unless it is decided before
-close/<height><sid>          the settlement is decided. The end of this block closes it
+due/<height><sid>            the settlement is aborted at the end of this block, unless it is decided first
+close/<height><sid>          the settlement is decided, and is closed at the end of this block
 when/<sid>                   the entry is the `due` or `close` key of the settlement
 member/<region> 0x00 <sid>   the region takes part in the settlement, which is not closed
 
 A frozen region is one whose chain has contradicted itself. An undecided settlement with a frozen participant is due at
-height 0, so the end of the current block aborts it. Closing does not wait for frozen participants.
+height 0, so it is aborted at the end of the current block. Closing does not wait for frozen participants.
 """
 
 from __future__ import annotations
@@ -52,11 +52,11 @@ class HubIndex:
             self.records.delete(_member(name) + sid)
 
     def due(self, height: int) -> Iterator[SettlementId]:
-        """Yield the undecided settlements that the end of this block aborts."""
+        """Yield the undecided settlements to abort at the end of this block."""
         return self._until(_DUE, height)
 
     def closing(self, height: int) -> Iterator[SettlementId]:
-        """Yield the settlements that the end of this block closes."""
+        """Yield the settlements to close at the end of this block."""
         return self._until(_CLOSE, height)
 
     def unclosed_of(self, region: str) -> tuple[SettlementId, ...]:

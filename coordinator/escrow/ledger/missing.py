@@ -1,7 +1,7 @@
-"""Finds the events that a relay must still carry: final on one chain, the hub or a region, but unknown to the other.
+"""Finds the events that a relay must still carry between hub and region: final on one chain, unknown to the other.
 
 The list follows from the finalized states of both chains, so a relay stores nothing and can restart at any time. An
-event disappears from the list once the chain that needs it has finalized it.
+event disappears from the list once the receiving chain has finalized it.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from coordinator.escrow.protocol.records import HubRecord, RegionRecord, RegionS
 from coordinator.escrow.protocol.types import Outcome, SettlementId
 
 BOUNDARIES_MAX = 16
-"""Maximum number of epoch boundaries of one chain that are listed at once. Each proves the next epoch's validators."""
+"""Maximum number of epoch boundaries listed per chain at a time. Each proves the next epoch's validators."""
 
 
 class Kind(Enum):
@@ -87,7 +87,7 @@ def check_agreement(hub: HubLedger, region: RegionLedger) -> None:
 def _boundaries(
     target: HubLedger | RegionLedger, source: HubLedger | RegionLedger, to_hub: bool, name: str
 ) -> Iterator[Item]:
-    """Yield the finished epochs of the source, from the one that the target's light client has reached."""
+    """Yield the source's epoch boundaries that the target's light client has not seen yet."""
     chain_id = source.context.block.chain_id
     known, length = target.chains.epoch(chain_id), target.chains.epoch_length(chain_id)
     over = source.context.block.height // length
@@ -96,7 +96,10 @@ def _boundaries(
 
 
 def _decisions(hub: HubLedger, region: RegionLedger, name: str) -> Iterator[Item]:
-    """Yield OPENs, decisions and the watermark. A region that voted YES needs the decision even after it is closed."""
+    """Yield OPENs, decisions and the watermark.
+
+    A region that voted YES needs the decision even after the hub has closed the settlement.
+    """
     unclosed = hub.index.unclosed_of(name)
     for sid in unclosed:
         settled, here = hub.record(sid), region.record(sid)

@@ -1,4 +1,4 @@
-"""Builds the transaction that registers a region on the hub from the region's genesis. The hub's validators sign it."""
+"""Builds a region's registration transaction from its genesis, for the hub's validators to sign."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from coordinator.ledger.machine.genesis import Genesis
 
 @dataclass(frozen=True, slots=True)
 class Registration:
-    """A region, its chain, and the content of the `escrow_region` transaction that registers it."""
+    """A region, its chain, and the content of the `escrow_region` transaction that registers the region."""
 
     region: str
     chain_id: bytes

@@ -1,6 +1,6 @@
 """Rule H1: the conditions under which the hub opens a settlement (OPEN).
 
-In each asset, the collateral of a region limits what it may owe:
+In each asset, the collateral of a region limits what the region may owe:
 
     net debit so far + debits of undecided settlements + collateral reserved for couplings  <=  limit
 
@@ -71,7 +71,7 @@ def _check_unclosed(books: HubBooks, opening: Opening, signer: str) -> None:
     if len(payments) >= parameters.payments_max:
         raise InvalidSettlement("H1", f"{parameters.payments_max} payments are not closed; wait until some are closed")
     if sum(record.signer == signer for record in payments) >= parameters.signer_max:
-        raise InvalidSettlement("H1", f"{parameters.signer_max} payments of {signer!r} are not closed; wait for some")
+        raise InvalidSettlement("H1", f"{parameters.signer_max} payments of {signer!r} are not closed; try again later")
     _check_amounts(books, opening.open, unclosed)
 
 

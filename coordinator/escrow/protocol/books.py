@@ -20,9 +20,9 @@ from coordinator.ledger.formats.receipt import EVENTS_MAX
 class HubParameters(Record):
     """Parameters from the hub's genesis. A window is the number of hub blocks from an OPEN to its deadline.
 
-    `payments_max` and `nettings_max` limit the settlements that are not closed, and `signer_max` the payments of one
-    submitter. So nobody can keep others from settling. A netting that replaces an aborted one may exceed
-    `nettings_max`, but the number of undecided nettings never does.
+    `payments_max` and `nettings_max` limit the settlements that are not closed, and `signer_max` limits the unclosed
+    payments of each submitter. This keeps any one submitter from crowding out the others. A netting that replaces an
+    aborted one may exceed `nettings_max`, but the number of undecided nettings never does.
     """
 
     window_min_blocks: Height
@@ -33,17 +33,17 @@ class HubParameters(Record):
     signer_max: Uint32 = 50
 
     def __post_init__(self) -> None:
-        """Check that one block can hold the events if all settlements end in it.
+        """Check that one block can hold all events, even if every settlement ends in that block.
 
-        A netting that aborts, is opened again and commits at once emits three events. One more event closes all
-        settlements.
+        In the worst case, a netting emits three events: it aborts, is reopened, and commits immediately. One more event
+        closes all settlements.
         """
         fits = 3 * (self.payments_max + self.nettings_max) < EVENTS_MAX
         assert fits, "one block cannot end all open settlements; lower payments_max or nettings_max"
 
 
 def shortest_window_blocks(max_faulty: int, round_trip_blocks: int) -> int:
-    """Return the shortest window in which `max_faulty` censoring leaders in a row cannot keep out a receipt."""
+    """Return the shortest window that lets a receipt through even if `max_faulty` consecutive leaders censor it."""
     return max_faulty + 2 + round_trip_blocks
 
 
@@ -51,9 +51,9 @@ def shortest_window_blocks(max_faulty: int, round_trip_blocks: int) -> int:
 class RegionEntry:
     """A region in the hub's registry. `epoch` is the latest epoch of the region's chain that the hub knows.
 
-    The hub accepts no receipts from a `frozen` region, because its chain has contradicted itself. Only `openers` may
-    submit payments that debit the region. The hub does not know the keys of the region's account owners, so it relies
-    on the openers to check the signatures.
+    The hub accepts no receipts from a `frozen` region, because that region's chain has contradicted itself. Only
+    `openers` may submit payments that debit the region. The hub does not know the keys of the region's account owners,
+    so it relies on the openers to check the signatures.
     """
 
     name: str
@@ -93,10 +93,10 @@ class HubBooks(Protocol):
         """Return the ids of the settlements that are not closed, ascending."""
 
     def due(self, height: int) -> Iterable[SettlementId]:
-        """Return undecided settlements, at least those that the end of this block must decide."""
+        """Return undecided settlements, including all that must be decided at the end of this block."""
 
     def closing(self, height: int) -> Iterable[SettlementId]:
-        """Return decided settlements, at least those that the end of this block must close."""
+        """Return decided settlements, including all that must be closed at the end of this block."""
 
     def position(self, region: str, asset: str) -> int:
         """Return the net amount that a region has received by committed settlements."""
@@ -145,7 +145,7 @@ class RegionBooks(Protocol):
         """Return the most that outstanding refunds and commits can add to an account."""
 
     def mandate(self, nonce: bytes, account: bytes, asset: str) -> int | None:
-        """Return the amount that this region itself computed for a netting, or None. A commit removes it."""
+        """Return the amount that this region itself computed for a netting, or None. A COMMIT deletes the entry."""
 
     def authorises(self, account: bytes, message: bytes, signature: bytes) -> bool:
         """Return whether the account's owner signed the message."""

@@ -6,7 +6,7 @@ from coordinator.ledger.errors import Contradiction
 
 
 class InvalidSettlement(ValueError):
-    """The input violates a rule, and nothing changed. `rule` is its id in the docstring of `coordinator.escrow`."""
+    """The input violates a rule, and nothing changed. `rule` is the rule's id, as listed in `coordinator.escrow`."""
 
     def __init__(self, rule: str, reason: str) -> None:
         super().__init__(f"{rule}: {reason}")
@@ -20,7 +20,7 @@ class RegionHalted(Contradiction):
     its operators must compare the proofs, because no rule can repair this.
 
     If the region's state is not final, the contradiction may be temporary: a slow node can receive the hub's decision
-    before the region's block with the YES that led to it. The node then processes the event again later.
+    before it receives the block in which its own region voted YES. The node then processes the event again later.
     """
 
 

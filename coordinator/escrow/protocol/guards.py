@@ -48,12 +48,12 @@ def epoch_provable(certificate_epoch: int, known_epoch: int) -> bool:
 
 
 def in_time(height: int, deadline_height: int) -> bool:
-    """H3: a YES at this height still counts. The deadline itself is in time."""
+    """H3: a YES at this height still counts. A YES exactly at the deadline is in time."""
     return height <= deadline_height
 
 
 def expired(height: int, deadline_height: int) -> bool:
-    """H4: the deadline has passed. The first block above it ends the settlement."""
+    """H4: the deadline has passed. The first block after the deadline ends the settlement."""
     return height > deadline_height
 
 
@@ -66,7 +66,7 @@ def unanimous(record: HubRecord) -> bool:
 
 
 def contradicts(earlier: Verdict, later: Verdict) -> bool:
-    """H2: the verdicts differ. An honest region never gives both."""
+    """H2: the verdicts differ. An honest region never votes both YES and NO."""
     return earlier is not later
 
 
@@ -101,7 +101,7 @@ def is_known(record: RegionRecord | None) -> bool:
 def takes_part(region: str, participants: Sequence[str]) -> bool:
     """P1, P2: the region takes part in the settlement.
 
-    Anyone can relay other settlements to the region. They must neither halt it nor fill its state.
+    Anyone can relay other settlements to the region. Those settlements must neither halt the region nor fill its state.
     """
     return region in participants
 
@@ -122,5 +122,5 @@ def may_commit(record: RegionRecord | None) -> bool:
 
 
 def prunable(record: RegionRecord, watermark: SettlementId) -> bool:
-    """The hub has closed the settlement, and the region does not wait for a decision on its YES."""
+    """The hub has closed the settlement, and the region has no YES vote that still awaits the decision."""
     return record.sid <= watermark and record.state is not RegionState.YES

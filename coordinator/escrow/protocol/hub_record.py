@@ -4,7 +4,7 @@ Each function reads the hub's state (the books) and returns the changes to write
 is always the height of the hub block that is being executed. After a block's transactions, the caller calls
 `end_of_block` and applies its result, until the result is None.
 
-A frozen region is one whose chain has contradicted itself. The hub accepts no more receipts from it.
+A frozen region is one whose chain has contradicted itself. The hub accepts no more receipts from such a region.
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ NOTHING = HubTransition()
 
 
 def open_payment(books: HubBooks, encoded: bytes, height: int, signer: str = "") -> HubTransition:
-    """H1: open a payment that account owners signed. `signer` submits it, and is empty in the simulator."""
+    """H1: open a payment that account owners signed. `signer` is the submitter (empty in the simulator)."""
     opening = decode_open(encoded)
     check_payment(books, opening, height, signer)
     return _opened(opening, next_sid(books, height), height, signer)
@@ -143,7 +143,7 @@ def _count_verdict(books: HubBooks, record: HubRecord, place: int, vote: Vote) -
 
 
 def freeze(books: HubBooks, fork: ProvenFork, region: str) -> HubTransition:
-    """H2: freeze a region whose chain finalized two histories. The end of the block aborts its open settlements."""
+    """H2: freeze a region whose chain finalized two histories. Its open settlements abort when the block ends."""
     entry = books.region(region)
     if entry is None or not guards.comes_from(fork.chain_id, entry.chain_id):
         raise InvalidSettlement("H2", f"the fork is not of the chain of {region}; name the region that forked")

@@ -9,8 +9,9 @@ Metered exchange over a tie-line is settled between the regions at its ends:
 
 The result is computed in Python integers and rounded once, half to even.
 
-Because of losses and imbalance, a region does not receive exactly the amount that it pays to its resources. Its neutral
-account covers the difference. If the account lacks too much, the owners of resources pay shares of the deficit.
+Because of losses and imbalance, a region does not receive exactly the amount that it pays to its resources. The
+region's neutral account covers the difference. If that account's deficit grows too large, the resource owners share the
+cost.
 """
 
 from __future__ import annotations
@@ -41,7 +42,7 @@ class Contribution:
 def interval_nonce(start_s: int, duration_s: int, market_run: int, topology_id: bytes, asset: str) -> bytes:
     """Return the nonce that identifies an interval's netting on all chains.
 
-    The hub also stores the reserved collateral, and each region the amount that it computed, under this nonce.
+    The nonce also serves as a key: for the reserved collateral on the hub, and for each region's own computed amount.
     """
     times = struct.pack(">qII", start_s, duration_s, market_run)
     return hashlib.sha256(_NETTING_DOMAIN + times + topology_id + asset.encode()).digest()
@@ -63,7 +64,7 @@ def net(asset: str, contributions: Sequence[Contribution]) -> tuple[Leg, ...]:
 
 
 class MeterRule(IntEnum):
-    """The energy that counts if the meters at the ends of a tie-line differ by more than the tolerance."""
+    """Selects which energy value to settle when a tie-line's two meters differ by more than the tolerance."""
 
     MEAN = 1
     SMALLER = 2
@@ -96,7 +97,7 @@ class TieReading:
 
 
 def metered_watt_seconds(reading: TieReading, rules: MeterRules) -> int:
-    """Return the energy that counts. If one reading is missing, the other counts; if both are, the schedule."""
+    """Return the energy to settle. If one reading is missing, use the other. If both are missing, use the schedule."""
     first, second = reading.from_end_wh, reading.to_end_wh
     if first is None or second is None:
         only = second if first is None else first
@@ -108,7 +109,7 @@ def metered_watt_seconds(reading: TieReading, rules: MeterRules) -> int:
         return divide_half_even((first + second) * WATT_SECONDS_PER_WH, 2)
     nearer, farther = sorted((first, second), key=lambda energy: (abs(energy), energy))
     chosen = {
-        # Readings with opposite signs count as none. Otherwise a false one could reverse the flow.
+        # Readings with opposite signs count as zero. Otherwise a false reading could reverse the flow.
         MeterRule.SMALLER: nearer if first * second > 0 else 0,
         MeterRule.LARGER: farther,
         MeterRule.FROM_END: first,
@@ -118,7 +119,7 @@ def metered_watt_seconds(reading: TieReading, rules: MeterRules) -> int:
 
 
 def exchange_settlement(reading: TieReading, rules: MeterRules, price: int) -> tuple[Contribution, Contribution]:
-    """Return the payments of both regions for the energy (metered - scheduled). They sum to zero.
+    """Return the payments of both regions for the deviation (metered - scheduled). The payments sum to zero.
 
     `price` is in 2**-20 micro-units per MWh.
     """

@@ -1,8 +1,8 @@
 """Events in finalized blocks of other chains, with proofs. A chain learns about other chains in no other way.
 
-A verifier must know the validators of the certificate's epoch. It checks their signatures, that the event's block is
-in the history of the certified block, and that the event is in its block. It refuses surplus data. `Verifier` is an
-interface, so that the protocol does not depend on the format of blocks.
+A verifier must know the validators of the certificate's epoch. It checks their signatures first. It then checks that
+the event is in its block, and that this block is in the history of the certified block. A proof with surplus data is
+refused. `Verifier` is an interface, so that the protocol does not depend on the format of blocks.
 """
 
 from __future__ import annotations
@@ -15,9 +15,9 @@ from typing import Protocol
 class ProvenEvent:
     """An event of a finalized block. Only a `Verifier` creates one.
 
-    `height` is that of the block with the event. `epoch` is that of the certificate that proves this block. It may be
-    the certificate of a later block, because some blocks have none of their own, and the verifier does not keep the
-    validators of old epochs.
+    `height` is the height of the block that contains the event. `epoch` is the epoch of the certificate that proves
+    this block. That certificate may belong to a later block: some blocks have no certificate of their own, and the
+    verifier discards the validators of old epochs.
     """
 
     chain_id: bytes

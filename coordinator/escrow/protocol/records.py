@@ -48,7 +48,7 @@ class HubRecord(Record):
     """The hub's participant that submitted a payment; empty if the hub opened the settlement itself."""
 
     def check(self) -> None:
-        """Raise DecodeError if the decision is incomplete, or if there is not one vote for each participant."""
+        """Raise DecodeError if the decision is incomplete, or if votes and participants differ in number."""
         if len({self.outcome is None, self.reason is None, self.decided_height is None}) > 1:
             raise DecodeError(f"settlement {self.sid} lacks its outcome, reason or height of decision")
         if not len(self.votes) == len(self.applied) == len(self.participants):
@@ -80,7 +80,7 @@ class RegionRecord(Record):
 
     The region voted (`verdict`) in `epoch` and applied the decision in `applied_epoch`. `legs` are the credits and
     debits of the region's own accounts while the state is YES, and empty in other states. `in_doubt_since` is the
-    height of the region's block in which it voted YES.
+    height of the block in which the region voted YES.
     """
 
     sid: SettlementId
@@ -98,8 +98,8 @@ class RegionRecord(Record):
 class MovementKind(Enum):
     """How a settlement moves money in a region.
 
-    LOCK moves it from an account into escrow and REFUND moves it back. BURN removes money in escrow from the region's
-    chain, and CREDIT adds money to an account.
+    LOCK moves money from an account into escrow and REFUND moves it back. BURN removes money in escrow from the
+    region's chain, and CREDIT adds money to an account.
     """
 
     LOCK = 1
@@ -147,7 +147,7 @@ class Reservation:
 
 @dataclass(frozen=True, slots=True, order=True)
 class Change:
-    """A change of one of the hub's accounts, or of the net amount that a region has received, in micro-units."""
+    """A change to one of the hub's accounts, or to the net amount that a region has received, in micro-units."""
 
     name: str
     asset: str
@@ -156,7 +156,7 @@ class Change:
 
 @dataclass(frozen=True, slots=True, order=True)
 class Claim:
-    """The amount that a region owes the hub because its collateral paid its debit; negative if the hub owes it."""
+    """A region's debt to the hub for a debit paid from collateral; negative if the hub owes the region."""
 
     region: str
     asset: str
@@ -167,8 +167,8 @@ class Claim:
 class HubTransition:
     """The changes that the hub writes; none by default.
 
-    `positions` change the net amounts that regions have received, `accounts` the hub's own accounts (collateral,
-    rounding). `released` are the nonces of nettings that need no reserved collateral any more.
+    `positions` change the net amounts that regions have received, and `accounts` change the hub's own accounts
+    (collateral, rounding). `released` are the nonces of nettings that need no reserved collateral any more.
     """
 
     records: tuple[HubRecord, ...] = ()

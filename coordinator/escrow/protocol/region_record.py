@@ -43,7 +43,7 @@ NOTHING = RegionTransition()
 
 @dataclass(frozen=True, slots=True)
 class Moment:
-    """The block of the region that is being executed."""
+    """The block that the region is executing."""
 
     height: int
     epoch: int
@@ -116,7 +116,8 @@ def _agrees(books: RegionBooks, opening: Opening, legs: tuple[Leg, ...], refunds
 def _authorised(books: RegionBooks, opening: Opening, leg: Leg) -> bool:
     """Return whether a leg is authorised.
 
-    The owner of the account signs the debit of a payment. A leg of a netting must equal what this region has computed.
+    In a payment, each debit needs the account owner's signature. In a netting, the leg must equal what this region has
+    computed.
     """
     content = opening.open
     if content.kind is Kind.NETTING:
@@ -217,7 +218,7 @@ def advance_watermark(books: RegionBooks, watermark: SettlementId) -> RegionTran
 
 @dataclass(frozen=True, slots=True)
 class InDoubt:
-    """Money in escrow that waits for the hub's decision. Operators can relay the decision, but not replace it."""
+    """Escrowed money that awaits the hub's decision. Operators can relay the decision, but cannot make it."""
 
     sid: SettlementId
     since_height: int

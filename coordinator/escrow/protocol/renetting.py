@@ -1,9 +1,9 @@
 """Repeats a netting without the regions that voted NO or did not answer, so that no region can block all payments.
 
 A netting consists of legs, each of which credits or debits one account. The legs of the other regions do not change.
-The leg of an excluded region moves to its collateral account at the hub. If the region should have paid, its collateral
-pays, and the region owes this amount to the hub. If the region should have received money, its collateral account
-receives it, and the hub owes this amount to the region. Such a debt is called a claim.
+The leg of an excluded region moves to that region's collateral account at the hub. If the region should have paid, its
+collateral pays, and the region owes this amount to the hub. If the region should have received money, its collateral
+account is credited, and the hub owes this amount to the region. Such a debt is called a claim.
 """
 
 from __future__ import annotations
@@ -29,9 +29,9 @@ def collateral_owner(account: bytes) -> str | None:
 def without(legs: Sequence[Leg], excluded: Sequence[str]) -> tuple[Leg, ...]:
     """Return the legs, with those of excluded regions moved to their collateral accounts on the hub.
 
-    Legs on the same account and in the same asset are added up, and a sum of zero is left out. For example, a region
-    repays a debt from its neutral account to its collateral account. If the region is excluded, both legs are on the
-    collateral account and cancel out, so the debt remains.
+    Legs on the same account and in the same asset are added up, and a sum of zero is left out. For example, suppose
+    that a region repays a debt from its neutral account to its collateral account. If the region is excluded, both legs
+    are on the collateral account and cancel out, so the debt remains.
     """
     assert HUB not in excluded, "the hub's own legs cannot be excluded"
     sums: dict[tuple[str, bytes, str], int] = {}

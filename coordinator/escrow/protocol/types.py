@@ -1,7 +1,7 @@
 """The messages between chains about a settlement. Amounts are micro-units of an asset.
 
-A leg credits (positive) or debits (negative) one account. Its region is `HUB` if the account is one of the hub's own,
-such as those for collateral and rounding. These accounts take part without a vote.
+A leg credits (positive) or debits (negative) one account. The leg's region is `HUB` if the account is one of the hub's
+own, such as those for collateral and rounding. These accounts take part without a vote.
 """
 
 from __future__ import annotations
@@ -48,7 +48,7 @@ AssetName = Annotated[str, Size(1, ASSET_BYTES_MAX)]
 
 
 class Kind(IntEnum):
-    """Account owners sign a payment. The regions compute a netting from the results of an interval."""
+    """The kind of a settlement: a payment signed by account owners, or a netting computed by the regions."""
 
     PAYMENT = 1
     NETTING = 2
@@ -80,7 +80,10 @@ class Reason(IntEnum):
 
 @dataclass(frozen=True, slots=True, order=True)
 class SettlementId(Record):
-    """The height of the hub block that opened a settlement, and its index there. Ids sort like their encodings."""
+    """The height of the hub block that opened a settlement, and the settlement's index in that block.
+
+    Ids sort in the same order as their encoded bytes.
+    """
 
     height: Height
     index: Uint32
@@ -170,8 +173,8 @@ class Open(Record):
 class Opening:
     """An OPEN with its encoding.
 
-    `body_digest` covers all fields except the authorisations. Account owners sign this digest, and the hub opens only
-    one settlement with it.
+    `body_digest` covers all fields except the authorisations. Account owners sign this digest, and the hub opens at
+    most one settlement per digest.
     """
 
     open: Open

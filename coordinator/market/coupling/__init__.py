@@ -1,13 +1,13 @@
 """Flow-based market coupling between regions, with nodal prices: the exact optimum of the whole grid in a few rounds.
 
-Each region publishes the Kron-reduced Laplacian of its boundary once per topology. From these, everybody computes the
-same boundary impedance. A flowgate is a line whose limit matters. Its region publishes how the flow on the line depends
-on the angles at the region's boundary. From this, every region privately computes its factors: the flow on the line per
-W injected at each of the region's own buses.
+Each region publishes the Kron-reduced Laplacian of its boundary once per topology. From these matrices, everybody
+computes the same boundary impedance. A flowgate is a line whose limit matters. The region that owns the line publishes
+how the flow on the line depends on the angles at the region's boundary. From this, every region privately computes its
+factors: the flow on the line per W injected at each of the region's own buses.
 
 A round clears the published offers within the limits of the active flowgates. Each region then accepts with a
-certificate, or objects. It objects if one of its lines is overloaded. It also objects if the new prices contradict the
-treatment of an unpublished offer, such as an offer that counts as accepted but is too expensive.
+certificate, or objects. It objects if one of its lines is overloaded. It also objects if the new prices contradict its
+assumption about an unpublished offer. For example, an offer that was assumed to be accepted may now be too expensive.
 
 wire             conversions between arrays and messages
 public           the boundary impedance and the active flowgates, which everybody knows

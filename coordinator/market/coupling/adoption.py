@@ -1,12 +1,12 @@
-"""Checks the result of a round that another hub node has announced. A node adopts it instead of computing its own.
+"""Checks a round result announced by another hub node, so that this node can adopt it without solving the round.
 
-The checks compute in integers, from the public problem of the round. Quantities must be within their bounds. The
-announced imbalances must follow from them exactly, except for rounding at converters, and the announced violations
-within a tolerance. Prices must follow the price rule (`price_rule`), and the accepted quantities must be optimal at
-these prices, up to the permitted gap.
+The checks use integer arithmetic on the public problem of the round. Quantities must be within their bounds. The
+announced imbalances must follow from the quantities exactly, except for rounding at converters. The announced
+violations must match the flows within a tolerance. Prices must follow the price rule (`price_rule`), and the accepted
+quantities must be optimal at these prices, up to the permitted gap.
 
-A node cannot invent an imbalance, because an imbalance needs the penalty price. At that price, every published step
-that reduces the imbalance must be accepted.
+A node cannot invent an imbalance, because an unbalanced component must have the penalty price. At that price, every
+published step that reduces the imbalance must be accepted.
 
 One input is not exact: the constant flow that phase shifters cause on a flowgate. It comes from a matrix inverse in
 floating point, so it differs slightly between machines. Comparisons of flows with a bound are therefore stricter here

@@ -65,7 +65,7 @@ class Agreement:
 
 
 def check_vote(public: PublicNetwork, region: int, vote: pb.IntervalVote, certified: bool) -> None:
-    """Raise ProtocolError unless a vote is complete: it accepts, or names a reason to object.
+    """Raise ProtocolError unless a vote is complete: it must either accept or give a reason for objecting.
 
     With `certified`, an acceptance must also carry the region's objective, gap and link prices.
     """
@@ -91,7 +91,7 @@ def public_outcome(
     boundary: BoundaryState,
     link_end_price: IntArray,
 ) -> PublicOutcome:
-    """Return the public outcome of a round, which counts if everybody accepts it."""
+    """Return the public outcome of a round, which takes effect only if all regions accept the round."""
     return PublicOutcome(
         boundary_angle=boundary.angle,
         boundary_price=announced.energy_price[public.impedance.component] + boundary.price_difference,
@@ -105,7 +105,7 @@ def public_outcome(
 
 
 def _by_tie(public: PublicNetwork, gates: Sequence[ActiveFlowgate], by_gate: IntArray) -> IntArray:
-    """Return the value of each tie-line: that of its flowgate, or 0 if it has no active one."""
+    """Map values per flowgate to values per tie-line. A tie-line that is not an active flowgate gets 0."""
     values = np.zeros(len(public.interconnection.tie_ids), dtype=np.int64)
     for gate, value in zip(gates, by_gate, strict=True):
         if gate.owner == TIE:

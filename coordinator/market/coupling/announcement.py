@@ -24,8 +24,8 @@ from topology.arrays import IntArray
 class Announcement:
     """A result as arrays.
 
-    Prices are per component and per flowgate, violations per flowgate, quantities per published step and per link. The
-    remaining imbalance is per component, without the watts that rounding leaves at converters.
+    Energy prices are per component. Shadow prices and violations are per flowgate. Quantities are per published step
+    and per link. The remaining imbalance is per component, without the watts that rounding leaves at converters.
     """
 
     message: pb.IntervalResult
@@ -146,7 +146,7 @@ def _quantity_w(problem: DisplacedProblem, message: pb.IntervalResult) -> IntArr
 
 
 def check_canonical(problem: RoundProblem, announced: Announcement) -> None:
-    """Raise ProtocolError unless the result is encoded exactly as `announce` does it.
+    """Raise ProtocolError unless the result is encoded exactly as `announce` would encode it.
 
     Every result then has only one encoding.
     """

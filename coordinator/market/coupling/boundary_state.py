@@ -19,11 +19,11 @@ from topology.arrays import FloatArray, IntArray
 ROUNDING_UNITS = 4
 """An announced number may differ by this many units from this node's own, because both nodes round to whole units."""
 ROUNDING_SHARE = 2.0**-34
-"""Each number is computed as a sum. It may also differ by this share of the total magnitude of the sum's terms.
+"""A further tolerance for announced numbers, as a share of the total magnitude of the terms that were summed.
 
 The share is half a million times the rounding error of one floating-point operation, because an ill-conditioned
-impedance can amplify such errors. This does no harm: for 100 GW the allowed difference is 6 W, a tenth of the tolerance
-of a bus balance, and certificates check the announced integers themselves."""
+impedance can amplify such errors. This does no harm: for 100 GW the allowed difference is 6 W, a tenth of the bus
+balance tolerance. Besides, certificates check the announced integers themselves."""
 
 
 @dataclass(frozen=True, slots=True)

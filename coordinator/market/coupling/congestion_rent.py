@@ -1,7 +1,7 @@
 """Payments between regions after a coupling, computed from public integers. They sum to zero.
 
-At nodal prices, the loads of a region pay more or less than its generators earn. Let surplus_k be this difference in
-region k. Then every region satisfies
+At nodal prices, the amount that a region's loads pay differs from the amount that its generators earn. Let surplus_k be
+this difference in region k. Then every region satisfies
 
     surplus_k + E_k + F_k = rent of its own lines,   E_k = sum_boundary lambda_i * export_i
                                                      F_k = sum_boundary beta_i * theta_i
@@ -10,15 +10,15 @@ region k. Then every region satisfies
 Here lambda are prices at boundary buses and theta the angles there, mu are shadow prices of limits, and L_k is the
 region's reduced Laplacian (see `topology.kron`).
 
-E_k is the value of the region's exports at boundary prices, and F_k is its compensation for loop flows. The region
-receives positive amounts. All regions together pay -sum (E_k + F_k) into the interface fund. This is the rent of the
-tie-lines, and the regions at the two ends of each tie-line share it equally. Rents are -mu * flow, which is >= 0 if
-zero flow is within the limits.
+E_k is the value of the region's exports at boundary prices, and F_k is its compensation for loop flows. A positive
+amount is paid to the region. All regions together pay -sum (E_k + F_k) into the interface fund. This fund equals the
+total rent of the tie-lines. The regions at the two ends of a tie-line share its rent equally. Rents are -mu * flow,
+which is >= 0 if zero flow is within the limits.
 
 The regions at the ends of a controllable link settle its power at the LMP of their end, and the link's owner keeps the
 difference. A phase shifter is worth -shift_flow * (lambda_from - lambda_to - mu). This value belongs to the interface
-fund if the shifter is in a tie-line, otherwise to its region. Every amount is rounded once to micro-units, half to
-even. The rounding account receives the remainder.
+fund if the shifter is in a tie-line, and otherwise to the shifter's region. Every amount is rounded once to
+micro-units, half to even. The rounding account receives the remainder.
 """
 
 from __future__ import annotations
@@ -39,10 +39,10 @@ ROUNDING_ACCOUNT = "rounding"
 
 @dataclass(frozen=True)
 class RegionalTransfer:
-    """The amounts that one region receives from the others for an interval, in micro-units. It pays negative amounts.
+    """The amounts that one region receives from the others for an interval, in micro-units. Negative means it pays.
 
     `energy` is E and `loop_flow` is F of the module docstring. `interface_share` is the region's part of the interface
-    fund. `links` is for the controllable links at its buses.
+    fund. `links` settles the power of controllable links at the region's buses.
     """
 
     region: str

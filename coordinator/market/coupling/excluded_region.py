@@ -1,6 +1,6 @@
-"""Creates the messages of a region that is silent, or that still objects after the last round, from public data.
+"""Uses public data to create messages on behalf of a region that is silent or still objects after the last round.
 
-The messages are those of a region without offers, so the hub treats it like any other region. Its exchange follows the
+The messages are those of a region without offers, so the hub needs no special case. The region's exchange follows the
 consortium's fallback rule: zero, or the boundary injection to which the region last agreed.
 
 The region's lines and tie-lines stay in the network model and carry the flows that other regions cause. No certificate
@@ -54,7 +54,7 @@ class ExcludedRegion:
         return pb.Scope(carrier="electricity", asset=self.asset, topology_id=topology, region=self.index)
 
     def commit(self, interval: pb.Interval) -> bytes:
-        """Return a commitment to no steps."""
+        """Return a commitment to an empty list of steps."""
         commitment = pb.IntervalCommitment(interval=interval, offers_root=_NOTHING.root, offers_size=_NOTHING.size)
         return pb.OfferCommitment(scope=self._scope, intervals=[commitment]).SerializeToString(deterministic=True)
 
@@ -86,8 +86,8 @@ class ExcludedRegion:
     def vote(self, result: bytes) -> bytes:
         """Accept the result, with zero cost and zero gap.
 
-        The price at the region's ends of links is the energy price of the component. Only the region itself could add
-        the congestion part, but these links carry no power.
+        Where a link ends in the region, the vote gives the component's energy price. This omits the congestion part,
+        which only the region could compute. The omission is harmless, because these links carry no power.
         """
         message = only(parse(pb.CouplingResult, result, HUB).intervals, HUB)
         expect(len(message.energy_price) == self.public.component_count, HUB, "the result lacks an energy price")

@@ -1,12 +1,12 @@
 """The hub's side of the coupling: it solves the public problem of each round from the data that regions published.
 
 Any node can run the hub, because everything it announces is checked: by the regions' certificates, by the public checks
-of tie-lines and gap, and by the price rule. The only grid data it has is the interconnection.
+of tie-lines and gap, and by the price rule. The only grid data that the hub has is the interconnection.
 
-If several nodes run the hub together, one of them announces (`clear`, `boundary_state`). The others adopt the result
-after checking it (`adopt`, `adopt_state`), so that all nodes have the same state. `tally` then gives the same result on
-all of them, because it uses agreed integers. The one exception is the constant flow that phase shifters in tie-lines
-add to a flowgate; `adoption` leaves a margin for it.
+If several nodes run the hub together, one of them announces the result (`clear`, `boundary_state`). The others adopt
+the result after checking it (`adopt`, `adopt_state`), so that all nodes have the same state. `tally` then gives the
+same result on all of them, because it uses agreed integers. The one exception is the constant flow that phase shifters
+in tie-lines add to a flowgate; `adoption` leaves a margin for this flow.
 """
 
 from __future__ import annotations
@@ -52,7 +52,7 @@ class Decision:
 
 
 class Hub:
-    """The hub of one interconnection, for one interval after another. It keeps flowgates and factors between them."""
+    """The hub of one interconnection. It keeps flowgates and factors from one interval to the next."""
 
     def __init__(self, public: PublicNetwork, rules: MarketRules, asset: str = "EUR") -> None:
         self._public = public
@@ -87,10 +87,10 @@ class Hub:
         """Close the gate: store the commitments of all regions before any of them submits.
 
         `beacon` is a value that nobody could know when offers were made. On a hub chain it is the digest of the block
-        that closes the gate. The displacements of the price rule derive from it and from the interval.
+        that closes the gate. The displacements of the price rule derive from the beacon and from the interval.
 
         The regions in `silent` do not take part. `excluded_region` creates their messages. Controllable links that end
-        in these regions carry nothing in this interval, because nobody publishes their effect on flowgates.
+        in these regions carry nothing in this interval, because nobody publishes the links' effect on flowgates.
         """
         self._interval = interval
         regions = self._public.interconnection.region_count
@@ -117,7 +117,7 @@ class Hub:
         return parsed
 
     def copy(self) -> Hub:
-        """Return another hub in the same state. Changes to one of them do not affect the other."""
+        """Return an independent copy of the hub."""
         other = copy(self)
         other._published = [kept.copy() for kept in self._published]
         other._cache = [cache.copy() for cache in self._cache]
@@ -236,7 +236,7 @@ class Hub:
         return from_fine(np.concatenate(parts))
 
     def _check_sums(self, region: int, injection_fine: IntArray) -> None:
-        """Check that a region's boundary injection adds up to its base and its accepted steps in each component."""
+        """Check that a region's boundary injection adds up to its base injection plus accepted steps, per component."""
         public, columns = self._public, self._problem.steps_of(region)
         balance = self._problem.displaced.balance
         accepted_w = np.zeros(balance.columns, dtype=np.int64)
@@ -254,7 +254,7 @@ class Hub:
     def _check_loadings(self, region: int, injection_w: FloatArray) -> None:
         """Check the flow that a region's boundary injection causes on the flowgates of others.
 
-        It must match the flow that follows from the region's published sums and factors.
+        This flow must be consistent with the region's published sums and factors.
         """
         foreign = [i for i, gate in enumerate(self.gates) if gate.owner != region]
         if not foreign:
@@ -279,9 +279,9 @@ class Hub:
     def tally(self, votes: Sequence[bytes]) -> Decision:
         """Return the agreement if nobody objects, and the flowgates that become active next.
 
-        After an objection, these are the overloaded lines and tie-lines, and those close to their limits. After an
-        agreement, they are the lines and tie-lines close to their limits, so that the next interval needs no objection
-        for them.
+        After an objection, the new flowgates are the lines and tie-lines that are overloaded or close to their limits.
+        After an agreement, they are the lines and tie-lines close to their limits. Activating these early avoids
+        objections in the next interval.
         """
         balanced = self._announced.balanced
         parsed = self._parsed(pb.Vote, votes)
@@ -341,7 +341,7 @@ class Hub:
         return pb.RoundOpening(scope=self._scope, intervals=[opening]).SerializeToString(deterministic=True)
 
     def _link_end_prices(self, votes: Sequence[pb.IntervalVote]) -> IntArray:
-        """Return the LMP at each end of a link, after checking it. The region at that end states it in its vote."""
+        """Check and return the LMP at each link end, as stated in the vote of the region at that end."""
         stated = [iter(vote.link_end_price) for vote in votes]
         prices = integers(next(stated[end.region]) for end in self._public.link_ends)
         energy, shadow = self._announced.energy_price, self._announced.shadow_price

@@ -19,8 +19,8 @@ MARGINAL_MICRO = 1_000.0
 class PublicationWindow:
     """Selects the steps that a region publishes in the first round.
 
-    These are the steps whose price is within the half-width of the last LMP at their bus. If they are more than
-    `largest_share` of the region's offers, the region publishes only those nearest to the LMP.
+    These are the steps whose price is within the half-width of the last LMP at their bus. If these steps make up more
+    than `largest_share` of the region's offers, the region publishes only those nearest to the LMP.
     """
 
     half_width_micro_per_mwh: int = 3_000_000
@@ -41,8 +41,8 @@ class PublicationWindow:
 class IntervalState:
     """A region's state while an interval is coupled.
 
-    The region publishes the steps with a price from `low_price` to `high_price`. These have an entry for each bus of
-    the region, in micro-units per MWh.
+    The region publishes the steps with a price from `low_price` to `high_price`. Both arrays have an entry for each bus
+    of the region, in micro-units per MWh.
     """
 
     interval: pb.Interval
@@ -62,7 +62,8 @@ class IntervalState:
 class RoundResult:
     """The hub's result, as one region needs it.
 
-    `accepted_w` is per own step and `injection_w` per own bus, links included. The rest is public.
+    `accepted_w` covers the region's steps. `injection_w` covers its buses and includes links. The other fields are
+    public.
     """
 
     accepted_w: IntArray

@@ -54,7 +54,7 @@ class DisplacedProblem:
 def check_price_rule(problem: DisplacedProblem, result: pb.IntervalResult) -> bool:
     """Raise CertificateError unless the result's prices are duals of the displaced problem.
 
-    Return True if they are provably the only ones, and False if even the displaced optimum is degenerate.
+    Return True if these duals are provably unique, and False if even the displaced optimum is degenerate.
     """
     witness, shadow = witness_fine(problem, result), _shadow_price(problem, result)
     _check_bounds(problem, witness)
@@ -66,9 +66,9 @@ def check_price_rule(problem: DisplacedProblem, result: pb.IntervalResult) -> bo
 
 
 def check_round_prices(problem: DisplacedProblem, result: pb.IntervalResult, tolerance_fine: int) -> None:
-    """Check prices as `check_price_rule` does, but for any round, also for one that does not balance yet.
+    """Check prices as `check_price_rule` does, but for any round, including one that does not balance yet.
 
-    A component may miss its balance only if its energy price is the penalty price of an imbalance. Its witness may then
+    A component may miss its balance only if its energy price is the penalty price of an imbalance. The witness may then
     miss the displaced balance, too. Raises CertificateError.
     """
     witness, shadow, energy = (
@@ -116,8 +116,8 @@ def accepted_w(problem: DisplacedProblem, result: pb.IntervalResult) -> IntArray
 def _signed_displacement(problem: DisplacedProblem, result: pb.IntervalResult) -> IntArray:
     """Return the displacements of the balance rows with their announced signs.
 
-    Raises CertificateError if a component does not follow its hashed displacement although there was room for it.
-    Components that links join are not checked, because their room depends on each other.
+    Raises CertificateError if a component had room for its hash-derived displacement but did not use it.
+    Linked components are not checked, because the room in each depends on the others.
     """
     rows = len(problem.base_w)
     sign = integers(result.balance_sign)

@@ -1,6 +1,6 @@
 """The public data of a coupling: the boundary impedance, the active flowgates, and the checks that need nothing else.
 
-Every participant derives it from the regions' boundary equivalents.
+Every participant derives this data from the regions' boundary equivalents.
 """
 
 from __future__ import annotations
@@ -35,8 +35,8 @@ from topology.regions import Interconnection
 
 WATCH_MARGIN = 0.1
 """After an agreement, lines within this share of their limit become active flowgates for the next interval. Measured on
-days of five PGLib cases: the share of intervals with one round rises from 87.5-93.8 % to 92.7-99.0 %. Traffic grows by
-up to a third."""
+days of five PGLib cases: the share of intervals that need only one round rises from 87.5-93.8 % to 92.7-99.0 %. Traffic
+grows by up to a third."""
 
 LAPLACIAN_LIMIT_FINE = 1 << 56
 TIE = -1
@@ -63,7 +63,7 @@ class ActiveFlowgate:
 
     @property
     def name(self) -> str:
-        """The name in the price rule. It does not depend on how the grid is cut into regions."""
+        """The name that the price rule hashes. This name does not depend on how the grid is cut into regions."""
         return f"branch/{self.branch}"
 
 
@@ -101,9 +101,9 @@ class PublicNetwork:
     def without_ties(self, names: Sequence[str]) -> PublicNetwork:
         """Return this network with some tie-lines out of service, or itself if `names` is empty.
 
-        Call it on the network with all tie-lines. The regions need not publish anything again, because their own lines
-        are unchanged. Flowgates, factors and angles depend on the impedance and belong to one topology, whose id is in
-        every message.
+        Call this method on the intact network. The regions need not publish anything again, because their own lines
+        are unchanged. Flowgates, factors and angles depend on the impedance, so they are valid for one topology only.
+        Every message carries the topology's id.
         """
         if not names:
             return self
@@ -131,7 +131,7 @@ class PublicNetwork:
         return self.impedance.component[self.interconnection.boundary_of(region)][first]
 
     def tie_flowgate(self, tie: int) -> ActiveFlowgate:
-        """Return a tie-line as a flowgate, which needs only public data."""
+        """Return a tie-line as a flowgate, using only public data."""
         public = self.interconnection
         head, tail = public.tie_from[tie], public.tie_to[tie]
         matrix = self.impedance.matrix
@@ -188,7 +188,7 @@ class PublicNetwork:
         return self.tie_flow_exact(angle).rounded() + self.interconnection.tie_shift_flow_w
 
     def loaded_ties(self, angle: IntArray, active: set[int], tolerance_w: int, margin: float) -> list[int]:
-        """Return the tie-lines that are not active and exceed a limit, or come within the share `margin` of it."""
+        """Return tie-lines that are not flowgates yet but exceed a limit or come within the share `margin` of it."""
         public, flow = self.interconnection, self.tie_flow_w(angle)
         loaded = loaded_lines(flow, public.tie_flow_min_w, public.tie_flow_max_w, tolerance_w, margin)
         return [int(tie) for tie in np.flatnonzero(loaded) if int(tie) not in active]
@@ -238,7 +238,7 @@ def objection_margin(round_number: int) -> float:
 
     The margin is a share of the limit. It grows with the rounds, because later rounds are closer to the outcome: a line
     near its limit is then more likely to reach it. On congested grids without flowgates from earlier intervals, this
-    saves every second round.
+    halves the number of rounds.
     """
     return float(min(0.05 * 2 ** (round_number - 1), 0.2))
 
@@ -256,7 +256,7 @@ def loaded_lines(
 
 
 def flowgate_content(branch: str, row_fine: IntArray, flow_min_w: int, flow_max_w: int) -> bytes:
-    """Return the committed bytes of a line. A region can later publish only what they contain."""
+    """Return the committed bytes of a line. A region can later publish only these values."""
     name = branch.encode()
     limits = np.array([flow_min_w, flow_max_w], dtype=">i8").tobytes()
     return len(name).to_bytes(4, "big") + name + limits + row_fine.astype(">i8").tobytes()

@@ -22,14 +22,14 @@ _UNKNOWN = -(1 << 62)
 POWER_LIMIT_W = 1 << 50
 """Larger powers (about a million GW) are rejected, so that sums cannot overflow."""
 MAXIMUM_BUSES = 1 << 17
-"""Pseudonyms must be smaller, so that no message can make the hub allocate unlimited memory."""
+"""Bus pseudonyms must be below this value, so that no message can make the hub allocate unlimited memory."""
 
 
 @dataclass
 class Published:
     """The data that one region has published for the interval: its steps in order of publication, and its latest sums.
 
-    `root` and `size` are its commitment. Every published step must match it.
+    `root` and `size` are the region's commitment, which every published step must match.
     """
 
     region: int
@@ -68,7 +68,7 @@ class Published:
 
     @property
     def components(self) -> IntArray:
-        """The component of each step's bus. For a step at a converter, it is the number of components."""
+        """The component of each step's bus. A step at a converter gets the component count as a placeholder."""
         return _joined(self.component)
 
     @property
@@ -113,13 +113,13 @@ class Published:
         self.unpublished_less_w = np.minimum(integers(message.unpublished_less_w), ROOM_W)
 
     def _converted(self, message: pb.IntervalSubmission, components: int) -> ConvertedSteps:
-        """Return the entries of steps at converters, which must belong to such steps and to known components."""
+        """Return the conversion entries. Each must refer to a step at a converter and to a known component."""
         columns = (message.converted_step, message.converted_component, message.converted_ratio)
         expect(len({*map(len, columns)}) == 1, self.region, "the lists about converters differ in length")
         converted = ConvertedSteps(*(integers(column, self.region) for column in columns))
         at_converter = [step for step, component in enumerate(message.component) if component == components]
         covered = sorted(set(message.converted_step)) == at_converter
-        expect(covered, self.region, "the steps at converters are not those with conversion ratios")
+        expect(covered, self.region, "steps at converters must have conversion ratios; other steps must not")
         known = all(component < components for component in message.converted_component)
         expect(known, self.region, "a converter injects into an unknown component")
         in_range = largest(converted.ratio) <= HIGHEST_EFFICIENCY << RATIO_BITS

@@ -61,10 +61,12 @@ from topology.kron import KronReduction
 from topology.regions import RegionGrid
 
 ANGLE_LIMIT = 1 << 52
-"""Announced angles must be smaller, so that computations with them cannot overflow."""
+"""Announced angles must be below this value, so that computations with them cannot overflow."""
 MISPLACED_TOLERANCE_MICRO = 0.5
-"""An unpublished step counts as accepted or as not accepted. It is misplaced if the LMP at its bus contradicts that by
-more than this number of micro-units per MWh."""
+"""An unpublished step is assumed to be either fully accepted or rejected.
+
+The step is misplaced if the LMP at its bus contradicts this assumption by more than this many micro-units per MWh.
+"""
 
 
 class RegionAgent:
@@ -101,7 +103,10 @@ class RegionAgent:
         return hashlib.sha256(b"\0".join((self._secret, self.name.encode(), *parts))).digest()
 
     def _commit_lines(self) -> None:
-        """Commit to all limited lines in a salted Merkle tree. It proves later that a published flowgate existed."""
+        """Commit to all limited lines in a salted Merkle tree.
+
+        The tree later proves that a published flowgate is one of these lines.
+        """
         network = self._region.network
         limited = (network.flow_min_w > -UNLIMITED_W) | (network.flow_max_w < UNLIMITED_W)
         self._limited_lines = np.flatnonzero(limited)
@@ -146,7 +151,7 @@ class RegionAgent:
         ).SerializeToString(deterministic=True)
 
     def join(self, public: PublicNetwork) -> None:
-        """Join the interconnection that all boundary equivalents form. No flowgate is active in it yet."""
+        """Join the interconnection formed by all boundary equivalents, starting with no active flowgates."""
         self._drop_flowgates()
         self._public = public
         self._block = public.interconnection.boundary_of(self.index)
@@ -157,7 +162,7 @@ class RegionAgent:
         self._site_component = component_at_sites(self._component, public.component_count, self._region.network)
 
     def expect_prices(self, price: FloatArray | None) -> None:
-        """Set the prices near which offers are published first, in micro-units per MWh at each own site.
+        """Set the prices near which offers are published first, in micro-units per MWh at each of the region's sites.
 
         With None, the region publishes every offer.
         """
@@ -222,7 +227,7 @@ class RegionAgent:
         return interval
 
     def open_round(self, message: bytes) -> None:
-        """Activate the flowgates that the hub announces, in its order."""
+        """Activate the flowgates that the hub announces, in the announced order."""
         opening = self._from_hub(pb.RoundOpening, message)
         expect(
             opening.round == self._current.round + 1,
@@ -232,7 +237,7 @@ class RegionAgent:
         self._put_in_force(message)
 
     def resume(self, openings: Sequence[bytes]) -> None:
-        """Activate exactly the flowgates that these announcements of the hub name.
+        """Activate exactly the flowgates named in these hub announcements.
 
         Factors are computed announcement by announcement. Two agents with the same announcements therefore have the
         same factors to the last bit, whatever happened to them before. The region publishes all factors again.
@@ -250,7 +255,7 @@ class RegionAgent:
         self._openings = (*self._openings, message)
 
     def activate(self, gates: list[ActiveFlowgate]) -> None:
-        """Compute the region's factors on new flowgates. Those on its own lines have a part that only it knows."""
+        """Compute the region's factors on new flowgates. Factors on the region's own lines include a private term."""
         if not gates:
             return
         rows = np.array([gate.row[self._block] for gate in gates])
@@ -444,12 +449,12 @@ class RegionAgent:
         self._last_price = self._price
 
     def _prices(self, result: RoundResult) -> FloatArray:
-        """Return the LMP at each own site in micro-units per MWh: energy price + sum of shadow price * factor."""
+        """Return the LMP at each site in micro-units per MWh: energy price + sum of shadow price * factor."""
         energy = values_at_sites(self._region.network, from_fixed(result.energy_price, PRICE_BITS)[self._component])
         return np.asarray(energy + from_fixed(result.shadow_price, PRICE_BITS) @ self._factors)
 
     def _loaded_lines(self, angles: FloatArray, margin: float) -> list[int]:
-        """Return own lines that are not active and exceed a limit, or come within the share `margin` of it."""
+        """Return the lines that are not flowgates yet but exceed a limit or come within the share `margin` of it."""
         network = self._region.network
         drop = angles[network.from_bus] - angles[network.to_bus]
         flow = network.susceptance_w_per_rad * drop + network.shift_flow_w
@@ -457,7 +462,7 @@ class RegionAgent:
         return [int(line) for line in np.flatnonzero(loaded & ~self._in_force)]
 
     def _misplaced(self, state: IntervalState, price: FloatArray) -> BoolArray:
-        """Return True for unpublished steps that count as accepted above their LMP, or as not accepted below it."""
+        """Return True for unpublished steps assumed accepted though priced above the LMP, or rejected though below."""
         margin = state.steps.price_micro_per_mwh - price[state.steps.bus]
         taken = self._inframarginal(state)
         wrong = np.where(taken, margin > MISPLACED_TOLERANCE_MICRO, margin < -MISPLACED_TOLERANCE_MICRO)
@@ -466,9 +471,10 @@ class RegionAgent:
     def _widen(self, state: IntervalState, price: FloatArray, misplaced: BoolArray) -> None:
         """Add a window around the new prices, twice as wide as the last one.
 
-        The next submission publishes the steps in the window. Prices beyond cap and floor only show that offers are
-        missing. While offers are misplaced, the window is therefore around the cap or the floor instead. So the region
-        publishes offers first, and only later the demand that can be shed and the injections that can be curtailed.
+        The next submission publishes the steps in the window. A price beyond the cap or floor merely shows that more
+        offers must be published. While any offer is misplaced, such a price is therefore clipped to the cap or floor.
+        As a result, the region publishes offers first, and only later the demand that can be shed and the injections
+        that can be curtailed.
         """
         state.widenings += 1
         if (state.steps.kind[misplaced] == StepKind.OFFER).any():

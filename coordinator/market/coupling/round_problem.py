@@ -22,8 +22,8 @@ from topology.arrays import IntArray
 class RoundProblem:
     """The problem in floats (`program`) and in integers (`displaced`).
 
-    Columns are published steps, region by region, then links. `component` has the component of each published step. For
-    a step at a converter, it is the number of components.
+    Columns are published steps, region by region, then links. `component` has the component of each published step. A
+    step at a converter gets the component count as a placeholder.
     """
 
     program: FlowgateProgram
@@ -109,7 +109,7 @@ class PublishedMarket:
         return np.hstack([*steps, self._link_factors()])
 
     def _link_factors(self) -> IntArray:
-        """Return the flow on each flowgate per W over each link. A link delivers at one end what it draws at the other.
+        """Return the flow on each flowgate per W over each link. Links are lossless here.
 
         A link that carries nothing needs no factors.
         """

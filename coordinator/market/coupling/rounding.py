@@ -1,4 +1,4 @@
-"""Rounds a solver's quantities to whole watts that balance in every component. Controllable links can help."""
+"""Rounds a solver's quantities to whole watts that balance in every component. Links can absorb the remainder."""
 
 from __future__ import annotations
 
@@ -21,9 +21,9 @@ def rounded_with_links(
 ) -> tuple[IntArray, IntArray]:
     """Round steps and links to whole watts so that they inject `total_w` into each component.
 
-    They can miss it by `slack_w` if only steps at their bounds could change that. `links` has the flows from the
-    solver, then their lower and upper limits. If steps have no room for the watts that are left after rounding, a link
-    takes them. Raises SolverError if no link can.
+    The sum may miss `total_w` by up to `slack_w` if this avoids moving a step off its bound. `links` has the flows from
+    the solver, then their lower and upper limits. If steps have no room for the watts that are left after rounding, a
+    link takes them. Raises SolverError if no link can.
     """
     link_w, moved = links[0].copy(), set[int]()
     nothing = np.zeros_like(width_w)
@@ -50,7 +50,7 @@ def _move_link(
 ) -> None:
     """Change the flow of one link by the watts that the steps of a component cannot provide.
 
-    Links that have `moved` before are left out. The link whose other end has the most published supply comes first.
+    Links in `moved` are skipped. The link whose other end has the most published supply is tried first.
     """
     link_w, link_min_w, link_max_w = links
     other = {(end.link, -end.sign): end.component for end in public.link_ends}

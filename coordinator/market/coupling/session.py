@@ -7,7 +7,8 @@ Therefore there are at most (limited lines + steps + 1) rounds. Every round has 
 shed and fixed injections can be curtailed, and limits can be violated at a price.
 
 An outcome without objection is optimal for the whole grid. All lines are within their limits, the published steps are
-cleared optimally, and the prices confirm the treatment of the unpublished steps. The sum of the certificates proves it.
+cleared optimally, and the prices confirm the treatment of the unpublished steps. The sum of the certificates proves
+that the outcome is optimal.
 """
 
 from __future__ import annotations
@@ -61,7 +62,7 @@ class Outcome:
     """One coupled interval. Money is in micro-units per hour.
 
     * seconds               the critical path: regions work in parallel, then the hub
-    * gate_closure_seconds  the commitments before the first round
+    * gate_closure_seconds  time spent on commitments before the first round
     * disclosed_share       published steps relative to all steps from offers (equal offers are one step)
     * congested             shadow prices of branches and tie-lines by name, in 2**-20 micro-units per MWh
     """
@@ -102,8 +103,8 @@ class _Stopwatch:
 class CouplingSession:
     """The hub and all regions of a grid in one process. They keep their state between intervals.
 
-    `seed` replaces the regions' secrets, which real nodes keep apart. Pseudonyms and salts depend on it, results do
-    not.
+    `seed` replaces the regions' secrets, which real nodes never share. It affects pseudonyms and salts, but not
+    results.
     """
 
     def __init__(self, cut: RegionCut, rules: MarketRules, *, asset: str = "EUR", seed: int = 0) -> None:
@@ -256,7 +257,7 @@ def combined_table(cut: RegionCut, steps: Sequence[StepTable]) -> StepTable:
 
 
 def combined_clearing(cut: RegionCut, outcome: Outcome, steps: Sequence[StepTable]) -> tuple[StepTable, Clearing]:
-    """Combine the regions' clearings into one for the whole network, for reports and to verify it at once."""
+    """Combine the regions' clearings into one for the whole network, for reports and for verification in one pass."""
     network = cut.network
     angle, price = np.zeros((2, network.bus_count), dtype=np.int64)
     shadow, violation = np.zeros((2, network.branch_count), dtype=np.int64)

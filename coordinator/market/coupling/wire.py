@@ -13,7 +13,7 @@ from coordinator.market.errors import ProtocolError
 from topology.arrays import BoolArray, FloatArray, IntArray
 
 HUB = -1
-"""The sender's number in an error if the hub sent the message."""
+"""The sender number that stands for the hub in errors."""
 FINE_BITS = 10
 """Message fields that end in _fine are in 2**-10 of their unit."""
 _OUTAGES = b"gridaccord/v1/topology/outages\x00"
@@ -151,7 +151,7 @@ def from_bitmap(data: bytes, size: int) -> BoolArray:
 
 
 def topology_without(topology: bytes, names: Collection[str]) -> bytes:
-    """Return the id of a topology with these tie-lines out of service; without names, the id of the topology itself."""
+    """Return the id of a topology with these tie-lines out of service, or `topology` if `names` is empty."""
     if not names:
         return topology
     digest = hashlib.sha256(_OUTAGES + topology)

@@ -191,7 +191,7 @@ def test_an_adopting_hub_decides_like_the_announcing_one() -> None:
         ("converted_ratio", 1 << 20, "its boundary injection differs from its base and accepted steps"),
         ("converted_ratio", 1 << 40, "a conversion ratio is out of range"),
         ("converted_component", 100, "a converter injects into an unknown component"),
-        ("converted_step", 100, "the steps at converters are not those with conversion ratios"),
+        ("converted_step", 100, "steps at converters must have conversion ratios"),
     ],
 )
 def test_a_region_cannot_publish_another_conversion_than_it_uses(field: str, change: int, reason: str) -> None:
