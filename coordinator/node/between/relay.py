@@ -13,9 +13,11 @@ import time
 from dataclasses import dataclass, field
 
 from coordinator.escrow.ledger.finalized import hub_books, region_books
+from coordinator.escrow.ledger.handlers import ESCROW_HUB, ESCROW_REGION
 from coordinator.escrow.ledger.missing import Item, Kind, check_agreement, missing
 from coordinator.ledger.errors import InvalidTransaction
 from coordinator.ledger.machine.registry import CURRENT, committee, participant_of
+from coordinator.ledger.machine.state import LedgerState, Module
 from coordinator.node.between.escrow_reader import EscrowReader
 from coordinator.node.between.own_transactions import Transactions
 from coordinator.node.between.turns import Moment, Turns
@@ -54,7 +56,8 @@ class Relay:
         self._own_name = own_name
         self._log = log.bind(relay=region.host.genesis.name)
         self._turns: Turns[Item] = Turns(own_name, max(map(_patience_s, (hub.host, region.host))))
-        self._seen: tuple[bytes, bytes] | None = None
+        self._seen: tuple[LedgerState, LedgerState] | None = None
+        self._missing: tuple[Item, ...] = ()
         self._tasks: asyncio.TaskGroup
 
     async def run(self) -> None:
@@ -81,18 +84,14 @@ class Relay:
                 self._tasks.create_task(self._carry_and_forget(item, target))
 
     async def _find_missing(self) -> None:
-        """Update the missing items if one of the two chains has new final blocks."""
+        """Update the missing items, and the turns in which nodes submit them."""
         hub, region = self._hub.host.durable_state, self._region.host.durable_state
-        seen = (hub.header.digest, region.header.digest)
-        if seen == self._seen:
-            return
-        self._seen = seen
+        seen, self._seen = self._seen, (hub, region)
+        if seen is None or _has_changed(seen[0], hub, ESCROW_HUB) or _has_changed(seen[1], region, ESCROW_REGION):
+            self._missing = await asyncio.wrap_future(self._region.reader.submit(_compare, hub, region))
         here, seated = {*committee(region.view, CURRENT).names}, {*committee(hub.view, CURRENT).names}
-        reader = self._region.reader
-        await asyncio.wrap_future(reader.submit(check_agreement, hub_books(hub), region_books(region)))
-        found = await asyncio.wrap_future(reader.submit(missing, hub_books(hub), region_books(region)))
-        if participant_of(hub.view, self._own_name) is None:
-            found = tuple(item for item in found if not item.to_hub)
+        is_known = participant_of(hub.view, self._own_name) is not None
+        found = [item for item in self._missing if is_known or not item.to_hub]
         self._turns.update(found, sorted(here & seated), self._now(), sorted(here - seated))
 
     def _now(self) -> Moment:
@@ -143,6 +142,20 @@ _KINDS = {
     Kind.VERDICT: "escrow_receipt",
     Kind.APPLIED: "escrow_receipt",
 }
+
+
+def _has_changed(before: LedgerState, after: LedgerState, escrow: Module) -> bool:
+    """Return False if the blocks between two states neither changed a settlement nor ended an epoch."""
+    length = after.epoch_length
+    is_new_epoch = before.header.height // length != after.header.height // length
+    return is_new_epoch or not after.tree.shares(before.tree, escrow.prefix)
+
+
+def _compare(hub: LedgerState, region: LedgerState) -> tuple[Item, ...]:
+    """Return the items that either chain lacks. Raises RegionHalted if the chains contradict each other."""
+    books = hub_books(hub), region_books(region)
+    check_agreement(*books)
+    return missing(*books)
 
 
 def _patience_s(host: FinalChain) -> float:

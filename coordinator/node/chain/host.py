@@ -50,6 +50,7 @@ from coordinator.consensus.inputs import (
 )
 from coordinator.consensus.messages import Message, Payload, Proposal, decode, encode
 from coordinator.consensus.signing import Ed25519Scheme, Signer
+from coordinator.interval.chain.hub_books import NAME as HUB
 from coordinator.ledger.errors import InvalidTransaction
 from coordinator.ledger.formats.transaction import SignedTransaction, decode_transaction
 from coordinator.ledger.machine.genesis import Genesis, machine_of
@@ -72,6 +73,7 @@ from coordinator.node.setup.home import Pace
 from coordinator.node.setup.log import Log
 from coordinator.node.setup.metrics import ChainMetrics
 from coordinator.node.setup.modules import MODULES
+from coordinator.node.transactions.lingering import Lingering
 from coordinator.node.transactions.mempool import Mempool
 from coordinator.node.transactions.outcomes import Outcomes
 from coordinator.node.transactions.signatures import RememberedSignatures
@@ -135,6 +137,8 @@ class ChainHost:
         self._deliveries = Deliveries(self._commits, self.batches, self._spawn)
         self._now_ns = 0
         self._reported_waiting = False
+        self._lingering = Lingering(is_hub=any(module.name == HUB for module in self.machine.modules))
+        self._reminder: asyncio.TimerHandle | None = None
         self._tasks: set[asyncio.Task[None]] = set()
         self._seated: frozenset[bytes] = frozenset()
         self._clocks_ahead_s: dict[bytes, float] = {}
@@ -310,12 +314,14 @@ class ChainHost:
             self._handlers[type(effect)](effect)
 
     def _admit_gossip(self) -> None:
-        for encoded in self._intake.transactions(_TRANSACTIONS_PER_TURN):
+        received = list(self._intake.transactions(_TRANSACTIONS_PER_TURN))
+        for encoded in received:
             try:
                 self._admit(decode_transaction(encoded))
             except (InvalidTransaction, DecodeError):
                 self.metrics.refused_transactions.inc()
-        self._report_waiting()
+        if received:
+            self._report_waiting()
 
     def _admit(self, signed: SignedTransaction) -> bool:
         """Queue a transaction and return whether it is new. Raises InvalidTransaction, DecodeError."""
@@ -326,7 +332,13 @@ class ChainHost:
         return is_new
 
     def _report_waiting(self) -> None:
-        waiting = self.mempool.is_waiting(self.execution.delivered)
+        """Notify consensus when transactions begin or cease to need a block."""
+        state = self.execution.delivered
+        wait_s = self._lingering.wait_s(state.view, self.mempool.waiting(state), time.time())
+        if self._reminder is not None:
+            self._reminder.cancel()
+        self._reminder = asyncio.get_running_loop().call_later(wait_s, self._report_waiting) if wait_s else None
+        waiting = wait_s == 0
         if waiting != self._reported_waiting:
             self._reported_waiting = waiting
             self.add_input(WorkWaiting(waiting))

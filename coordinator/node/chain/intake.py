@@ -6,7 +6,7 @@ Each queue has a limit, and the core takes one message from each in turn.
 from __future__ import annotations
 
 import asyncio
-from collections import deque
+from collections import defaultdict, deque
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 
@@ -34,7 +34,7 @@ class Intake:
 
     def __init__(self, wake: asyncio.Event) -> None:
         self._wake = wake
-        self._inboxes: dict[bytes, _Inbox] = {}
+        self._inboxes: defaultdict[bytes, _Inbox] = defaultdict(_Inbox)
 
     async def put(self, peer: bytes, message: Message) -> None:
         """Queue a message, once there is room."""
@@ -47,7 +47,7 @@ class Intake:
         self._wake.set()
 
     async def _room(self, peer: bytes) -> _Inbox:
-        inbox = self._inboxes.setdefault(peer, _Inbox())
+        inbox = self._inboxes[peer]
         while inbox.is_full:
             inbox.room.clear()
             self._wake.set()

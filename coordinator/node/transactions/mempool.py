@@ -68,18 +68,16 @@ class Mempool:
         """The signer of the oldest transaction and the height at which it arrived, or None if the queue is empty."""
         return next(iter(self._digests.values()), None)
 
-    def is_waiting(self, state: LedgerState) -> bool:
-        """Return whether the next block could include a transaction that is not yet in any block.
+    def waiting(self, state: LedgerState) -> Iterator[SignedTransaction]:
+        """Yield the transactions that are not yet in any block, and that the next block could include.
 
         Transactions after a gap in their signer's sequence do not count.
         """
         held = sum(digest not in self._in_blocks for digest in self._held)
         if len(self._digests) <= len(self._in_blocks) + held:
-            return False
-        return any(self._has_work(state, signer) for signer in self._by_signer)
-
-    def _has_work(self, state: LedgerState, signer: str) -> bool:
-        return any(digest not in self._in_blocks for digest, _ in self._possible(state, signer))
+            return
+        for signer in self._by_signer:
+            yield from (signed for digest, signed in self._possible(state, signer) if digest not in self._in_blocks)
 
     def _possible(self, state: LedgerState, signer: str) -> Iterator[tuple[bytes, SignedTransaction]]:
         """Yield the signer's transactions that blocks after this state could include now, in sequence."""

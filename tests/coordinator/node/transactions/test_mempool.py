@@ -20,15 +20,15 @@ def test_transactions_after_a_sequence_gap_wait_until_it_is_filled() -> None:
     queue = queue_of(chain)
     first, second, third = (chain.pay("alice", "bob", 1, ahead=place) for place in range(3))
     queue.add(chain.state, third)
-    assert not queue.is_waiting(chain.state)
+    assert not any(queue.waiting(chain.state))
     queue.add(chain.state, first)
-    assert queue.is_waiting(chain.state)
+    assert any(queue.waiting(chain.state))
     queue.in_block([first.digest(chain.chain_id)], 1)
-    assert not queue.is_waiting(chain.state)
+    assert not any(queue.waiting(chain.state))
     queue.add(chain.state, second)
-    assert queue.is_waiting(chain.state)
+    assert any(queue.waiting(chain.state))
     queue.in_block([second.digest(chain.chain_id)], 2)
-    assert queue.is_waiting(chain.state), "the third follows the second"
+    assert any(queue.waiting(chain.state)), "the third follows the second"
 
 
 def test_a_held_transaction_delays_later_ones_of_its_signer() -> None:
@@ -38,9 +38,9 @@ def test_a_held_transaction_delays_later_ones_of_its_signer() -> None:
     for signed in (first, second):
         queue.add(chain.state, signed)
     queue.hold(first.digest(chain.chain_id))
-    assert not queue.is_waiting(chain.state)
+    assert not any(queue.waiting(chain.state))
     queue.release([first.digest(chain.chain_id)])
-    assert queue.is_waiting(chain.state)
+    assert any(queue.waiting(chain.state))
 
 
 def test_a_signer_cannot_fill_the_queue_behind_a_gap_in_its_sequence() -> None:
@@ -91,10 +91,10 @@ def test_a_participant_beyond_its_allowance_does_not_delay_others(monkeypatch: p
         queue.add(chain.state, signed)
     chain.make(*queue.candidates(chain.state, 200))
     queue.finalized(chain.state, [signed.digest(chain.chain_id) for signed in payments[:3]])
-    assert not queue.is_waiting(chain.state), "no block can include the others yet"
+    assert not any(queue.waiting(chain.state)), "no block can include the others yet"
     payment = chain.pay("bob", "alice", 1)
     queue.add(chain.state, payment)
-    assert queue.is_waiting(chain.state)
+    assert any(queue.waiting(chain.state))
     assert queue.candidates(chain.state, 200) == [payment]
     chain.make(payment)
     assert queue.candidates(chain.state, 200) == [payments[3]], "each block gives Alice a part of her allowance back"

@@ -1,0 +1,86 @@
+"""Decides when waiting transactions need a block, so that a market interval takes few blocks.
+
+Most transactions get a block at once. While a market is clearing, two groups wait briefly (linger) for a shared block:
+
+- Bills and proofs of settlements, because the next step of the interval does not depend on them.
+- Statements of regions on the hub, because a step ends only when the last region has made its statement.
+
+The rule affects only the time at which a leader proposes. Every block includes the lingering transactions as well, and
+validators need not agree on the rule.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterable
+
+from coordinator.consensus.errors import DecodeError
+from coordinator.interval.chain.hub_books import HubIntervals
+from coordinator.interval.statements.signed import STATEMENT, Statement
+from coordinator.interval.statements.topics import REGION_STEPS, SETTLEMENT_STEPS, Step
+from coordinator.ledger.formats.transaction import SignedTransaction, Transaction
+from coordinator.ledger.machine.registry import CURRENT, committee
+from coordinator.ledger.machine.view import View
+
+LINGER_S = 0.5
+"""The longest time for which a transaction waits for others."""
+CLEARING_S = 3.0
+"""The market counts as clearing for this time after a statement. At all other times, no transaction lingers."""
+_MARGIN_S = 3.0
+"""No statement lingers this close to the deadline of its step."""
+_LINGERING_MAX = 128
+_PROOFS = ("escrow_event", "escrow_receipt")
+_BILLING_STEPS = (Step.METERED, *SETTLEMENT_STEPS)
+
+
+class Lingering:
+    """The rule for one chain. `is_hub` is true for the hub of a market. Times are UTC seconds."""
+
+    def __init__(self, *, is_hub: bool) -> None:
+        self._is_hub = is_hub
+        self._statement_s = -math.inf
+        self._since_s = math.inf
+
+    def wait_s(self, view: View, waiting: Iterable[SignedTransaction], now_s: float) -> float | None:
+        """Return the seconds until the waiting transactions need a block, or None if there are none."""
+        steps: list[Step | None] = []
+        for signed in waiting:
+            self._since_s = min(self._since_s, now_s)
+            # A node without a seat submits its transactions one by one, so each wait would delay all later ones.
+            if len(steps) == _LINGERING_MAX or signed.transaction.signer not in committee(view, CURRENT).names:
+                return 0.0
+            steps.append(step := _step_of(signed.transaction))
+            if step is not None:
+                self._statement_s = now_s
+            if not self._can_linger(signed.transaction.kind, step):
+                return 0.0
+        if not steps:
+            self._since_s = math.inf
+            return None
+        regions = sum(step in REGION_STEPS for step in steps)
+        if now_s - self._statement_s > CLEARING_S or (regions and regions >= _expected(HubIntervals.of(view), now_s)):
+            return 0.0
+        return max(0.0, self._since_s + LINGER_S - now_s)
+
+    def _can_linger(self, kind: str, step: Step | None) -> bool:
+        return kind in _PROOFS or step in _BILLING_STEPS or (self._is_hub and step in REGION_STEPS)
+
+
+def _step_of(transaction: Transaction) -> Step | None:
+    """Return the step of a statement, or None for any other transaction."""
+    try:
+        return Statement.decode(transaction.content).topic.step if transaction.kind == STATEMENT else None
+    except DecodeError:
+        return None
+
+
+def _expected(hub: HubIntervals, now_s: float) -> int:
+    """Return how many statements of regions are worth waiting for in the hub's current step."""
+    running = hub.running
+    if hub.absent and (running is None or running.waiting_for is Step.COMMIT):
+        return 0
+    if running is None:
+        return len(hub.parameters.regions) - len(hub.ready())
+    if now_s + _MARGIN_S > running.since.time_ms / 1000 + hub.parameters.step_s:
+        return 0
+    return len(hub.taking_part(running)) - len(hub.received_from())

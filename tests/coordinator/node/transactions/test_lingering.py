@@ -1,0 +1,98 @@
+"""Transactions wait for a shared block only briefly, and only if that delays no step of an interval."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+
+import pytest
+
+from coordinator.interval.chain.hub_books import HubIntervals
+from coordinator.interval.statements.signed import STATEMENT, Statement
+from coordinator.interval.statements.topics import HUB_STEPS, REGION_STEPS, Step
+from coordinator.ledger.formats.block import decode_payload
+from coordinator.ledger.formats.transaction import SignedTransaction
+from coordinator.ledger.machine.state import LedgerState
+from coordinator.node.transactions.lingering import CLEARING_S, LINGER_S, Lingering
+from tests.coordinator.interval.interval_support import HUB_NUMBERS, IntervalNet
+from tests.coordinator.interval.test_intervals import net_of, offer_all
+
+
+@dataclass(frozen=True)
+class HubStep:
+    """The statements of one step, and the hub's state before them."""
+
+    before: LedgerState
+    statements: Sequence[SignedTransaction]
+
+    def wait_s(self, rule: Lingering, waiting: Sequence[SignedTransaction], after_s: float = 0.0) -> float | None:
+        return rule.wait_s(self.before.view, waiting, self.before.header.time_ms // 1000 + after_s)
+
+    def other(self, kind: str, signer: str = "v0") -> SignedTransaction:
+        """Return a transaction of this kind without content. The rule does not check signatures."""
+        first = self.statements[0]
+        return replace(first, transaction=replace(first.transaction, kind=kind, signer=signer, content=b""))
+
+
+def last_steps(net: IntervalNet) -> dict[Step, HubStep]:
+    found = {}
+    for before, final in zip(net.hub.blocks, net.hub.blocks[1:], strict=False):
+        statements = [one for one in decode_payload(final.block.payload) if one.transaction.kind == STATEMENT]
+        if statements:
+            step = Statement.decode(statements[0].transaction.content).topic.step
+            found[step] = HubStep(before.applied.state, statements)
+    return found
+
+
+@pytest.fixture(scope="module")
+def steps() -> dict[Step, HubStep]:
+    net, (hour,) = net_of(1)
+    offer_all(net, hour)
+    net.run(hour[0])
+    return last_steps(net)
+
+
+@pytest.mark.parametrize("step", REGION_STEPS)
+def test_the_last_region_gets_a_block_for_all(steps: dict[Step, HubStep], step: Step) -> None:
+    at, rule = steps[step], Lingering(is_hub=True)
+    assert [at.wait_s(rule, at.statements[:count]) for count in range(4)] == [None, LINGER_S, LINGER_S, 0]
+
+
+def test_later_transactions_do_not_extend_the_wait(steps: dict[Step, HubStep]) -> None:
+    at, rule = steps[Step.VOTE], Lingering(is_hub=True)
+    assert at.wait_s(rule, at.statements[:1]) == LINGER_S
+    assert at.wait_s(rule, at.statements[:2], LINGER_S / 2) == LINGER_S / 2
+    assert at.wait_s(rule, at.statements[:2], LINGER_S) == 0
+
+
+def test_no_statement_waits_close_to_its_deadline(steps: dict[Step, HubStep]) -> None:
+    at = steps[Step.VOTE]
+    assert at.wait_s(Lingering(is_hub=True), at.statements[:1], HUB_NUMBERS["step_s"] - 1) == 0
+
+
+def test_no_statement_waits_if_the_next_step_depends_on_it_alone(steps: dict[Step, HubStep]) -> None:
+    for step in (*HUB_STEPS, Step.SCHEDULE):
+        assert steps[step].wait_s(Lingering(is_hub=step in HUB_STEPS), steps[step].statements[:1]) == 0
+
+
+@pytest.mark.parametrize(("kind", "signer"), [("transfer", "v0"), (STATEMENT, "v0"), ("escrow_receipt", "alice")])
+def test_any_other_transaction_ends_the_wait(steps: dict[Step, HubStep], kind: str, signer: str) -> None:
+    at = steps[Step.VOTE]
+    assert at.wait_s(Lingering(is_hub=True), [at.statements[0], at.other(kind, signer)]) == 0
+
+
+def test_proofs_of_payments_wait_only_while_the_market_clears(steps: dict[Step, HubStep]) -> None:
+    at, rule = steps[Step.DECISION], Lingering(is_hub=True)
+    proof = [at.other("escrow_receipt")]
+    assert [at.wait_s(rule, waiting) for waiting in (proof, at.statements, [], proof)] == [0, 0, None, LINGER_S]
+    assert [at.wait_s(rule, waiting, CLEARING_S + 1) for waiting in ([], proof)] == [None, 0]
+
+
+def test_no_statement_waits_for_a_region_that_was_silent_before() -> None:
+    net, day = net_of(2)
+    net.silent.add(2)
+    for hour in day:
+        offer_all(net, hour)
+        net.run(hour[0])
+    assert HubIntervals.of(net.hub.state.view).absent == (2,)
+    assert {at.wait_s(Lingering(is_hub=True), at.statements) for at in last_steps(net).values()} == {0}
