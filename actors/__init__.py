@@ -11,7 +11,7 @@ results/      tables and checks from the ledgers of a run
 report/       the report of a run, as a web page
 sweep/        runs a scenario with many combinations of parameters
 gateway/      `gridaccord gateway`: connects meters and devices to a node
-openadr/      `gridaccord openadr`: prices for devices, and their reports
+openadr/      `gridaccord openadr`: serves prices to devices, and receives their usage reports
 audit         `gridaccord audit`
 contents      encodes the JSON that users give to `submit` and `signal`
 serve         `gridaccord init`, `serve`, `status`, `submit`
@@ -20,7 +20,7 @@ certificates  `gridaccord renew`, `request`, `certify`, `install`, `revoke`
 pay           `gridaccord pay`
 bills         `gridaccord bills`
 contract      `gridaccord contract`
-provable      the kinds of proofs, and the sentence that each kind proves
+provable      the kinds of proofs, and how each is put into words
 prove         `gridaccord prove`, `verify`
 trace         `gridaccord trace`
 origin        `gridaccord origin`

@@ -60,8 +60,9 @@ def certify(
 ) -> None:
     """Sign requests for certificates with the authority's key.
 
-    The file from `gridaccord request` also contains the node's current certificates, which must still be valid. Before
-    you certify a new member, make sure that member.yaml really comes from that organization.
+    An existing member proves its identity with its current certificates, which must still be valid. `gridaccord
+    request` includes them in the file. A new member has none, so make sure that member.yaml really comes from that
+    organization.
     """
     now = datetime.datetime.now(datetime.UTC)
     if requests.suffix == ".yaml":

@@ -1,4 +1,4 @@
-"""Encodes the contents of transactions, and of changes that an organization signals. Users write them as JSON."""
+"""Converts the JSON that users pass to `gridaccord submit` and `gridaccord signal` into transaction contents."""
 
 from __future__ import annotations
 

@@ -44,7 +44,7 @@ if TYPE_CHECKING:
 
 
 def contract() -> None:
-    """Agree on payments that follow from the bills of the market, such as tariffs and power purchase agreements."""
+    """Agree on contracts, such as tariffs and power purchase agreements. Their payments are computed from bills."""
 
 
 commands = typer.Typer(callback=contract, no_args_is_help=True, add_completion=False)
@@ -144,7 +144,8 @@ def _tried(one: ContractTerms, views: list[View]) -> tuple[Terms, list[tuple[Int
 def _prices(books: RegionIntervals, terms: Terms, interval: Interval) -> tuple[Prices, dict[str, int]]:
     """Return the prices of a past interval.
 
-    If the terms are a transmission right, it shares the congestion rent with the rights that existed at the time.
+    All transmission rights are paid from the interval's congestion rent. If `terms` describe such a right, its claim is
+    added to the claims of the existing rights (`wanted`).
     """
     prices = RegionContracts.of(books.context.view).prices(interval)
     if prices is None:

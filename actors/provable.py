@@ -38,10 +38,11 @@ _PERIODS = {3600: "hour", 1800: "half hour", 900: "quarter of an hour", 86_400: 
 
 @dataclass(frozen=True, slots=True)
 class Kind:
-    """A kind of proof. `arguments` name its subject, and `say` returns its sentence.
+    """A kind of proof, such as the proof of a bill.
 
-    `find` returns the receipt that the proof needs; if `find` is None, the proof is about the latest state. Only chains
-    with the ledger module `module` support this kind of proof.
+    `arguments` lists what the user must specify, such as RESOURCE and TIME. `say` puts the proven fact into a sentence.
+    For a fact about a past transaction, `find` looks up the receipt. For a fact about the latest state, `find` is None.
+    If `module` is set, the chain must have this ledger module.
     """
 
     arguments: tuple[str, ...]

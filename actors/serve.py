@@ -44,7 +44,7 @@ SubmitKey = Annotated[
     typer.Option(
         "--key",
         metavar="NAME",
-        help="A name of your choice. If you repeat a command with this name, it takes effect only once.",
+        help="A name of your choice that makes retries safe. Commands with the same --key take effect only once.",
     ),
 ]
 
@@ -167,8 +167,8 @@ def submit(
 ) -> None:
     """Sign a transaction, such as a payment on one chain, submit it, and wait until it is final.
 
-    The command signs with the organization's key, or with its validator's key if only validators may submit this kind
-    of transaction.
+    The command normally signs with the organization's key. For transactions that only validators may submit, it uses
+    the validator's key.
     """
     from actors.contents import SEALED_KINDS, encode_content
 
@@ -217,10 +217,12 @@ async def submit_once(
 ) -> pb.SubmitReply:
     """Sign a transaction, print its digest, submit it, and return the reply once it is final.
 
-    `key` is the name that the user gives with `--key`, or empty. With a name, the signed transaction is kept in the
-    node's folder. The next call with this name submits the same transaction again, and the chain carries it out only
-    once. If that transaction was refused or has expired, the call signs a new one. Calls with the same name must have
-    the same `purpose`, or the same content if `purpose` is empty.
+    `key` is the idempotency key from the option `--key`, or empty. If it is given, the signed transaction is saved in
+    the node's folder. A later call with the same `key` reuses the saved transaction, which the chain carries out only
+    once. If that transaction was refused or has expired, the call signs a new one.
+
+    Reusing a `key` with different content is an error. If the content changes with each attempt, pass a constant
+    `purpose`, which is compared instead.
     """
     from actors.runner.safe_files import replace_file
     from coordinator.ledger.formats.transaction import Transaction, sign_transaction
@@ -276,7 +278,11 @@ async def carry_out(client: Client, home: Home, chain: str, kind: str, content: 
 async def _kept(
     client: Client, chain_id: bytes, known: pb.ParticipantReply, path: Path, wanted: bytes
 ) -> tuple[SignedTransaction | None, pb.SubmitReply | None]:
-    """Return an earlier call's transaction if it can still be carried out, or its outcome if it already succeeded."""
+    """Look up the transaction that an earlier call has saved.
+
+    Return (None, outcome) if it has succeeded, and (transaction, None) if it can still succeed. Otherwise return (None,
+    None).
+    """
     from coordinator.ledger.formats.transaction import decode_transaction
 
     data = path.read_bytes()
@@ -292,7 +298,7 @@ async def _kept(
 
 
 def _sealed(kind: str, offers: bytes, home: Home, genesis: Genesis) -> bytes:
-    """Return the content of the transaction that publishes a hash of these offers, or later the offers themselves."""
+    """Return a transaction's content: the offers' hash for `sealed_offers`, or the salted offers for `open_offers`."""
     from coordinator.interval.statements.schedules import Offers
     from coordinator.interval.statements.sealed import SealedOffers, with_salt
     from coordinator.ledger.storage.keys import load_key

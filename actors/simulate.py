@@ -29,8 +29,8 @@ Json = dict[str, object]
 class Settings:
     """The settings of a simulation. With one region, there is a single chain and no hub.
 
-    If `validators` is None, the seed determines the number of validators of a single chain. With several regions, each
-    chain has 4.
+    `validators` is the number of validators per chain. With several regions, the default is 4. With one region, the
+    default depends on the seed.
     """
 
     regions: int

@@ -111,7 +111,7 @@ class _Ledger:
         return [self.validators[statement.epoch][place] for place, _ in statement.signatures]
 
     def latest(self, height: int, find: Callable[[Block, Sequence[Receipt]], Iterator[_T]]) -> tuple[int, _T] | None:
-        """Return the last item that `find` yields for a block of this height or an earlier one, and its height."""
+        """Search the blocks backwards from `height`. Return the height and the value of the latest match of `find`."""
         for at in range(height, 0, -1):
             block = self.store.block(at)
             assert block is not None, "a ledger has all blocks up to its last one"
@@ -122,7 +122,7 @@ class _Ledger:
     def statement(
         self, height: int, interval: Interval, step: Step, is_meant: Callable[[bytes], bool] = lambda _: True
     ) -> tuple[int, Statement] | None:
-        """Return the last statement about a step of an interval up to this height. `is_meant` selects its message."""
+        """Return the latest statement for this interval and step, up to `height`. `is_meant` filters by message."""
 
         def find(block: Block, receipts: Sequence[Receipt]) -> Iterator[Statement]:
             found = (statement for statement, _ in statements_in(block, receipts))
@@ -195,7 +195,7 @@ def _certificate(region: _Ledger, height: int) -> Link:
 
 
 def _clearing(hub: _Ledger, interval: Interval, region: str) -> Link:
-    """Return the agreement of the regions, which the hub kept until the interval ended."""
+    """Return the link for the regions' final agreement about an interval."""
     receipts = hub.store.receipts_with(END_EVENT.encode())
     found = [
         receipt.height

@@ -1,7 +1,7 @@
 """The actors of a run: validators, regional gateways and device fleets, on Ray or in one process.
 
-Nodes send votes and all messages between regions over gRPC. Ray only carries offers, orders and readings between a
-fleet and its gateway. Validators do not rely on messages over Ray.
+Nodes use gRPC for votes and for all messages between regions, so consensus does not depend on Ray. Ray only carries
+offers, dispatch orders and readings between a fleet and its gateway.
 
 sources         the code that workers run, and its hash
 connection      the connection to a Ray cluster
@@ -9,7 +9,7 @@ restarts        calls to actors that may be killed
 equivocator     validators that break the rules on purpose
 node_thread     a node in a thread with its own event loop
 node_calls      a gateway's calls to nodes, with failover if a node does not answer
-reading_intake  the readings that a gateway passes on
+reading_intake  filters out the readings of broken meters
 fleet_handle    the interface of a fleet in this process or another one
 region_gateway  takes one region through an interval: offers, schedule, dispatch, readings
 remote_fleet    a fleet in another process

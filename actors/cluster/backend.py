@@ -16,7 +16,8 @@ from coordinator.node.setup.home import Home
 class Part:
     """The gateway and the fleets of one region.
 
-    `home` is the folder of the organization that runs the gateway. Each fleet has a plan and a snapshot.
+    `home` is the folder of the organization that runs the gateway. `fleets` has the plan of each fleet. `snapshots` has
+    the saved state from which each fleet continues, or empty bytes in a new run.
     """
 
     region: str

@@ -33,9 +33,11 @@ _ANSWER_S = 10.0
 def connect(address: str | None, own_cpus: int | None = None) -> None:
     """Connect to the cluster at `address`. The default is RAY_ADDRESS or, if that is unset, a new local cluster.
 
-    On a running cluster, workers get a copy of this source code, because other machines may have another version. On a
-    new cluster, workers import the installed package, which is seconds faster. A new cluster has `own_cpus` logical
-    CPUs, by default one for each core, and ends with `ray.shutdown`. Raises ConnectionError if no cluster answers.
+    If the cluster is already running, its workers get a copy of this source code, because their machines may have a
+    different version installed. Raises ConnectionError if the cluster does not answer.
+
+    In a new local cluster, workers import the installed package instead, which saves several seconds. This cluster has
+    `own_cpus` logical CPUs, by default one for each core. `ray.shutdown` stops it.
     """
     os.environ.update({name: os.environ.get(name, value) for name, value in _ENVIRONMENT.items()})
     chosen = address or os.environ.get("RAY_ADDRESS") or OWN_CLUSTER
@@ -70,7 +72,7 @@ def _check_answers(address: str) -> None:
 
 
 def take_back_signals() -> None:
-    """Restore Python's signal handlers. Ray's handlers end the process and print a stack trace."""
+    """Restore Python's signal handlers. Ray installs its own, which end the process with a stack trace."""
     if threading.current_thread() is threading.main_thread():
         for number in (signal.SIGINT, signal.SIGTERM):
             signal.signal(number, signal.getsignal(number))

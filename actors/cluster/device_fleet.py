@@ -1,7 +1,8 @@
 """A fleet of devices as a Ray actor.
 
-Ray restarts a killed actor without its state. Each call therefore names the last snapshot that the caller has. If the
-actor's state is not based on that snapshot, the actor raises `Forgot`, and the caller restores the fleet with `begin`.
+Ray restarts a killed actor without its state. The caller therefore keeps the fleet's latest snapshot, and sends the
+snapshot's hash (`mark`) with each call. If the actor has no state or a different mark, it raises `Forgot`. The caller
+then restores the fleet with `begin`.
 """
 
 from __future__ import annotations

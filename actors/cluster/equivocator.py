@@ -59,7 +59,7 @@ class EquivocatingCore:
 
 
 class FalseBilling:
-    """Bills only a share of the withdrawn energy, except in estimates. It replaces `RegionSeat.billing`."""
+    """Replaces `RegionSeat.billing`, and bills only a fraction (`factor`) of the metered withdrawal."""
 
     def __init__(self, billing: Billing, factor: float) -> None:
         self._billing, self._factor = billing, factor
@@ -73,6 +73,6 @@ class FalseBilling:
         return None if due is None else replace(due, rows=tuple(map(self._falsified, due.rows)))
 
     def _falsified(self, row: Metered) -> Metered:
-        # An estimate stays as it is. Otherwise the validators would correct it again and again.
+        # An estimate stays as it is. If it were falsified, the validators would keep correcting the bill.
         is_false = row.energy_wh < 0 and not row.substituted
         return replace(row, energy_wh=round(row.energy_wh * self._factor)) if is_false else row

@@ -93,7 +93,7 @@ class NodeCalls:
             await asyncio.sleep(_PAUSE_S)
 
     def with_salt(self, offers: Offers) -> OpenedOffers:
-        """Add a secret salt to offers, so that nobody can guess them from the hash that is published first."""
+        """Add a secret salt to offers. Without it, others could guess the offers from their published hash."""
         return with_salt(offers, self._signer, self.genesis.chain_id)
 
     async def send(self, kind: str, content: bytes) -> pb.SubmitReply:
@@ -110,7 +110,8 @@ class NodeCalls:
             known: pb.ParticipantReply = await client.call(
                 "GetParticipant", pb.ParticipantRequest(chain_id=chain_id, participant=self.organization)
             )
-            # Ask for the outcome after the sequence number: the transaction may become final between the two calls.
+            # Ask for the outcome only after reading the sequence number. In the opposite order, a transaction that
+            # became final between the two calls would be signed and carried out again.
             if signed is not None and (done := await client.outcome(chain_id, signed.digest(chain_id))):
                 return done
             if signed is None or signed.transaction.sequence < known.next_sequence:

@@ -30,7 +30,7 @@ _STARTS = 1_000
 _PLACE_S = 60.0
 _TINY_AMOUNT = 0.001
 _VALIDATOR_CPUS, _GATEWAY_CPUS, _FLEET_CPUS = 0.3, 0.1, 0.1
-"""CPUs that each process reserves. The values are just above the average use in `make run`, which fits on two cores."""
+"""CPUs that each process reserves. The values are just above the average use in `make run`."""
 Bundle = dict[str, float]
 """The resources that one actor reserves, by their names in Ray."""
 
@@ -178,5 +178,5 @@ def _in(group: PlacementGroup, number: int, cpus: float) -> dict[str, Any]:
 
 
 def _at(host: str) -> Bundle:
-    """Return a Ray resource that only the Ray node with this address has."""
+    """Return the Ray resource that pins an actor to the machine with this address."""
     return {f"node:{host}": _TINY_AMOUNT}

@@ -69,8 +69,8 @@ class ReadingIntake:
     def sift(self, columns: Sequence[SignedColumn]) -> tuple[tuple[SignedColumn, ...], list[RefusedReading]]:
         """Return the columns to send, and the devices that are left out.
 
-        Readings are not left out for being too late or too early. Only the chain can judge whether they are on time,
-        because the intervals of a case may be years away from this machine's time.
+        This method does not check whether readings are on time; the chain does that. This machine's clock would be no
+        guide, because a run may simulate a day that is years in the past.
         """
         passed, refused = [], []
         for signed in columns:
@@ -93,8 +93,8 @@ class ReadingIntake:
     def blamed(self, columns: Sequence[SignedColumn], refusal: str) -> list[RefusedReading]:
         """Return the devices to leave out after a node's refusal, or an empty list if the refusal names no device.
 
-        A node names only one device. If the signature of that device is wrong, this method also checks all other
-        signatures. Otherwise the node would refuse the batch again for each wrong signature.
+        A refusal names only one device, even if several are faulty. If that device's signature is wrong, this method
+        checks all other signatures too. This avoids sending the batch again for each wrong signature.
         """
         about = [signed for signed in columns if _names(refusal, signed.column.device)]
         named = max(about, key=lambda signed: len(signed.column.device), default=None)

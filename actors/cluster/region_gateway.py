@@ -44,9 +44,13 @@ from topology.region_files import read_region
 from topology.units import W_PER_MW
 
 COLUMNS_PER_BATCH = 2**12
-"""Batches are limited because every validator checks them. On two cores, a call with 33,000 columns took too long."""
+"""The largest batch that the gateway sends.
+
+Every validator must check the batch while the gateway's call waits. On two cores, a call with 33,000 columns took too
+long.
+"""
 _DONE_BEFORE = ("gate_closed", "not_sealed")
-"""Harmless rejections. They mean that the gateway closed the gate or opened the offers before it was interrupted."""
+"""Harmless rejections. They occur when a restarted gateway repeats a step that it had already completed."""
 
 
 class IntervalRefused(ServiceError):
@@ -67,10 +71,11 @@ class Phases:
 class RegionInterval:
     """The result of an interval in a region. `rounds` and `attempts` are 0 if the region cleared its own market.
 
-    `lmp` is the demand-weighted average in money per MWh, or None for a region without resources. `exported_mw` is the
-    scheduled net export. Both refer to electricity only. `height` is the height of the block with the schedule, and
-    `readings` the number of delivered readings. `not_obeyed` has the instructions that devices refused, and `refused`
-    the devices whose readings were left out.
+    `lmp` is the demand-weighted average price in money per MWh, or None for a region without resources. `exported_mw`
+    is the scheduled net export. Both refer to electricity only.
+
+    `height` is the height of the block with the schedule. `readings` counts the delivered readings. `not_obeyed` lists
+    the instructions that devices refused. `refused` lists the devices whose readings were left out.
     """
 
     region: str
@@ -121,7 +126,7 @@ class TieFlows:
         self._signs = [
             (tie["name"], (tie["to"] == region) - (tie["from"] == region)) for tie in sections[hub][HUB]["ties"]
         ]
-        """All tie-lines in the order of genesis, with 1 if power flows into the region, and -1 if it flows out."""
+        """Each tie-line in genesis order, with a sign: 1 if it ends in this region, -1 if it starts here, else 0."""
 
     async def close(self) -> None:
         """Close the connection to the node."""
@@ -178,7 +183,7 @@ class RegionGateway:
             await self._submit(OUTAGE, outage.encode())
 
     def _ties(self) -> list[str]:
-        """Return the tie-lines whose ends in this region belong to this organization, according to genesis."""
+        """Return the tie-lines that the region's genesis assigns to this organization."""
         sections: Any = self._calls.genesis.content["modules"]
         ties = sections[NAME].get("ties", [])
         return [tie["name"] for tie in ties if tie["owner"] == self._calls.organization]
@@ -274,7 +279,7 @@ class RegionGateway:
         return tuple(refusal for of_fleet in refused for refusal in of_fleet)
 
     async def billed(self, interval: Interval, from_height: int) -> None:
-        """Wait until the validators have made an interval's bills, and its contract payments are made."""
+        """Wait until the region has billed an interval and has made the contract payments for it."""
         height = await self._first(Step.METERED, interval, from_height)
         sections: Any = self._calls.genesis.content["modules"]
         blocks = self._calls.blocks(height)

@@ -1,4 +1,4 @@
-"""An organization's node, with all of its validators, as a Ray actor. After a restart, it continues from its journal.
+"""A Ray actor that runs an organization's node. After a restart, the node continues from its files.
 
 Each kind of actor has its own module, so that its process imports only the code that it needs.
 """

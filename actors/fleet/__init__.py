@@ -10,7 +10,7 @@ storage     the offer of a store, such as a battery or a heat pump, based on the
 strategies  user-defined classes that decide what units offer
 bidders     the offers of one resource, derived from its plan, its stored energy or a strategy
 resources   the offers and the state of all resources
-households  profiles by which households share the demand of their bus
+households  divides the demand at a bus among its households
 devices     names and keys of devices, and the resource that each one measures
 orders      dispatch instructions, and the rules that decide whether a device obeys them
 readings    the registers of working and faulty meters, and the signed columns of readings

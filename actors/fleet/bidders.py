@@ -1,6 +1,6 @@
 """The offers of one resource, interval after interval. Each way of making offers has its own class.
 
-Bidder     a unit that offers its cost, or a load: the plan has all its offers
+Bidder     a load, or a unit that offers at cost; its offers are fixed in advance in the fleet's plan
 Store      a store, whose offer follows from the value of its stored energy
 Strategic  a unit whose offers come from a user-defined class (`strategies`)
 
@@ -54,7 +54,7 @@ class Bidder:
 
 
 class Store(Bidder):
-    """A store, which buys and sells energy at the value that the energy will have later."""
+    """A store. It buys when the price is below the future value of its energy, and sells when the price is above."""
 
     def __init__(self, plan: FleetPlan, store: PlannedStore) -> None:
         super().__init__(())
@@ -75,7 +75,7 @@ class Store(Bidder):
         return storage.offer(self._store, number, self._values[number], self._stored, self._duration_s)
 
     def idle_w(self, number: int) -> int:
-        """Return the power that the store needs. Without an instruction, it charges no more than that."""
+        """Return the store's power without an instruction. It charges just enough to meet its owner's needs."""
         left = storage.left_after_use(self._store, number, self._stored)
         needed_w = storage.needed_w(self._store, number, self._values[number], left, self._duration_s)
         return self._store.direction * max(0, needed_w - self._store.limits_in(number).solar_w)
@@ -194,7 +194,10 @@ def _problem(steps: Steps, unit: Unit) -> str:
 
 
 def _in_whole_numbers(steps: Steps) -> tuple[Step, ...]:
-    """Return the steps sorted by price. Their end points are rounded, not their widths, to preserve the total power."""
+    """Return the steps in whole watts and micro-units, sorted by price.
+
+    The running total of the power is rounded instead of each step, so that rounding errors do not add up.
+    """
     ordered = sorted(steps, key=lambda step: step[1])
     ends = [0, *(watts(end_mw) for end_mw in accumulate(abs(power_mw) for power_mw, _ in ordered))]
     pairs = zip(pairwise(ends), ordered, strict=True)

@@ -1,10 +1,11 @@
 """The devices of a fleet: their names and keys, and the part of a resource's power that each device measures.
 
-One meter measures the injection of a resource. The resource's withdrawal is measured by another meter, or by many
-households. Each household has a share of the power, and this share changes in every interval (`households`). The share
-is rounded so that the household's energy is a whole number of watt-hours. The first household also gets the remainder,
-so that the shares add up to the energy of the resource. A feeder meter measures the same total separately, for the
-operator of the grid.
+One meter measures the injection of a resource. A second meter measures its withdrawal. A load can instead consist of
+many households, each with its own meter.
+
+Each household has a share of the load, which changes in every interval (see `households`). Its energy is rounded to
+whole watt-hours. The first household gets the rounding remainder, so that the households add up to the load exactly.
+The grid's operator measures the whole load again with a feeder meter.
 """
 
 from __future__ import annotations
@@ -29,12 +30,12 @@ _CLOCK_RANGE_MS = 1000
 
 @dataclass(frozen=True)
 class Devices:
-    """Arrays with an entry for each device, and arrays with an entry for each group of devices.
+    """The meters of a fleet as arrays. Some arrays have an entry for each meter, others for each group of meters.
 
     A group consists of all meters that measure the same resource in the same direction. For each group,
     `meters_of_group` has the names of the meters, and `group_resource` has the index of the resource. `group_sign` is 1
     for injection or -1 for withdrawal. `first` is the index of the group's first device, and `households` has the
-    profiles that divide the power.
+    profiles that divide the group's power among its meters.
     """
 
     names: tuple[str, ...]
@@ -106,7 +107,7 @@ def signer_of(plan: FleetPlan, device: str) -> Ed25519Signer:
 def _groups(plan: FleetPlan) -> Iterator[tuple[int, int, list[str]]]:
     """For each group, yield the resource's index, the sign and the meters' names.
 
-    Tie-lines come after the resources.
+    Metered tie-lines have groups too. Their indices follow those of the resources.
     """
     for place, entry in enumerate(plan.entries):
         if entry.injected:

@@ -1,8 +1,8 @@
 """A fleet: all devices of a region, or a part of them if the region has several fleets.
 
-In each interval, the gateway of the region calls `offers`, then `instruct` for each order, then `operate`. Without an
-instruction, a unit injects the fixed power in its offer, a load withdraws its demand, and a store withdraws only the
-energy that it needs.
+In each interval, the gateway of the region calls `offers`, then `instruct` for each dispatch order, then `operate`.
+Without an instruction, a unit injects the fixed power in its offer, a load withdraws its demand, and a store withdraws
+only the energy that it needs.
 """
 
 from __future__ import annotations
@@ -83,8 +83,8 @@ class Fleet:
     def instruct(self, order: DispatchOrder) -> list[Refusal]:
         """Give an order to the devices and return the refusals.
 
-        Devices obey in the next interval. If a device refuses an instruction, an instruction that it has already
-        accepted for this interval stays valid.
+        The instructions take effect in the next call of `operate`. A refused instruction does not cancel an earlier,
+        accepted one.
         """
         try:
             dispatch = verified_dispatch(order, self._genesis, self._scheme)
@@ -121,8 +121,8 @@ class Fleet:
 
         `ties_w` has the power that flows into this region over each metered tie-line.
 
-        A device signs its readings as a column. Its first column also has the value of its register at the start of the
-        plan. Raises FleetError if `interval` is not the next one.
+        A device's first delivery includes an extra reading: the initial value of its register. Raises FleetError if
+        `interval` is not the next one.
         """
         self._resources.check_is_next(interval)
         is_instructed = self._obeyed_s == interval.start_s

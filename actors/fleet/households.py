@@ -1,8 +1,9 @@
 """Profiles of households: how they share the demand of their bus in each interval.
 
-The weight of a household is its size, times the demand of a typical household at this hour, times a random factor for
-the interval. Some households begin their day earlier than others. Without such differences, nobody could use the total
-at a bus to identify a faulty meter. All numbers are integers, so that the weights are the same on every machine.
+The demand is divided in proportion to weights. The weight of a household is its size, times the demand of a typical
+household at this hour, times a random factor for the interval. Some households begin their day earlier than others.
+These differences make it possible to find a faulty meter: the energy missing at the bus rises and falls with the demand
+of that one household. All numbers are integers, so that the weights are the same on every machine.
 """
 
 from __future__ import annotations
@@ -30,9 +31,9 @@ Draw = Callable[[str, str, int], bytes]
 
 @dataclass(frozen=True)
 class Households:
-    """The households that share a demand. `meters` has their names; the random numbers depend on the first name.
+    """The households that share a demand. `meters` has the names of their meters.
 
-    `draw` works like `FleetPlan.draw`.
+    `draw` returns random bytes, like `FleetPlan.draw`. The name of the first meter seeds them for the whole group.
     """
 
     draw: Draw

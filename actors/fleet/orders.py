@@ -1,9 +1,11 @@
 """Dispatch instructions, and the rules that decide whether a device obeys them.
 
 A region's chain emits one `dispatch` event for each interval, with the Merkle root of the instructions to all
-resources. An order has the proof that this event is final, and each instruction with its path to the root. A fleet
-verifies the proof once, and then verifies each resource's path. A device obeys only the first instruction for its next
-interval, and only if the power is within its offer.
+resources. The gateway sends each fleet a dispatch order. It contains a proof that the event is final, and the fleet's
+instructions with their Merkle paths. The fleet verifies the proof once, and then each path.
+
+A device accepts only one instruction per interval. The instruction must be for the next interval, and its power must be
+within the device's offer.
 """
 
 from __future__ import annotations
@@ -48,7 +50,7 @@ class Reason(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Refusal:
-    """A refused instruction. An instruction that the resource has already accepted for the interval stays valid."""
+    """A refused instruction. It does not cancel an earlier instruction that the resource accepted."""
 
     resource: str
     reason: Reason
@@ -59,7 +61,7 @@ class Refusal:
 class Instruction:
     """An instruction to a resource: a leaf of a Merkle tree whose root is in the dispatch event.
 
-    `place` is the index of the leaf, and `path` has the hashes that prove that the leaf belongs to the root.
+    `place` is the index of the leaf, and `path` is its Merkle proof.
     """
 
     resource: str
@@ -72,8 +74,9 @@ class Instruction:
 class DispatchOrder:
     """Instructions for an interval, and the encoded `EventProof` of their dispatch event.
 
-    `boundaries` proves which validators the region's chain has in the epoch of the proof. For each earlier epoch, it
-    holds the header and certificate of the last block, and the keys of the next epoch's validators.
+    Devices know only the validators in the genesis, so `boundaries` proves all changes of validators since then. For
+    each epoch before the proof, it holds the header and certificate of the last block, and the keys of the next epoch's
+    validators.
     """
 
     proof: bytes
@@ -97,7 +100,7 @@ def make_order(
     resources: Iterable[str],
     secret: bytes,
 ) -> DispatchOrder:
-    """Build the dispatch order for the given resources. `rows` are all rows of the schedule, in the same sequence."""
+    """Build the dispatch order for the given resources. `rows` must be the whole schedule, as it was signed."""
     leaves = setpoints(interval, rows, secret)
     tree = MerkleTree([leaf_hash(leaf) for leaf in leaves])
     place_of = {row.resource: place for place, row in enumerate(rows)}

@@ -1,8 +1,8 @@
 """The plan of a fleet: its resources and their offers, stores, meters, and the devices that misbehave.
 
 Two fleets with the same plan and the same instructions have the same keys, offers and readings. This remains true if a
-plan is divided into several shards, because each random number depends only on the seed and the name of a device or
-resource.
+plan is divided among several fleets (see `shards`), because each random number depends only on the seed and the name of
+a device or resource.
 
 Power is in W with injection positive, energy in Wh, prices in micro-units per MWh.
 """
@@ -31,7 +31,7 @@ STORES = (BATTERY, TANK, CHP, "vehicle-", "heat-pump-", "electrolyser-", "water-
 
 
 class Lie(IntEnum):
-    """Common ways in which a meter is wrong. The ledger's rules for readings refuse all of them except SLOW."""
+    """Common ways in which a meter is wrong. The ledger detects and refuses all such readings except SLOW."""
 
     REPEATED = 1
     """The meter repeats its register value and its timestamp from the previous interval."""
@@ -102,11 +102,12 @@ class PlannedStrategy:
 class PlannedResource:
     """A unit or a load with one offer for each interval.
 
-    With a `strategy`, these offers are the true cost of the unit, and the strategy decides what the unit actually
-    offers. Without an instruction, the resource's power is the fixed power in the offer.
+    `curves` has these offers. If the unit has a `strategy`, `curves` only describes its true cost, and the strategy
+    makes the actual offers.
 
-    `injected` is true if it has a meter for injection. `withdrawn` is the number of its meters for withdrawal. If there
-    are several, they belong to households. With `feeder`, the operator of the grid measures their total too.
+    `injected` is true if the resource has a meter for injection. `withdrawn` is the number of its meters for
+    withdrawal. If there are several, each belongs to a household. If `feeder` is true, a feeder meter also measures the
+    households' total.
     """
 
     name: str
@@ -125,9 +126,9 @@ class PlannedResource:
 class Limits:
     """The limits of a store in one interval.
 
-    The store can withdraw `charge_w` and inject `discharge_w`. Its owner takes `used_wh` out of it during the interval,
-    or adds energy if this is negative. At the end the store must hold at least `least_wh`. Solar panels behind the
-    same meter have the power `solar_w`.
+    The store can withdraw `charge_w` and inject `discharge_w`. `used_wh` is the energy that its owner consumes in the
+    interval, such as a vehicle's trip. A negative value adds energy. At the end the store must hold at least
+    `least_wh`. Solar panels behind the same meter have the power `solar_w`.
     """
 
     charge_w: int
@@ -144,10 +145,12 @@ class PlannedStore:
     `limits` has an entry for each interval, and repeats from the start if it is too short. `stored_wh` is the energy at
     the start. The store gains `charge_per_mille` thousandths of the energy that it withdraws from the grid, and injects
     `discharge_per_mille` thousandths of the energy that it releases. It keeps `kept_ppm` millionths of its energy from
-    one interval to the next. With `expected_micro_per_mwh`, it always expects this price, whatever the forecast says.
+    one interval to the next. If `expected_micro_per_mwh` is set, the store always expects this price, whatever the
+    forecast says.
 
-    With `fuel_micro_per_mwh`, the store charges while it injects, like a plant that fills a tank with its waste heat.
-    Each injected MWh then costs this amount in fuel. Such a store cannot discharge into the grid.
+    `fuel_micro_per_mwh` is set for a store that burns fuel, such as a combined heat and power plant with a heat tank.
+    It is the fuel cost of each injected MWh. Such a plant fills its tank while it injects electricity, and cannot turn
+    the stored heat back into electricity.
 
     Every store has one meter for injection and one for withdrawal.
     """
@@ -180,7 +183,10 @@ class PlannedStore:
         return -1 if self.fuel_micro_per_mwh is None else 1
 
     def charging_price(self, price_micro_per_mwh: int) -> int:
-        """Return the cost of one MWh of charging at this market price. A negative cost counts as zero."""
+        """Return the cost of charging one MWh at this market price. A negative cost counts as zero.
+
+        For a store that burns fuel, this is the cost of the fuel less the revenue for the electricity.
+        """
         return max(0, (self.fuel_micro_per_mwh or 0) - self.direction * price_micro_per_mwh)
 
     def limits_in(self, number: int) -> Limits:
@@ -278,7 +284,7 @@ class FleetPlan:
 
     @property
     def meters(self) -> int:
-        """The number of devices."""
+        """The number of meters of all resources."""
         return sum(entry.meters for entry in self.entries)
 
     @cached_property

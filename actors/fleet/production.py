@@ -1,8 +1,8 @@
 """The production cost of a dispatch, and the value of stored energy.
 
-Production cost is the true cost of the energy that units inject. Unlike the sum of accepted bids, it contains neither
-the bids of stores, nor mark-ups of strategies, nor penalties for shed demand. `couple`, `clear`, `run` and `sweep`
-all compute it here, so that a dispatch has the same cost everywhere.
+Production cost is the true cost of the energy that units inject. It differs from the market's objective, which also
+includes the bids of stores, the mark-ups of strategies and the penalties for shed demand. `couple`, `clear`, `run` and
+`sweep` all compute it here, so that a dispatch has the same cost everywhere.
 """
 
 from __future__ import annotations
@@ -24,9 +24,9 @@ _WITHOUT_FUEL = tuple(prefix for prefix in STORES if prefix != CHP)
 class Operation:
     """The totals of all resources in an interval. Power is in MW, costs are in money per hour.
 
-    `flexed_mw` is demand that customers gave up at a price, and `flexed_cost` its value to them. `shed_mw` is demand
-    that could not be served. `curtailed_mw` is power that was offered at no cost and not injected. The costs here
-    include neither shed demand nor curtailed power.
+    `flexed_mw` is demand that customers gave up because the price was too high. `flexed_cost` is what they would have
+    been willing to pay for it. `shed_mw` is demand that could not be served. `curtailed_mw` is power that was offered
+    at no cost and not injected. The costs here include neither shed demand nor curtailed power.
     """
 
     production_cost: float
@@ -64,7 +64,7 @@ def operation(rows: Iterable[tuple[str, Curve, int]]) -> Operation:
 
 
 def honest_offers(plans: Iterable[FleetPlan]) -> dict[tuple[Interval, str], Curve]:
-    """Return the true costs of units with a strategy and of stores with fuel. Other units offer their cost."""
+    """Return the true costs of units with a strategy and of stores that burn fuel. Other units offer at cost."""
     costs: dict[tuple[Interval, str], Curve] = {}
     for plan in plans:
         for number, interval in enumerate(plan.intervals):
@@ -86,7 +86,7 @@ def production_cost(curve: Curve, power_w: int) -> float:
 def profit(cost: Curve, power_w: int, price_per_mwh: float) -> float:
     """Return the revenue per hour of an injection, less its cost. `cost` is what the unit would offer honestly.
 
-    A withdrawal is worth the most that the unit would pay for it.
+    If the unit withdraws power, its profit is what it would be willing to pay, less what it actually pays.
     """
     value_of_withdrawal = _steps_cost(cost, power_w, 0)
     return price_per_mwh * power_w / W_PER_MW + value_of_withdrawal - production_cost(cost, power_w)
@@ -108,7 +108,7 @@ def _steps_cost(curve: Curve, low_w: int, high_w: int) -> float:
 
 
 def _shed_w(curve: Curve, power_w: int) -> int:
-    """Return the demand in W that is not served, not counting the demand that the offer gives up at a price."""
+    """Return the demand in W that is shed. Demand that customers give up voluntarily does not count."""
     return max(0, power_w - curve.fixed_w - sum(step.width_w for step in curve.steps))
 
 
@@ -137,13 +137,13 @@ def unlimited_price(offers: Iterable[tuple[str, Curve]]) -> int:
 
 
 def stored_price(prices_micro_per_mwh: Sequence[int], store: PlannedStore) -> int:
-    """Return the value of a stored MWh in micro-units: what it earns at the mean of these prices, after losses.
+    """Return the value of a stored MWh in micro-units, based on the mean of these prices.
 
-    If the store cannot inject energy, the value is the cost of storing a MWh at the mean price.
+    For a battery, this is the revenue from selling the MWh at the mean price, after losses. Some stores, such as heat
+    pumps, cannot sell their energy. For them, it is the cost of storing another MWh at the mean price.
 
-    Stores apply this rule to their price forecasts when they plan. Result tables apply the same rule to prices without
-    forecast errors (`actors.scenario.forecast`). The energy that is left in stores is therefore valued in the same way
-    everywhere.
+    Stores call this function with their forecasts, to value the energy left at the end of a run. The result tables call
+    it with the error-free prices from `actors.scenario.forecast`.
     """
     mean = store.charging_price(sum(prices_micro_per_mwh) // max(1, len(prices_micro_per_mwh)))
     if any(limits.discharge_w for limits in store.limits):

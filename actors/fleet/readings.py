@@ -72,7 +72,7 @@ class MeterFaults:
     def _drawn(self, purpose: str) -> IntArray:
         """Return a random number for each device.
 
-        The number depends only on the group's name and the device's place in the group.
+        The number depends on the device's group and its place in that group, not on the other devices of the fleet.
         """
         parts = [
             np.frombuffer(self._plan.draw(purpose, meters[0], 8 * len(meters)), dtype=">u8") >> 1

@@ -1,18 +1,23 @@
 """The value of the energy in a store, and the offer that follows from it.
 
-The value of stored energy is the most that the store can earn or save with it in all later intervals. This is a
-concave, piecewise linear function of the storage level, represented as segments with falling slopes. The function is
-computed backwards, from the last interval to the first. For each interval, the store can also buy and sell at the
-forecast price. Buying and selling add one segment each. Then all segments are sorted by slope, shifted by the energy
-that the owner uses, and cut off at the bounds of the level. (This is the supremal convolution of two concave functions,
-so the result is exact.) A forecast price below zero counts as zero, because the function would not be concave if a
-battery were paid to waste energy.
+The value of stored energy is the most that the store can earn or save with it in all later intervals. This value is a
+function of the level, that is, of the amount of stored energy. Each further MWh is worth no more than the one before,
+so the function is concave. It is represented as a list of segments, each with an amount of energy and a value per MWh.
 
-The function begins at the lowest level from which the store can still meet all later limits. A store therefore always
-buys energy before its owner needs it. Energy that does not fit into the store is lost.
+The function is computed backwards, from the last interval to the first. Each interval adds two segments: the energy
+that the store could buy at the forecast price, and the energy that it could sell. All segments are then sorted by
+value. (This is the supremal convolution of two concave functions, so the result is exact.) Finally, the function is
+shifted by the owner's consumption, and clipped to the allowed levels.
 
-Stored energy is counted in thousandths of a watt-second, so that losses in per mille give whole numbers. Other losses
-are rounded up. Offers allow for this rounding, so the level never leaves its bounds.
+A negative forecast price counts as zero. Otherwise a battery could earn money by wasting energy, and the function would
+not be concave.
+
+The lowest allowed level is just high enough for the store to meet all later needs of its owner. For example, a vehicle
+must start to charge in time for its next trip. Energy that does not fit into the store is lost.
+
+Stored energy is counted in thousandths of a watt-second, so that charging always gives a whole number. Losses from
+discharging and from storage over time are rounded up. Offers allow for this rounding, so the level always stays within
+its bounds.
 """
 
 from __future__ import annotations
@@ -153,13 +158,14 @@ def needed_w(store: PlannedStore, number: int, value: Value, left: int, duration
 
 
 def offer(store: PlannedStore, number: int, value: Value, stored: int, duration_s: int) -> Curve:
-    """Return the offer of a store for an interval, from the value of the energy stored at the end of the interval.
+    """Return the offer of a store for an interval. `value` says what stored energy is worth when the interval ends.
 
-    The store buys energy if the energy's later value, after losses, is at least the price. It sells energy if that
-    value is not higher than the price. It offers only powers that it can sustain for the whole interval. It pays any
-    price for energy that it needs, and offers the power of solar panels at a price of 0.
+    The store buys if the price is below this value, and sells if the price is above it, allowing for losses in both
+    cases. It pays any price for energy that its owner needs. It offers the power of its solar panels at a price of 0.
+    It never offers more power than it can sustain for the whole interval.
 
-    A store with fuel asks for the cost of the fuel, less the value of the energy that it gains.
+    A store that burns fuel fills its heat tank while it injects electricity. Its price is the cost of the fuel, less
+    the value of this heat.
     """
     limits, left = store.limits_in(number), left_after_use(store, number, stored)
     sold, bought = _sold(store, number, value, left, duration_s), _bought(store, number, value, left, duration_s)
@@ -171,11 +177,14 @@ def offer(store: PlannedStore, number: int, value: Value, stored: int, duration_
 
 
 Reach = list[tuple[int, int]]
-"""Powers in W in ascending order, each with the price of the step that ends there. The first entry has no price."""
+"""The end points of an offer's steps, as pairs of power in W and price, sorted by power.
+
+The first pair marks the start of the first step, and its price is ignored.
+"""
 
 
 def _sold(store: PlannedStore, number: int, value: Value, left: int, duration_s: int) -> Reach:
-    """Return discharging powers, each with the lowest price at which the store gains by selling."""
+    """Return discharging powers, each with the lowest price at which selling is worthwhile."""
     most_w, reach = store.limits_in(number).discharge_w, [(0, 0)]
     for low, _, value_micro in reversed(list(value.spans)):
         if low < left:
@@ -186,7 +195,7 @@ def _sold(store: PlannedStore, number: int, value: Value, left: int, duration_s:
 
 
 def _bought(store: PlannedStore, number: int, value: Value, left: int, duration_s: int) -> Reach:
-    """Return charging powers, each with the highest price at which the store gains by buying."""
+    """Return charging powers, each with the highest price at which buying is worthwhile."""
     needed, most_w = needed_w(store, number, value, left, duration_s), store.limits_in(number).charge_w
     reach = [(needed, 0)]
     for _, high, value_micro in value.spans:

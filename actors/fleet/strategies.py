@@ -24,8 +24,8 @@ The scenario names the class, the units, and the arguments of `__init__`:
         parameters: {step: 2}
 
 Each unit has its own instance of the class, which can keep anything in its attributes. For random choices, use
-`unit.random`: then a run has the same offers in one process and on Ray. A run that continues after an interruption
-replays all earlier calls with the same results, which restores the state of every instance.
+`unit.random`: then a run has the same offers in one process and on Ray. When an interrupted run is resumed, it creates
+new instances and repeats all earlier calls of `offer` and `operate`. This restores their attributes.
 """
 
 from __future__ import annotations
@@ -101,10 +101,10 @@ class Strategy(Protocol):
 
 
 class UserStrategy:
-    """An object of a user's class. An error in its code becomes a FleetError that names file, line, unit and interval.
+    """Wraps a user's strategy. An error in its code becomes a FleetError that names file, line, unit and interval.
 
-    A module in the scenario's folder is executed separately for each object. Units therefore share no variables, even
-    if they run in the same process.
+    If the strategy's module is a file beside the scenario, each unit loads its own copy. Units then share no global
+    variables, even if they run in the same process.
     """
 
     def __init__(self, given: PlannedStrategy) -> None:

@@ -28,7 +28,7 @@ class DeviceError(Exception):
 
 
 def problem_of(error: Exception) -> str:
-    """Describe an error of an adapter. An adapter that fails in an unexpected way must not stop the others."""
+    """Describe an adapter's error for the log. The description of an unexpected error includes its type."""
     return str(error) if isinstance(error, DeviceError) else f"{type(error).__name__}: {error}"
 
 

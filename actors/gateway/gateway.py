@@ -83,7 +83,7 @@ class Gateway:
     async def run(self) -> None:
         """Run until SIGTERM or SIGINT. Then put all devices into their safe states."""
         loop, stopping = asyncio.get_running_loop(), asyncio.Event()
-        loop.set_default_executor(ThreadPoolExecutor(2 * READERS))  # Silent meters must not delay devices.
+        loop.set_default_executor(ThreadPoolExecutor(2 * READERS))  # Keeps threads free for set points.
         for number in (signal.SIGTERM, signal.SIGINT):
             loop.add_signal_handler(number, stopping.set)
         parts: tuple[_Part, ...] = (
@@ -152,7 +152,10 @@ class Gateway:
         await self._metering.deliver(log)
 
     async def _register(self, meter: Meter, log: Log) -> None:
-        """Register a meter with its key, or replace a lost or stolen key, unless the chain has this key already."""
+        """Register a meter's key, unless the chain has it already.
+
+        If the chain has a different key for the meter, that key is replaced only with `--new-keys`.
+        """
         device, owner, key = meter.device, self._calls.organization, meter.public_key
         known = self._ledger.device(device)
         if known is not None and (known.owner, known.public_key) == (owner, key):

@@ -35,7 +35,7 @@ _STORED_AT_ONCE = 1000
 _LATEST_S = 60
 """How long after the end of an interval the meters may still be read.
 
-The chain accepts clocks that are off by 120 s.
+This leaves a margin, because the chain accepts timestamps up to 120 s from the end of the interval.
 """
 _LATER = ("delivered before", "has not ended by", "try again later", "not a registered device")
 """Refusals that lead to a retry. The retry skips readings that the node's ledger shows as final."""
@@ -177,7 +177,7 @@ class Metering:
             log.warning("readings refused", device=one.device, reason=one.reason)
 
     def _is_wrong(self, signed: SignedColumn, reason: str) -> bool:
-        """Return whether `reason` names the reading's interval, or the reading was signed with an old key."""
+        """Return whether this reading caused the refusal: `reason` names its interval, or an old key signed it."""
         is_signed = signed.envelope.is_signed_by(self._keys[signed.column.device], self._chain_id, Ed25519Scheme())
         return not is_signed or f"interval at {signed.column.start_s} s" in reason
 
@@ -185,7 +185,7 @@ class Metering:
 def _read(
     waiting: Iterator[Meter | SigningMeter], interval: Interval, chain_id: bytes
 ) -> list[tuple[str, SignedColumn | str | None]]:
-    """Read one waiting meter after another, while other threads do the same with the same iterator.
+    """Read meters from `waiting` until none is left. Several threads share this iterator.
 
     For each device, return its reading, an error message, or None if the reading may still arrive.
     """

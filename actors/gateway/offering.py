@@ -1,4 +1,8 @@
-"""Submits offers for the next interval with an open gate: first their hash, and after gate closure the offers."""
+"""Submits offers for the next interval whose gate is open.
+
+Before gate closure, the gateway seals the offers: it publishes only their hash. After gate closure, it opens them: it
+publishes the offers themselves.
+"""
 
 from __future__ import annotations
 
@@ -48,9 +52,11 @@ class Offering:
             log.info("offers sealed", start_s=interval.start_s, resources=len(opened.offers.curves))
 
     def _new_offers(self, interval: Interval, log: Log) -> OpenedOffers:
-        """Create offers and store them before sealing, because an owner that cannot open its offers pays a penalty.
+        """Create the offers for an interval, and store them.
 
-        An invalid offer is left out to avoid this penalty: the chain would refuse all the other offers along with it.
+        An owner pays a penalty if it seals offers and does not open them. The offers are therefore stored first, so
+        that they survive a crash. Invalid offers are left out, because a single one would make the chain refuse them
+        all.
         """
         resources, curves = self._ledger.resources(), dict[str, Curve]()
         for name, device in self._devices.items():

@@ -29,7 +29,7 @@ def plan(settings: GatewaySettings, folder: Path) -> list[str]:
 
 
 def _check_keys(name: str, device: DeviceSettings, ledger: RegionLedger, home: Home) -> None:
-    """Raise ConfigurationError unless all meters that sign their readings themselves are registered."""
+    """Raise ConfigurationError if a meter has its own signing key, but the chain does not know this key."""
     for register, connection in device.meters.items():
         if connection.public_key is None:
             continue

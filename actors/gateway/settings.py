@@ -89,7 +89,7 @@ class OfferSettings(Strict):
     fixed_w: int = 0
     """Power that is injected at any price. It is negative for a load."""
     forecast: File | None = None
-    """A CSV file that replaces `fixed_w` in some intervals. Each line has a start (Unix time) and a power in W."""
+    """A CSV file that overrides `fixed_w`. Each line has the start of an interval (Unix time) and a power in W."""
     steps: Annotated[tuple[OfferStep, ...], Field(max_length=STEPS_MAX)] = ()
 
     def curve(self, interval: Interval, folder: Path) -> Curve:

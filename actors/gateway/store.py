@@ -1,10 +1,10 @@
 """The file in which a gateway keeps readings, offers and instructions. A change is on the disk when a method returns.
 
 Table         Content
-readings      signed readings. `refusal` is empty while a reading awaits delivery, and NULL once it is final
+readings      signed readings. `refusal` is '' before delivery, NULL once final, or the node's reason for refusing
 offers        offers that the gateway has sealed, with their salt
 instructions  proven power of a resource in an interval
-progress      height of the last block with a statement that the gateway has processed
+progress      height up to which the gateway has processed the chain's statements
 """
 
 from __future__ import annotations
@@ -88,7 +88,7 @@ class Store:
     # Offers.
 
     def add_offers(self, opened: OpenedOffers) -> None:
-        """Store offers before they are sealed, and delete offers that are more than a week older."""
+        """Store offers before they are sealed. Offers are kept for a week."""
         start_s = opened.offers.interval.start_s
         self._change("INSERT OR REPLACE INTO offers VALUES (?, ?)", [(start_s, opened.encode())])
         self._change("DELETE FROM offers WHERE start_s < ?", [(start_s - _KEPT_S,)])
@@ -112,12 +112,12 @@ class Store:
 
     @property
     def height(self) -> int | None:
-        """The height of the last block with a statement that the gateway has processed, or None."""
+        """The height up to which the gateway has processed the chain's statements, or None."""
         rows = self._rows("SELECT height FROM progress")
         return rows[0][0] if rows else None
 
     def set_height(self, height: int) -> None:
-        """Store the height of a block with a statement that the gateway has processed."""
+        """Store the height up to which the gateway has processed the chain's statements."""
         self._change("INSERT OR REPLACE INTO progress VALUES (1, ?)", [(height,)])
 
     def _change(self, statement: str, rows: Iterable[Sequence[object]]) -> None:

@@ -1,7 +1,6 @@
 """Inverters with SunSpec registers over Modbus TCP.
 
-An inverter has a list of models: blocks of registers, each with its number and its length. The gateway needs these
-models:
+SunSpec groups an inverter's Modbus registers into numbered blocks, called models. The gateway needs these models:
 
 Model         Registers
 101, 102, 103 the energy that the inverter has produced, `WH`

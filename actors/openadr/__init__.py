@@ -3,7 +3,7 @@
 The specification calls such a server a virtual top node (VTN), and its clients virtual end nodes (VENs).
 
 requests  the objects that clients send, and errors
-prices    a region's program and its events, from the ledger
+prices    presents a region's prices as an OpenADR program with events
 journal   reports, VENs and resources, in files of JSON lines
 clients   the clients' secrets and access tokens
 vtn       answers each request of a client

@@ -26,7 +26,8 @@ _UNITS = "KWH"
 class Program:
     """The OpenADR program of a region. It reads the region's ledger, even while a node writes to it.
 
-    Events have the price at a `bus`, or the region's average price if `bus` is empty.
+    In OpenADR, a program is a series of events, and each price is an event too. Methods with a `bus` argument use the
+    price at that bus. If `bus` is empty, they use the region's average price.
     """
 
     ledger: Path
@@ -61,7 +62,7 @@ class Program:
             return RegionIntervals.of(view).resource(name) is not None
 
     def events(self, bus: str, last: int, after_s: float = 0) -> list[Json]:
-        """Return the events of the last intervals that end after `after_s`, oldest first."""
+        """Return the price events of the `last` latest intervals, oldest first. Skip those that end by `after_s`."""
         with open_view(self.ledger) as view:
             books = RegionIntervals.of(view)
             parameters, topic = books.parameters, books.scheduled_topic
@@ -124,7 +125,7 @@ class Program:
             self.known[interval, bus] = price
         values = [round(price / _KWH_PER_MWH, _DECIMALS)]
         return {
-            # The chain does not keep the time of a schedule. Gate closure is a good approximation.
+            # The chain's state does not say when the price was set, so gate closure serves as the creation time.
             **metadata(f"{self.id}-{start_s}", "EVENT", start_s - parameters.gate_closure_s),
             "programID": self.id,
             "eventName": f"price at bus {bus}" if bus else f"average price of {self.ledger.parent.name}",

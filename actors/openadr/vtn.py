@@ -133,7 +133,7 @@ class Vtn:
     def _checked(self, request: Request, kind: str, sent: Json, name: str) -> Json:
         """Check that an object's references are valid and its name is free. Return the keys to add to the object."""
         if kind == "reports":
-            # Version 3.0 needs the program in a report, and 3.1 ignores it.
+            # Clients of OpenADR 3.0 expect `programID` in a report. Clients of 3.1 ignore it.
             return {"programID": self._event(request, sent["eventID"])["programID"]}
         if kind == "resources":
             _existing(self.journals["vens"].of(request.client).get(sent["venID"]), sent["venID"])

@@ -156,7 +156,7 @@ def _mix(table: pa.Table, regions: Sequence[str], place: Place) -> Json:
 
 
 def _series(table: pa.Table, names: Sequence[str], value: str, place: Place) -> list[dict[str, Any]]:
-    """Return one column by interval, for each group of rows that agree in all `names`."""
+    """Group the rows by the columns `names`. For each group, return the column `value` as a list by interval."""
     found: dict[tuple[object, ...], list[Mapping[str, object]]] = {}
     for row in table.to_pylist():
         found.setdefault(tuple(row[name] for name in names), []).append(row)
@@ -175,7 +175,10 @@ def _carriers(table: pa.Table, place: Place) -> Json:
 
 
 def _coupling(table: pa.Table, intervals: pa.Table, place: Place) -> list[Json]:
-    """Return the run's cost and unserved demand with no coupling, coupled carriers, coupled regions, and both."""
+    """Return the run's cost and unserved demand in four variants.
+
+    In this order: nothing is coupled, only carriers are coupled, only regions are coupled, and both are coupled.
+    """
     hours, rows = [seconds / 3600 for seconds in intervals["duration_s"].to_pylist()], table.to_pylist()
 
     def total(coupled: tuple[bool, ...], name: str) -> float | None:
@@ -266,7 +269,7 @@ def _congested(table: pa.Table, place: Place) -> list[list[Json]]:
 
 
 def _transfers(table: pa.Table, regions: Sequence[str]) -> Json:
-    """Return the total that each region receives from the others, by reason, and the settled part, in micro-units."""
+    """Return the micro-units due to each region from the others, by reason. `settled` is the amount actually paid."""
     rows = table.group_by(["party", "region", "reason", "outcome"]).aggregate([("amount_micro", "sum")]).to_pylist()
     found: dict[str, dict[str, int]] = {region: dict.fromkeys((*BETWEEN_REGIONS, "settled"), 0) for region in regions}
     for row in rows:
@@ -284,7 +287,7 @@ def _nettings(table: pa.Table) -> Json:
 
 
 def _bills(table: pa.Table) -> list[Json]:
-    """Return bills by region and kind: energy and money from the latest versions, and the number of corrections."""
+    """Add up the bills by region and kind of resource. If a bill was corrected, its latest version counts."""
     latest = (
         table.sort_by("version")
         .group_by(["interval", "region", "resource", "kind"], use_threads=False)
@@ -343,7 +346,7 @@ def _in_groups(row: Mapping[str, object], *names: str) -> Json:
 
 
 def _summed(rows: Sequence[Mapping[str, object]], names: Sequence[str], amounts: Sequence[str]) -> list[Json]:
-    """Add up amounts over the rows that agree in all `names`."""
+    """Group the rows by the columns `names`, and add up the columns `amounts` in each group."""
     found: dict[tuple[object, ...], Json] = {}
     for row in rows:
         entry = found.setdefault(tuple(row[name] for name in names), {name: row[name] for name in names})
@@ -378,7 +381,7 @@ def _blocks(table: pa.Table) -> list[Json]:
 
 
 def _faults(table: pa.Table, blocks: pa.Table) -> list[Json]:
-    """Return the faults, with the time for which the affected validators were missing from certificates."""
+    """Return the faults. For a fault of validators, add how long their signatures were missing from blocks."""
     struck = ("fault", "recovered")
     rows = [row for row in table.to_pylist() if row["kind"] in struck]
     return [_plain(row) | {"absent_s": _absent_s(blocks, row) if row["kind"] == "fault" else None} for row in rows]

@@ -31,7 +31,10 @@ SUPPLY, DEMAND, CONVERSION, STORAGE = "supply", "demand", "conversion", "storage
 
 
 def _ends(network: DcNetwork) -> dict[str, list[tuple[int, float]]]:
-    """Return the buses of each site, with the power that each bus receives per watt at the site."""
+    """Return the buses of each site, and the watts that each bus receives per scheduled watt.
+
+    A site is either a bus or a converter. A converter draws from one bus (a negative ratio) and feeds others.
+    """
     found, conversions = {bus: [(place, 1.0)] for place, bus in enumerate(network.bus_ids)}, network.conversions
     for converter, bus, ratio in zip(conversions.converter, conversions.bus, conversions.ratio, strict=True):
         found.setdefault(conversions.ids[converter], []).append((int(bus), int(ratio) / (1 << RATIO_BITS)))
@@ -84,8 +87,8 @@ def carrier_rows(region: RegionHistory, grid: RegionGrid, outcome: IntervalOutco
 def coupling_rows(grid: WholeGrid, site_of: Mapping[str, str], offers: Mapping[str, Curve]) -> Iterator[Row]:
     """Clear the offers of an interval with and without trade between regions, and with and without converters.
 
-    Stores are left out, because their offers follow from earlier intervals, which would have had different results in
-    each variant.
+    Stores are left out. Their offers depend on how much they charged earlier, and that would differ between the four
+    variants.
     """
     whole = grid.network
     inner = grid.region_of_bus[whole.link_from] == grid.region_of_bus[whole.link_to]

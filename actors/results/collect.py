@@ -264,7 +264,8 @@ def _flow_rows(record: RunRecord, outcome: IntervalOutcome) -> Iterator[Row]:
 def _tie_rows(record: RunRecord, ended: EndedInterval, outcome: IntervalOutcome, cleared: set[Row]) -> Iterator[Row]:
     """Yield a row for each tie-line in an interval.
 
-    `cleared` has an entry (time, region, tie-line) for each tie-line reading that is consistent with the region's grid.
+    If the meters at the two ends of a line disagree, `cleared` tells which region is not to blame. It has an entry
+    (time, region, tie-line) if the region's reading fits the other readings in its grid.
     """
     grid, start = record.study.grid, _start_ms(outcome.interval)
     rents = tie_rents(record.folder.public, ended)

@@ -89,7 +89,7 @@ class Purpose(StrEnum):
     EXCHANGE = "exchange"
     """The difference between metered and scheduled exchange over tie-lines."""
     SHIPMENTS = "shipments"
-    """The money of contracts whose parties are in two regions."""
+    """Payments under contracts whose payer and payee are in different regions."""
     REPAYMENT = "repayment"
     """Money that a region and the hub still owe each other, because earlier nettings excluded the region."""
 
@@ -181,7 +181,7 @@ class _HubReader:
         if statement.topic.step is Step.TIES:
             self.record.tie_meters.setdefault(interval, {})[name] = TieMeters.decode(statement.message).rows
         for opened in _opened_by(receipt):
-            # The hub opens the two nettings of an interval. A netting opened by a region's statement is a repayment.
+            # `_add_message` has registered the nonces of the interval's regular nettings. Any other is a repayment.
             self._purposes.setdefault(opened.opening.open.nonce, (interval, Purpose.REPAYMENT))
 
     def _add_message(self, entry: LedgerBlock, statement: Statement, sender: str) -> None:

@@ -1,8 +1,8 @@
 """The outcome of an interval on the whole grid: prices, flows and shadow prices, from schedules and agreements.
 
 Flows are the DC power flow of all schedules over the tie-lines in service. Prices follow from the energy price and the
-shadow prices of active limits (`LMP = energy + sum of shadow price * sensitivity`). A region that cleared its own
-market has the prices of that clearing, which is computed again from its offers.
+shadow prices of active limits (`LMP = energy + sum of shadow price * sensitivity`). If a region cleared its own market,
+this module repeats that clearing to get the region's prices.
 """
 
 from __future__ import annotations
@@ -34,10 +34,13 @@ _FIXED = float(MICRO << PRICE_BITS)
 class IntervalOutcome:
     """The outcome as arrays by bus and by branch of the whole grid. Prices are in money per MWh, power is in W.
 
-    `price` is the LMP; at buses with a resource it is the price in the schedule. `derived_price` follows from the
-    energy price and the shadow prices alone. `energy` is the price at the first bus of the AC component, or of the
-    region's own component if the region cleared its own market. `shadow_price` is the saving per hour if a branch's
-    limit were 1 MW higher; it is never negative.
+    `derived_price` is the LMP as computed from the energy price and the shadow prices. `price` is the same, except at
+    buses with a resource, where it is copied from the schedule.
+
+    `energy` is the energy price: the LMP at the first bus of each AC component. A region that cleared its own market
+    counts as a separate grid here.
+
+    `shadow_price` is the saving per hour if a branch's limit were 1 MW higher; it is never negative.
     """
 
     interval: Interval
@@ -53,7 +56,7 @@ class IntervalOutcome:
 
 @dataclass(frozen=True, slots=True)
 class Switched:
-    """The network with some tie-lines open. `closed` has the positions of its branches in the whole grid."""
+    """The network with some tie-lines out of service. `closed` has the indices of the branches that remain."""
 
     network: DcNetwork
     closed: IntArray
@@ -146,7 +149,8 @@ class GridStudy:
     def _delivered_w(self, number: int, injected_w: IntArray, held_w: IntArray | None) -> IntArray:
         """Return the power that a region delivers to the others at its boundary buses.
 
-        This is the power that the agreement assumes, or zero if the region's schedule does not deliver it.
+        The other regions were coupled on the assumption that this region delivers `held_w`. Return `held_w` if the
+        region's schedule matches this assumption, and zeros otherwise.
         """
         own = self.grid.regions[number]
         nothing, left_w = np.zeros(len(own.boundary), dtype=np.int64), injected_w[own.buses]

@@ -1,8 +1,7 @@
 """The production cost of a run's intervals, coupled or not, from the schedules and offers on the regions' chains.
 
-Two things are not stored on any chain and come from the scenario file in the run's folder: the limits of stores, and
-the true costs of units whose offers come from a strategy. Without that file, the value of stored energy and the profits
-of units are unknown.
+The chains record neither the limits of stores nor the true costs of units with a strategy. Both are read from the
+scenario file in the run's folder. Without that file, the value of stored energy and the profits of units are unknown.
 """
 
 from __future__ import annotations
@@ -36,9 +35,9 @@ Costs = Mapping[tuple[Interval, str], Curve]
 
 
 def true_costs(run: Path) -> Costs | None:
-    """Return the true costs of units with a strategy. Return None if the scenario or its case is gone or has changed.
+    """Return the true costs of units with a strategy. All other units offer at cost.
 
-    All other units of a run offer their cost.
+    Return None if the files of the scenario or of its case are missing, or have changed since the run.
     """
     path = run / "scenario.yaml"
     if not path.is_file():
@@ -80,7 +79,7 @@ def production_rows(
 
 
 def sites_of(regions: Sequence[RegionHistory]) -> dict[str, str]:
-    """Return the site of each resource."""
+    """Return the site (bus or converter) of each resource."""
     return {name: resource.bus for region in regions for name, resource in region.resources.items()}
 
 

@@ -81,7 +81,11 @@ class RegionHistory:
     schedules: dict[Interval, ScheduleSet] = field(default_factory=dict)
     bills: list[Bill] = field(default_factory=list)
     recovered_micro: int = 0
-    """The sum that owners paid to the neutral account besides their bills: deficits, penalties, rights, shipments."""
+    """The net sum that owners paid to the neutral account, apart from their bills.
+
+    It covers the account's deficits, penalties for unopened offers, transmission rights, and contract payments between
+    regions.
+    """
     applied: set[SettlementId] = field(default_factory=set)
     """Settlements whose decision was carried out on this chain."""
     certificate_uses: list[tuple[str, CertificateUse]] = field(default_factory=list)
@@ -131,7 +135,7 @@ class RegionHistory:
         elif topic.step is Step.SCHEDULE:
             schedule = Schedule.decode(statement.message)
             self.schedules[interval] = ScheduleSet(schedule, topic.attempt, header.height, header.time_ms)
-            # Offers with no row in the schedule did not count, because their owner had withdrawn its mandate.
+            # Keep only the offers in the schedule. An agent's offer is not there if the owner revoked the mandate.
             own = self.offers.get(interval, {})
             self.offers[interval] = {row.resource: own[row.resource] for row in schedule.rows}
         elif topic.step is Step.SHIPMENTS:

@@ -77,9 +77,14 @@ PRICES = Table(
         _BUS,
         Column("carrier", _TEXT, "", "the carrier of the bus, such as electricity or heat"),
         _LMP,
-        Column("energy_eur_per_mwh", _REAL, "EUR/MWh", "price at the first bus of the bus's AC component"),
         Column(
-            "congestion_eur_per_mwh", _REAL, "EUR/MWh", "LMP less energy_eur_per_mwh: the part that binding limits add"
+            "energy_eur_per_mwh", _REAL, "EUR/MWh", "energy part of the LMP: the price at the AC component's first bus"
+        ),
+        Column(
+            "congestion_eur_per_mwh",
+            _REAL,
+            "EUR/MWh",
+            "part of the LMP caused by full lines: the LMP less energy_eur_per_mwh",
         ),
         Column("loss_eur_per_mwh", _REAL, "EUR/MWh", "zero: the model is lossless"),
     ),
@@ -110,7 +115,7 @@ CARRIERS = Table(
         _REGION,
         _CARRIER,
         Column("unit", _TEXT, "", "unit of the carrier: MWh, or the unit that the case gives it, such as m3"),
-        Column("mwh_per_unit", _REAL, "MWh", "energy of one such unit, as used in all other tables"),
+        Column("mwh_per_unit", _REAL, "MWh", "MWh in one such unit; all other tables use MW and MWh"),
         Column(
             "price_eur_per_unit", _REAL, "EUR/unit", "demand-weighted average LMP; the plain mean if there is no demand"
         ),
@@ -136,7 +141,9 @@ COUPLING = Table(
         _INTERVAL,
         Column("regions_coupled", _FLAG, "", "whether lines, pipes and links between regions carry energy"),
         Column("carriers_coupled", _FLAG, "", "whether converters between carriers run"),
-        Column("cost_eur_per_h", _REAL, "EUR/h", "cost without penalties; null if a link cannot carry its minimum"),
+        Column(
+            "cost_eur_per_h", _REAL, "EUR/h", "cost without penalties; null if this variant has no feasible dispatch"
+        ),
         Column("shed_mw", _REAL, "MW", "demand of all carriers that could not be served"),
     ),
 )
@@ -149,8 +156,8 @@ OFFERS = Table(
         _RESOURCE,
         _BUS,
         _KIND,
-        Column("step", _WHOLE, "", "0 is the fixed injection (negative: withdrawal), then steps of rising price"),
-        Column("power_mw", _REAL, "MW", "fixed injection, or width of the step"),
+        Column("step", _WHOLE, "", "number of the step, in order of price; step 0 is the fixed injection"),
+        Column("power_mw", _REAL, "MW", "power of the step; in step 0, a negative power is a fixed withdrawal"),
         Column("price_eur_per_mwh", _REAL, "EUR/MWh", "price of the step; null for the fixed injection"),
     ),
 )
@@ -165,14 +172,14 @@ DISPATCH = Table(
         _KIND,
         _OWNER,
         Column("power_mw", _REAL, "MW", "scheduled injection; negative: withdrawal"),
-        Column("lowest_mw", _REAL, "MW", "lowest injection within the offer, with fixed injection curtailed"),
+        Column("lowest_mw", _REAL, "MW", "lowest possible injection: 0, or negative if the resource can withdraw"),
         Column("highest_mw", _REAL, "MW", "highest injection within the offer"),
         _LMP,
         Column(
             "profit_eur_per_h",
             _REAL,
             "EUR/h",
-            "revenue of a unit at this LMP, less its true cost; null for loads and stores, or without scenario.yaml",
+            "revenue of a unit at this LMP, less its true cost; null for loads, stores and unknown costs",
         ),
         Column("alone", _FLAG, "", "whether the region cleared its own market"),
     ),
@@ -223,17 +230,21 @@ SETTLEMENTS = Table(
             "reason",
             _TEXT,
             "",
-            "energy, loop_flow, interface_share, links, rounding, exchange or bills; a name with _leg is a payment",
+            "why the amount is due: energy, loop_flow, interface_share, links, rounding, exchange or bills. Reasons"
+            " that end in _leg mark the payments that settle the amounts between regions",
         ),
         Column("party", _TEXT, "", "region or owner that receives the amount"),
         Column("region", _TEXT, "", "region on whose chain the money moves; hub for the hub's own accounts"),
         Column(
-            "counterparty", _TEXT, "", "interconnection (all regions), netting (a settlement) or neutral (an account)"
+            "counterparty",
+            _TEXT,
+            "",
+            "the other side: interconnection (all regions), netting, or neutral (the region's neutral account)",
         ),
         Column("amount_micro", _WHOLE, _MICRO, "amount that the party receives; negative: it pays"),
         Column("amount_eur", _REAL, "EUR", "the same in EUR"),
-        Column("settlement", _TEXT, "", "height/index of the netting on the hub; null for other reasons"),
-        Column("outcome", _TEXT, "", "commit, abort or open for a payment; null for other reasons"),
+        Column("settlement", _TEXT, "", "id of the netting on the hub (height/index); only in _leg rows"),
+        Column("outcome", _TEXT, "", "state of the netting: commit, abort or open; only in _leg rows"),
     ),
 )
 BILLS = Table(
@@ -283,7 +294,7 @@ RESPONSES = Table(
         _RESOURCE,
         Column("baseline_mwh", _REAL, "MWh", "energy that the customer usually withdraws at this time"),
         Column("withdrawn_mwh", _REAL, "MWh", "energy that the customer actually withdrew"),
-        Column("saved_eur", _REAL, "EUR", "value of the difference at the price of the customer's bus"),
+        Column("saved_eur", _REAL, "EUR", "baseline_mwh less withdrawn_mwh, valued at the customer's LMP"),
         Column("premium_eur", _REAL, "EUR", "premium that the customer received in addition"),
     ),
 )
@@ -309,7 +320,12 @@ MISFITS = Table(
         _BUS,
         Column("missing_mwh", _REAL, "MWh", "energy unaccounted for, after losses; negative for a surplus"),
         Column("significance", _REAL, "", "this energy, in standard deviations of normal metering error"),
-        Column("blame", _TEXT, "", "feeder meter, households, own end or other end; null if the cause is unclear"),
+        Column(
+            "blame",
+            _TEXT,
+            "",
+            "likely cause: `feeder meter`, `households`, or a tie-line's `own end` or `other end`; null if unclear",
+        ),
     ),
 )
 SUSPECTS = Table(
@@ -322,7 +338,7 @@ SUSPECTS = Table(
         Column("missing_share", _REAL, "", "share of the true energy that is not shown"),
         Column("missing_mwh", _REAL, "MWh", "energy that is not shown"),
         Column("significance", _REAL, "", "missing energy, in standard deviations of normal metering error"),
-        Column("missing_eur", _REAL, "EUR", "missing energy at the mean price of the households' schedule"),
+        Column("missing_eur", _REAL, "EUR", "value of the missing energy at the households' average price"),
         Column("billed_from", _TIME, "UTC", "first interval whose bills reflect the suspicion; null if there is none"),
     ),
 )
@@ -348,7 +364,7 @@ BLOCKS = Table(
         Column("transactions", _WHOLE, "", "transactions in the block"),
         Column("rejected", _WHOLE, "", "transactions in the block that were not carried out"),
         Column("payload_bytes", _WHOLE, "bytes", "size of the transactions"),
-        Column("signers", _NAMES, "", "validators in the certificate; null if a later block finalized it"),
+        Column("signers", _NAMES, "", "signers of the block's certificate; null if it has no certificate of its own"),
         Column("digest", _TEXT, "", "digest of the header, hexadecimal"),
     ),
 )
@@ -386,9 +402,11 @@ PRODUCTION = (
         "production_cost_eur_per_h",
         _REAL,
         "EUR/h",
-        "cost of the energy that units produced, without penalties and bids of stores",
+        "cost of the energy that units produced; penalties and the bids of stores do not count",
     ),
-    Column("flexed_cost_eur_per_h", _REAL, "EUR/h", "value to customers of the demand that they gave up at a price"),
+    Column(
+        "flexed_cost_eur_per_h", _REAL, "EUR/h", "value of the demand that customers gave up because of high prices"
+    ),
     Column("stored_value_eur_per_h", _REAL, "EUR/h", "value of the energy that stores gained; null if unknown"),
     Column("shed_mw", _REAL, "MW", "demand that was not served"),
     Column("curtailed_mw", _REAL, "MW", "power that was offered at no cost and not taken"),
@@ -411,11 +429,11 @@ INTERVALS = Table(
         Column("objective_eur_per_h", _REAL, "EUR/h", "sum of accepted bids; null without coupling"),
         Column("gap_eur_per_h", _REAL, "EUR/h", "largest possible distance of that sum from the optimum, as certified"),
         *PRODUCTION,
-        Column("gate_closed_at", _TIME, "UTC", "gate closure of the first region"),
+        Column("gate_closed_at", _TIME, "UTC", "time of the earliest gate closure in any region"),
         Column("agreed_at", _TIME, "UTC", "time of the hub's decision; null without coupling"),
         Column("ended_at", _TIME, "UTC", "end of the interval on the hub's chain"),
-        Column("scheduled_at", _TIME, "UTC", "time of the last region's schedule; null while one is missing"),
-        Column("billed_at", _TIME, "UTC", "time of the last region's first bill; null while one is missing"),
+        Column("scheduled_at", _TIME, "UTC", "time by which all regions had their schedules; null until then"),
+        Column("billed_at", _TIME, "UTC", "time by which all regions had billed the interval; null until then"),
         Column("offers_s", _REAL, "s", "time for offers in the slowest region; null without events.jsonl"),
         Column(
             "coupling_s",

@@ -1,4 +1,4 @@
-"""Finds free ports for processes that start soon, in a range from which the system itself assigns no ports."""
+"""Finds free ports for nodes that are about to start."""
 
 from __future__ import annotations
 
@@ -11,7 +11,8 @@ from itertools import islice
 
 _PORTS = range(20_000, 32_000)
 """These ports are below the range from which the system assigns ports (Linux: from 32768 on, RFC 6335: from 49152 on).
-Otherwise Ray's processes or outgoing connections could take a port before the process that needs it has started."""
+A port in that range could be assigned to Ray or to an outgoing connection before the node has started.
+"""
 
 
 def free_ports(count: int, host: str = "127.0.0.1") -> list[int]:

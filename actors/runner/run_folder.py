@@ -69,7 +69,7 @@ class RunFolder:
     # The scenario.
 
     def begin(self, scenario: Scenario, *, again: bool = False) -> None:
-        """Create the folder. With `again`, use the folder of a run that ended before its chains were created.
+        """Create the folder. `again` allows an existing folder, left by a run that was interrupted during setup.
 
         Raises FileExistsError if a new folder is not empty.
         """

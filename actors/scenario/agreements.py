@@ -1,7 +1,7 @@
 """The contracts of a scenario: those in its file, and those that follow from its communities and events.
 
-A contract can name a group of households as its payer or payee, and as its resource. Each household of the group then
-gets its own copy of the contract.
+The payer or payee of a contract can be a group of households. Each household then gets its own copy of the contract. If
+`resources` names the group too, each copy uses that household's load.
 """
 
 from __future__ import annotations

@@ -1,9 +1,11 @@
 """Derives the devices of each region (its fleet plan) from a case.
 
 Units offer their available power, at the costs in the case. Loads withdraw the demand of the case's time series.
-`gridaccord couple` clears the same offers, but without flexible demand and stores. Flexible demand is part of the
-load's offer and not a resource of its own, because no meter can measure energy that a household does not use. Stores
-expect the prices of `actors.scenario.forecast`, with a random error.
+`gridaccord couple` clears the same offers, but without flexible demand and stores.
+
+Flexible demand is demand that customers give up at high prices. It is part of the load's offer. It cannot be a separate
+resource, because unused energy cannot be metered. Stores expect the prices of `actors.scenario.forecast`, with a random
+error.
 """
 
 from __future__ import annotations
@@ -53,11 +55,14 @@ class FleetParameters:
     """Settings of the fleets that are not part of the case.
 
     `meters` is the number of meters in all regions. Each unit and store has one or two of them. The remaining meters
-    are spread evenly over the loads. They belong to households, except for the operator's feeder meter at each load.
+    are spread evenly over the loads. At each load, one is the feeder meter and the others belong to households.
+
     Customers can give up `flexible_per_mille` of each load's demand, an equal part at each price in
     `willingness_micro_per_mwh`. These prices are in ascending order. `forecast_error_per_mille` is the largest error of
-    the stores' price forecasts. `homes` are households with accounts of their own, in addition to the households that
-    make up the loads. `strategies` has an entry for each unit whose offers come from a user-defined class.
+    the stores' price forecasts.
+
+    `homes` are additional households, which have their own accounts and are not part of the case's loads. `strategies`
+    has an entry for each unit whose offers come from a user-defined class.
     """
 
     seed: int = 0

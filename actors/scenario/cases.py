@@ -48,8 +48,8 @@ def price_seed(seed: int) -> bytes:
 def market_intervals(case: Case, source: str) -> tuple[MarketInterval, ...]:
     """Return the intervals of a case's series in order of time. A case without series has one interval without a time.
 
-    All intervals last as long as the shortest step between two times, or an hour if there is only one time. Raises
-    GridError, which names `source`, if a series has no value at one of the times.
+    All intervals have the same length: the shortest gap between two timestamps. With a single timestamp, the length is
+    an hour. Raises GridError, which names `source`, if a series lacks a value for a timestamp.
     """
     if not case.series:
         return (MarketInterval(),)
@@ -142,9 +142,9 @@ def interval_offers(
 ) -> list[Offer]:
     """Return the offers of all units in service, with prices that follow from the costs in the case.
 
-    The series `available` limits the power that a unit offers. If the series `must_take` has a power above zero, the
-    unit injects this power at any price, and offers only its remaining power in steps. All other units offer from their
-    minimum, or from zero with `relax_minimum`. Raises OfferError, which names the unit.
+    The series `available` limits the power that a unit offers. The series `must_take` gives the power that a unit
+    injects at any price. If this power is zero or missing, the unit injects its minimum power at any price, unless
+    `relax_minimum` is true. Any further power is offered in steps. Raises OfferError, which names the unit.
     """
     cost_of = {cost.resource: cost for cost in case.costs}
     offers = []

@@ -36,7 +36,7 @@ CREDIT = 10**15
 """Credit limit of resource owners, in micro-units. Owners start without money, but their loads must pay bills."""
 _LIMIT = 10**15
 _ANY_TIME_S = 10**11
-"""Readings may be 3,000 years late or early, because the intervals of a case may be years away from today."""
+"""About 3,000 years. This disables the time limits for readings, because a run may simulate any date."""
 
 
 def owner_of(scenario: Scenario, regions: Sequence[str], region: str) -> str:
@@ -47,7 +47,7 @@ def owner_of(scenario: Scenario, regions: Sequence[str], region: str) -> str:
 def _of_households(
     scenario: Scenario, region_of_bus: Mapping[str, str], owners: Mapping[str, str]
 ) -> list[ExtraResource]:
-    """Return the resources of households. The owner of the region's other resources makes offers for the households."""
+    """Return the resources of households. Their agent is the organization that owns the region's units and loads."""
     found = []
     for group in scenario.households:
         kinds = {LOAD: HOUSEHOLD, **({BATTERY: "battery"} if group.battery_kwh else {})}

@@ -21,8 +21,9 @@ def expected_prices(
 ) -> dict[str, tuple[int, ...]]:
     """Return the prices that each store can expect, in micro-units per MWh, given the offers of each interval.
 
-    `site_of` has the site of each resource. With one carrier, all stores expect the `unlimited_price`. Several carriers
-    have no common merit order, so each store expects the price at its bus in a market without stores.
+    `site_of` has the bus or converter of each resource. With one carrier, all stores expect the price that the market
+    would have without line limits (`unlimited_price`). With several carriers, there is no such single price. The market
+    is then cleared without stores, and each store expects the resulting price at its bus.
     """
     buses = {name: site for name, site in site_of.items() if name.startswith(STORES)}
     if len(network.markets) == 1 or not buses:
@@ -30,7 +31,7 @@ def expected_prices(
     problems = (without_stores(network, site_of, one) for one in offers)
     rules = MarketRules()
     prices = [rounded_clearing(problem, solve_central(problem)).price >> PRICE_BITS for problem in problems]
-    # Stores add errors and losses to these prices, and their offers must stay within the limits of the market.
+    # Leave a margin to the market's price limits, because forecast errors and losses can raise a store's offer.
     prices = [price.clip(rules.price_floor_micro_per_mwh // 4, rules.price_cap_micro_per_mwh // 4) for price in prices]
     places = {name: network.bus_ids.index(bus) for name, bus in buses.items() if bus in network.bus_ids}
     return {name: tuple(int(price[place]) for price in prices) for name, place in places.items()}

@@ -78,7 +78,7 @@ class Event(Strict):
     intervals: Annotated[int, Field(ge=1)] = 1
     """Number of intervals that the event lasts, up to a day."""
     premium_per_mwh: Amount
-    """Premium for each MWh. The household also saves the market price."""
+    """Premium for each MWh by which a household's consumption stays below its baseline."""
     wanted_kw: Amount = 1.0
     """Largest reduction in power for which a household gets the premium."""
     baseline_days: Annotated[int, Field(ge=1, le=BASELINE_DAYS_MAX)] = 1
@@ -90,4 +90,4 @@ class Event(Strict):
 
 
 MEMBERS_MAX = RESOURCES_MAX
-"""Maximum number of households in a community, because each contract names the meters of all members."""
+"""Maximum number of households in a community. Its contracts list all members' resources, and that list is limited."""

@@ -74,7 +74,7 @@ class Strategy(Strict):
     parameters: dict[str, JsonValue] = Field(default_factory=dict)
     """Arguments for `__init__` of the class."""
     code: str | None = None
-    """Source code of the module. Without this key, the run reads the module's file and stores the code here."""
+    """Source code of the module. You can omit this key: the run fills it in from the module's file."""
 
 
 class FaultKind(StrEnum):
@@ -114,8 +114,10 @@ class Fault(Strict):
     interval: Annotated[int, Field(ge=0)]
     """Number of the interval in which the fault begins, from 0."""
     intervals: Annotated[int, Field(ge=1)] = 1
-    """Number of intervals that the fault lasts. `kill_validators`, `kill_fleet`, `byzantine` and `false_bills` ignore
-    this key."""
+    """Number of intervals that the fault lasts.
+
+    This key has no effect on `kill_validators`, `kill_fleet`, `byzantine` and `false_bills`.
+    """
     validators: Name | None = None
     """The organization whose validators fail."""
     region: str | None = None
@@ -191,9 +193,12 @@ class Market(Strict):
     """Like `step_s`, but for a region that was already excluded from the previous interval."""
     round_limit: Blocks = 20
     fallback: Literal["zero_exchange", "held"] = "zero_exchange"
-    """Exchange of an excluded region. `zero_exchange`: none. `held`: the exchange to which the region last agreed."""
+    """The power that an excluded region imports or exports.
+
+    With `zero_exchange`, it exchanges nothing. With `held`, it keeps the last exchange that it agreed to.
+    """
     suspects: SuspectSettings | None = SuspectSettings(losses_per_mille=0, resistance_per_mille=0)
-    """The consequences for meters that show too little. Simulated lines have no losses."""
+    """Rules for meters that show too little. The default assumes lossless lines, as in the simulation."""
 
 
 class Cluster(Strict):
@@ -213,7 +218,7 @@ class Cluster(Strict):
     Without this key, the run chooses free ports on this machine.
     """
     spread: bool = False
-    """Run every process with validators on a Ray node of its own (`STRICT_SPREAD`)."""
+    """Run each organization's validators on a different Ray node (Ray's `STRICT_SPREAD` placement)."""
 
     @model_validator(mode="after")
     def _hosts_have_ports(self) -> Cluster:
@@ -349,9 +354,9 @@ def read_scenario(path: Path) -> Scenario:
 
 
 def resolved_paths(scenario: Scenario, base: Path, keys: Container[str]) -> Scenario:
-    """Return the scenario with absolute paths under the given keys. Relative paths start from the folder `base`.
+    """Return the scenario with the paths in `keys` made absolute. Relative paths start from the folder `base`.
 
-    Strategies get the code of their modules.
+    If `keys` includes `strategies`, the source file of each strategy is read into its `code`.
     """
     found: dict[str, object] = {}
     if "case" in keys:

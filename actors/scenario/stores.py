@@ -65,7 +65,7 @@ class Store(Strict):
         raise NotImplementedError
 
     def at_carrier(self, measure: Measure) -> Store:
-        """Return the device in MW and MWh, given the carrier of its bus. Raises FleetError for a wrong carrier."""
+        """Convert the device's sizes to MW and MWh. Raises FleetError if it cannot use the carrier of its bus."""
         raise NotImplementedError
 
     def _store(
@@ -225,7 +225,7 @@ class HeatPump(Electric):
 
 
 class ChpPlant(Electric):
-    """A combined heat and power plant that heats its site from a tank. A cooler removes any heat that does not fit."""
+    """A combined heat and power plant with a heat tank. When the tank is full, a cooler removes the surplus heat."""
 
     kind = "chp"
     careless_price = _AT_ANY_PRICE
@@ -288,7 +288,7 @@ def planned_at(network: DcNetwork, store: Store, intervals: Sequence[Interval]) 
 
 
 def _supplied(power_mw: float, used_mw: Sequence[float], intervals: Sequence[Interval]) -> list[Limits]:
-    """Return the limits of a device that can always withdraw energy, and that serves a demand from its storage."""
+    """Return the limits of a store that can charge at any time, while its owner draws `used_mw` from it."""
     power_w, hours = _whole(power_mw), _hours(intervals)
     return [Limits(power_w, used_wh=_whole(_value(used_mw, number) * hours)) for number in range(len(intervals))]
 

@@ -39,8 +39,8 @@ def scheduled_lmp(
 ) -> PricedDemand:
     """Return the price of electricity in an area, and the demand for electricity, from the resources' schedules.
 
-    `electric_shares` has the share of each resource (see `coordinator.market.sites.electric_shares`). A resource that
-    is not listed counts as fully electric.
+    Converters are left out. So are resources of other carriers, which have the value 0 in `electric_shares` (see
+    `coordinator.market.sites.electric_shares`).
     """
     electric = [
         row for row in rows if electric_shares.get(row.resource, 1.0) and not row.resource.startswith(CONVERTER)

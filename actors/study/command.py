@@ -50,13 +50,15 @@ Commitment = Annotated[
     typer.Option(
         "--relax-minimum/--keep-minimum",
         show_default=False,
-        help="Whether units may run below their minimum (relaxed commitment). Default: only with time series.",
+        help="Whether units may run below their minimum power. By default, they may if the case has time series.",
     ),
 ]
 Window = Annotated[
     float,
     typer.Option(
-        min=0.0, max=1e6, help="At first, publish only offers within this distance of the last price (per MWh)."
+        min=0.0,
+        max=1e6,
+        help="In the first round, regions publish only offers priced within this amount per MWh of the last price.",
     ),
 ]
 RoundLimit = Annotated[int, typer.Option(min=1, help="Give up after this number of rounds.")]

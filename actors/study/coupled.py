@@ -51,8 +51,9 @@ class BusPrice:
 class BranchFlow:
     """The flow on a branch, positive from its from-bus.
 
-    `limit_mw` is the limit that binds, or else the one in the direction of the flow. It is None without a limit.
-    `shadow_price` is the saving per hour if the limit were 1 MW higher.
+    A branch has a limit for each direction. If one of them binds, `limit_mw` is that limit. Otherwise it is the limit
+    in the direction of the flow. None means unlimited. `shadow_price` is the saving per hour if the limit were 1 MW
+    higher.
     """
 
     id: str
@@ -89,8 +90,8 @@ class LinkFlow:
 class UnitDispatch:
     """The dispatch of a unit. `offered_mw` is the highest power that it offered. A converter's power is what it draws.
 
-    `curtailed_mw` is power that the unit offered at no cost and must not inject. This can be a part of its fixed
-    injection. If the unit has an `available` series, steps at a price of zero or less count too.
+    `curtailed_mw` is the part of the unit's fixed injection that the market did not take. For a unit with an
+    `available` series, such as a wind farm, it also includes rejected steps priced at zero or less.
     """
 
     unit: str
@@ -131,7 +132,7 @@ class IntervalResult:
     """One coupled interval. `objective`, `gap` and `production_cost` are in money per hour.
 
     `production_cost` is the cost of the energy that units inject. Unlike the objective, it has no penalties. `seconds`
-    is the time of the rounds if all regions work in parallel. `flows` has every branch in service.
+    is how long the rounds would take if all regions computed in parallel. `flows` has every branch in service.
     """
 
     interval: MarketInterval
@@ -153,7 +154,7 @@ class IntervalResult:
     curtailed: tuple[NamedPower, ...]
     violations: tuple[NamedPower, ...]
     measures: Mapping[str, Measure]
-    """The customary unit of each carrier. All numbers here are in MW and MWh."""
+    """The unit in which each carrier is displayed, such as m3. The other fields always use MW and MWh."""
 
     @property
     def carriers(self) -> tuple[str, ...]:

@@ -89,7 +89,7 @@ def _prices(coupled: CoupledInterval, price: FloatArray) -> tuple[BusPrice, ...]
 def _regions(coupled: CoupledInterval, price: FloatArray, site_w: IntArray) -> tuple[RegionResult, ...]:
     """Return the result of each region and carrier. Supply and demand do not include the flows on controllable links.
 
-    `site_w` is the injection at each site.
+    `site_w` is the injection at each site (bus or converter).
     """
     network = coupled.cut.network
     injection_w, demand_w = injection_at_buses(network, site_w), _demand_w(coupled, site_w)
@@ -131,9 +131,9 @@ def _demand_w(coupled: CoupledInterval, site_w: IntArray) -> IntArray:
 
 
 def _priced_demand(coupled: CoupledInterval, price: FloatArray, demand_w: IntArray) -> list[list[PricedDemand]]:
-    """Return the LMPs at each bus with their weights for `weighted_lmp`: its served demand, and 0 MW for each unit.
+    """Return the inputs of `weighted_lmp` for each bus: the LMP, weighted by the served demand.
 
-    The entries of units count only if a region has no demand.
+    Each unit adds an entry with a weight of 0. These entries give a region a price even if it has no demand.
     """
     priced: list[list[PricedDemand]] = [[] for _ in demand_w]
     for bus in np.flatnonzero((coupled.book.withdrawal_w[: len(demand_w)] != 0) | (demand_w != 0)).tolist():
@@ -208,7 +208,7 @@ def _conversions(cut: RegionCut, site_w: IntArray) -> tuple[LinkFlow, ...]:
 def _violations(coupled: CoupledInterval, flows: Sequence[BranchFlow], flow_w: IntArray) -> tuple[NamedPower, ...]:
     """Return every limit that a flow exceeds.
 
-    Respecting such a limit would be impossible, or cost more than the line violation price.
+    Respecting such a limit would be impossible, or cost more than the penalty for overloading the line.
     """
     network = coupled.cut.network
     excess_w = np.maximum(flow_w - network.flow_max_w, network.flow_min_w - flow_w)
@@ -222,7 +222,7 @@ def _dispatch(
     """Return the dispatch of every unit.
 
     The units at a bus share the bus's curtailed power in proportion to their fixed injections. They share the bus's
-    shed power in proportion to the demand that they do not offer to give up at a price.
+    shed power in proportion to their inflexible demand (`sheddable_w`).
     """
     position = coupled.cut.network.site_ids.index
     curtailed = {bus: power / int(coupled.book.injection_w[position(bus)]) for bus, power in curtailed_w.items()}
@@ -273,7 +273,7 @@ def _accepted_by_offer(coupled: CoupledInterval) -> tuple[IntArray, IntArray]:
 def _curtailed(
     coupled: CoupledInterval, dispatch: Sequence[UnitDispatch], curtailed_w: Mapping[str, int]
 ) -> tuple[NamedPower, ...]:
-    """Return the curtailed power of each unit, and of negative demand at each bus."""
+    """Return the curtailed power of each unit. A bus with negative demand injects power, so it can be curtailed too."""
     units = [
         NamedPower(f"unit {unit.unit} at bus {unit.bus}", unit.curtailed_mw) for unit in dispatch if unit.curtailed_mw
     ]

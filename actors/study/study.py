@@ -23,8 +23,8 @@ from topology.regions import cut_network
 class Settings:
     """The settings for coupling a case.
 
-    In the first round, regions publish only the offers within `window_per_mwh` of the last prices. If `relax_minimum`
-    is None, units keep their minimum only in a case without time series.
+    In the first round, regions publish only the offers within `window_per_mwh` of the last prices. `relax_minimum` lets
+    units run below their minimum power. By default, they may do so if the case has time series.
     """
 
     regions: str = BY_AREA

@@ -1,7 +1,7 @@
 """Adds up the results of a run interval by interval, so that they need not all be in memory.
 
-It also counts how often units run below their published minimum, or change faster than their ramp rate. The market
-has no ramp rates. With relaxed commitment, it has no minimums either.
+It also counts how often units run below their published minimum, or change faster than their ramp rate. Both can
+happen: the market always ignores ramp rates, and with relaxed commitment it ignores minimums too.
 """
 
 from __future__ import annotations
@@ -25,8 +25,9 @@ _TOLERANCE_MW = 1e-6
 class CommitmentReport:
     """How often units broke rules that a full unit commitment would enforce.
 
-    Unit-hours count only running units with a published minimum above zero. A ramp breach is a change between two
-    consecutive intervals that is faster than the unit's ramp rate. `note` names the commitment rule of the run.
+    A unit-hour is one unit running for one hour. Only units with a minimum power above zero are counted. A ramp breach
+    is a change between two consecutive intervals that is faster than the unit's ramp rate. `note` names the commitment
+    rule of the run.
     """
 
     running_unit_hours: float
@@ -37,7 +38,7 @@ class CommitmentReport:
 
 @dataclass(frozen=True)
 class RunSummary:
-    """The totals of a run. Money is in units of the asset. LMPs are over all buses and intervals.
+    """The totals of a run. Money is in units of the asset. `lmp_min` and `lmp_max` cover all buses and intervals.
 
     `bytes` is the size of all messages in the rounds, and `bytes_setup` is the size of the boundary equivalents, which
     are sent earlier. `disclosed_share` is the mean share of the offers that regions published. `tie_hours` has the

@@ -32,22 +32,25 @@ FIGURES = (
         _MONEY,
         "sum of all accepted bids, including those of stores; unserved demand counts at the value of lost load",
     ),
-    Column("central_objective", _REAL, _MONEY, "objective if one program clears the same offers for all regions"),
+    Column("central_objective", _REAL, _MONEY, "objective of a single, central optimization of the same offers"),
     Column(
         "worst_gap", _REAL, "", "largest relative difference between an interval's objective and its central_objective"
     ),
     Column("production_cost", _REAL, _MONEY, "cost of the energy that units produced, without penalties"),
     Column("profit", _REAL, _MONEY, "revenue of all units at the LMPs of their buses, less their true cost"),
-    Column("flexed_cost", _REAL, _MONEY, "value to customers of the demand that they gave up at a price"),
+    Column("flexed_cost", _REAL, _MONEY, "value of the demand that customers gave up because of high prices"),
     Column("stored_value", _REAL, _MONEY, "value of the energy in stores at the end, less its value at the start"),
     Column(
-        "net_cost", _REAL, _MONEY, "production_cost + flexed_cost - stored_value. Compare it with and without stores"
+        "net_cost",
+        _REAL,
+        _MONEY,
+        "production_cost + flexed_cost - stored_value. Use it to compare variants with different stores",
     ),
     Column("foresight_cost", _REAL, _MONEY, "lowest possible net_cost, if all intervals were known in advance"),
-    Column("foresight_shed_mwh", _REAL, _ENERGY, "demand that is not served in the solution with the foresight_cost"),
+    Column("foresight_shed_mwh", _REAL, _ENERGY, "demand that would be shed if all intervals were known in advance"),
     Column("demand_mwh", _REAL, _ENERGY, "demand of loads before any of it is given up or shed"),
     Column("curtailed_mwh", _REAL, _ENERGY, "energy that units offered at no cost and that was not used"),
-    Column("flexed_mwh", _REAL, _ENERGY, "demand that customers gave up at a price"),
+    Column("flexed_mwh", _REAL, _ENERGY, "demand that customers gave up because of high prices"),
     Column("shed_mwh", _REAL, _ENERGY, "demand that was not served"),
     Column("charged_mwh", _REAL, _ENERGY, "energy that stores withdrew"),
     Column("discharged_mwh", _REAL, _ENERGY, "energy that stores injected"),
@@ -62,7 +65,7 @@ FIGURES = (
         "share of the offers that regions published to each other, mean over intervals",
     ),
     Column("lmp_weighted", _REAL, _PRICE, "demand-weighted average LMP of all regions and intervals"),
-    Column("seconds", _REAL, "s", "computing time of the combination, including the central_objective"),
+    Column("seconds", _REAL, "s", "computing time of the combination, including the central optimization"),
 )
 ERROR = Column("error", _TEXT, "", "reason why the combination has no results; null if it has them")
 LMP = Column(f"{LMP_PREFIX}<region>", _REAL, _PRICE, "demand-weighted average LMP of the region over all intervals")

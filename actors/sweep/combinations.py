@@ -1,4 +1,4 @@
-"""The file of a sweep: a scenario, and lists of values by dotted key. Every combination of the values is run.
+"""The file of a sweep: a scenario, and the values to try for some of its keys. Every combination of the values is run.
 
 name: storage and ties
 scenario: ../rts_gmlc/storage.yaml    # relative to this file
@@ -84,7 +84,7 @@ class Combination:
 
     @property
     def identity(self) -> dict[str, JsonValue]:
-        """All settings that determine the results. With the versions of the code, they identify a result."""
+        """All settings that determine the results. A saved result is reused only if they and the code are unchanged."""
         scenario = self.scenario.identity
         for key in _ELSEWHERE:
             del scenario[key]

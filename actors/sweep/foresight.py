@@ -1,4 +1,4 @@
-"""The lowest possible cost of a scenario's market: one linear program over all intervals, known in advance.
+"""Computes the lowest possible cost of a scenario, with one linear program that knows all intervals in advance.
 
 A real market costs at least as much, because its stores decide in each interval from a forecast. A sweep's table
 shows this bound beside the cost of its market.
@@ -32,7 +32,8 @@ from topology.units import W_PER_MW
 class Foresight:
     """The optimum over all intervals, in money and MWh.
 
-    `cost` is reduced by the value of the energy that stores gained. It includes no penalty for unserved demand.
+    `cost` is the cost of production and of flexible demand, less the value of the energy that stores gained. It
+    includes no penalty for unserved demand.
     """
 
     cost: float

@@ -1,7 +1,7 @@
 """Runs one combination of a sweep: in each interval fleets make offers, regions clear, and devices follow the schedule.
 
-Devices behave as in `gridaccord run` (`actors.fleet.resources`), but nothing is signed. For comparison, one program
-also clears the same offers of all regions in each interval. Its result is called the central optimum.
+Devices behave as in `gridaccord run` (`actors.fleet.resources`), but nothing is signed. For comparison, each interval
+is also cleared by a single optimization over the offers of all regions. Its result is called the central optimum.
 """
 
 from __future__ import annotations

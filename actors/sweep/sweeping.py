@@ -90,11 +90,11 @@ def sweep(
 ) -> pa.Table:
     """Run the combinations that are not finished in the folder yet. Return the table of all combinations.
 
-    The table is also written to `results.parquet` in the folder. `address` selects a Ray cluster: `local` starts one
-    on this machine and stops it at the end, `auto` uses the one that is running. The default is the environment
-    variable RAY_ADDRESS, or else `local`. `listener` gets each finished combination. `notice` gets a line of text for
-    each crash, and for each reason to run finished combinations again.
-    Raises FileExistsError, ConfigurationError, ServiceError, GridError, ConnectionError.
+    The table is also written to `results.parquet` in the folder. `address` selects a Ray cluster: `local` starts one on
+    this machine and stops it at the end, `auto` uses the one that is running. The default is the environment variable
+    RAY_ADDRESS, or else `local`. `listener` gets each finished combination. `notice` gets a message when a worker
+    crashes, or when saved results are out of date and must be computed again. Raises FileExistsError,
+    ConfigurationError, ServiceError, GridError, ConnectionError.
     """
     with locked_folder(folder, create=True):
         return _sweep(plan, SweepFolder(folder), address, resume, listener, notice)
@@ -162,7 +162,7 @@ class _Tasks:
         path = combination.scenario.case
         if path not in self._cases:
             self._cases[path] = ray.put(read_case(path))
-        # Ray's own retries are not reported, and do not end if the worker runs out of memory each time.
+        # Turn off Ray's retries. Ray would retry silently, and forever if the worker always runs out of memory.
         task = ray.remote(run_on_worker).options(num_cpus=1, max_retries=0, name=f"combination {number}")
         return task.remote(combination, self._cases[path], library_versions())
 

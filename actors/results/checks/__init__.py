@@ -4,9 +4,9 @@ verdict         the results of checks
 audits          audits of all ledgers, each in its own process
 ledgers         are the ledgers valid, and the same for all organizations?
 market          are the outcomes feasible, optimal and priced correctly?
-bill_rules      the energy and the credit of a resource, as the documentation defines them
-contract_rules  the payment of a contract, as the documentation defines it
-transfer_rules  the money between regions, as the documentation defines it
+bill_rules      recomputes a resource's metered energy and bill, by the documented rules
+contract_rules  recomputes the payments of contracts, by the documented rules
+transfer_rules  recomputes the payments between regions, by the documented rules
 registers       meter readings at the ends of intervals
 energy          does the energy in bills follow from the readings?
 economy         do contracts, certificates and shipments follow from the transactions?

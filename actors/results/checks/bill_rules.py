@@ -1,7 +1,8 @@
-"""The energy and the credit of a resource, as the documentation defines them for metered energy and bills.
+"""Computes a resource's metered energy and the amount of its bill, by the rules in the documentation.
 
-The verification compares the ledgers with these amounts. The functions share no arithmetic with the code that made the
-run: they compute in fractions and round each amount once, half to even, like Python's `round`.
+The verification compares the ledgers with these amounts. To keep that check independent, this module reuses none of the
+validators' arithmetic. Its functions compute in fractions and round each amount once, half to even, like Python's
+`round`.
 """
 
 from __future__ import annotations
@@ -36,11 +37,12 @@ def metering_points(registered_by: Mapping[str, str], owners: Mapping[str, str])
 
 @dataclass(frozen=True, slots=True)
 class Street:
-    """The energy in Wh that each meter behind a feeder meter shows in an interval, or None for a missing reading.
+    """The readings of a feeder meter and of the households' meters behind it, in one interval.
 
-    `check_wh` has the readings of accredited check meters. For each meter that the region's validators suspect,
-    `missing` has the missing energy as a share of the energy shown. `is_short` is true if all meters together show too
-    little.
+    `feeder_wh` and `shown_wh` are the energy that these meters show, or None without a reading. `check_wh` has the
+    energy that accredited check meters show. `missing` has an entry for each suspected meter: the energy that it fails
+    to count, divided by the energy that it shows. `is_short` is true if the validators have found that the households'
+    total is too low for the feeder meter.
     """
 
     feeder_wh: int | None

@@ -1,7 +1,8 @@
-"""The payment of a contract for an interval, as the documentation defines it.
+"""Computes the payment of a contract for an interval, by the rules in the documentation.
 
-The verification compares the ledgers with these amounts. The functions share no arithmetic with the code that made the
-run: they parse each formula into a tree and evaluate the tree with values from bills, schedules and offers.
+The verification compares the ledgers with these amounts. To keep that check independent, this module reuses none of the
+validators' arithmetic. Its functions parse each formula into a tree and evaluate the tree with values from bills,
+schedules and offers.
 """
 
 from __future__ import annotations
@@ -134,7 +135,8 @@ def due_micro(
 ) -> int:
     """Return what the payer owes for an interval, in micro-units. A formula that fails pays nothing.
 
-    `events` has the start and the end of each event of the same payer and resource, in seconds.
+    `events` lists the payer's demand response events for this resource, each as a start and an end in seconds. Days
+    with an event do not count towards the baseline.
     """
     now, name, hours_s = history[interval], terms.resources[0], interval.duration_s
     own, bill = now.scheduled.get(name), now.billed.get(name)
@@ -178,7 +180,7 @@ def due_micro(
 
 
 def funded_micro(rights: Mapping[bytes, int], region: RegionHistory, interval: Interval) -> dict[bytes, int]:
-    """Return the payments of transmission rights. Together they get at most the surplus of the schedule."""
+    """Return the payments of transmission rights. Together they get at most the region's congestion rent."""
     plan, wanted = region.schedules[interval].schedule, sum(amount for amount in rights.values() if amount > 0)
     charged = sum(-row.power_w * interval.duration_s * row.price for row in plan.rows)
     rent = min(wanted, max(0, plan.transfer + charged // (3600 * 10**6 * PRICES_PER_MICRO)))
@@ -228,7 +230,10 @@ def _month_wh(terms: Terms, history: Mapping[Interval, Settled], interval: Inter
 def _baseline_wh(
     terms: Terms, history: Mapping[Interval, Settled], interval: Interval, events: Sequence[tuple[int, int]]
 ) -> int:
-    """Return the mean consumption at this time of day on the latest eligible days, or 0 if there are too few."""
+    """Return the mean consumption at this time of day, over the last `baseline_days` days without an event.
+
+    Only intervals before the event was announced count. Return 0 if there are too few such days.
+    """
     event_days = {_local(terms, at_s).date() for from_s, until_s in events for at_s in range(from_s, until_s, 900)}
     now, name, found = _local(terms, interval.start_s), terms.resources[0], list[int]()
     for earlier in sorted(history, reverse=True):

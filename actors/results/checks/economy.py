@@ -1,4 +1,4 @@
-"""Checks of contracts, certificates of origin and shipments.
+"""Checks of contracts, certificates of origin, and shipments (money or certificates sent between regions).
 
 The amounts are computed again from the bills and transactions in the blocks, and compared with the chain's state.
 """
@@ -70,7 +70,11 @@ def _site(region: RegionHistory, resource: str) -> Site:
 
 
 def _issued(region: RegionHistory, history: _History) -> Iterator[_Miss]:
-    """Check that certificates match a renewable unit's metered injection, and do not exceed what a store reissued."""
+    """Check the issued certificates.
+
+    For a renewable unit, they must equal its metered injection. For a store, they must exceed neither its injection nor
+    the amount in its `Reissue` transactions.
+    """
     certificates, reissued_wh = Certificates.of(region.view), Counter[_Place]()
     for _, use in region.certificate_uses:
         reissued_wh[use.interval, use.resource] += use.energy_wh if isinstance(use, Reissue) else 0
@@ -104,9 +108,10 @@ def _held(region: RegionHistory) -> Iterator[_Miss]:
 
 
 def _claimed(region: RegionHistory, imported: Sequence[Shipment]) -> Iterator[_Miss]:
-    """Check that claims exceed neither the metered consumption nor the scheduled import.
+    """Check the certificates that consumers have claimed.
 
-    Also check that a store reissues no more than it has claimed, less its losses.
+    The claims for a meter must not exceed its consumption. Claims of certificates from other regions must not exceed
+    this region's scheduled import. A store may reissue only the energy that it claimed while charging, less its losses.
     """
     claimed_wh, reissued_wh, imported_wh = Counter[_Place](), Counter[_Place](), Counter[_Place]()
     for _, use in region.certificate_uses:

@@ -71,8 +71,8 @@ class _Meters:
     ) -> tuple[dict[str, int | None], dict[str, Sequence[str]]]:
         """Return the energy to bill for each meter.
 
-        If a meter behind a feeder meter is suspected, the billed energy there depends on other devices too. The second
-        result lists these devices for each affected meter.
+        A suspected meter can change the bills of all meters behind the same feeder meter. For each of these meters, the
+        second result lists the devices whose readings determine its bill.
         """
         all_meters = [meter for own in points.values() for point in own for meter in point]
         billed = {meter: self.registers.increase_wh(meter, interval) for meter in all_meters}

@@ -1,11 +1,12 @@
 """Checks of the market: is the outcome of each interval feasible, optimal and priced correctly?
 
 The checks do not reuse the methods of the coupling. They compare the coupling's cost with the central optimum, which
-comes from a separate B-theta program over the whole grid. Costs follow from the schedules and offers on the regions'
-chains, and flows are a DC power flow of the schedules. A region that cleared its own market is checked on its own grid.
+comes from one linear program for the whole grid (a DC optimal power flow with bus angles). Costs follow from the
+schedules and offers on the regions' chains, and flows are a DC power flow of the schedules. A region that cleared its
+own market is checked on its own grid.
 
-If the hub excluded a region, the other regions were coupled without the limits of that region's lines, and with a fixed
-exchange (`coordinator.market.coupling.excluded_region`). The checks make the same assumptions.
+If the hub excludes a region, the coupling ignores that region's line limits and treats its exchange as fixed
+(`coordinator.market.coupling.excluded_region`). The checks make the same assumptions.
 """
 
 from __future__ import annotations
@@ -54,7 +55,7 @@ class Part:
     regions: tuple[RegionHistory, ...]
     injection_w: IntArray
     exchange_w: IntArray
-    """The fixed part of the injection that is imported from other regions. Exports are negative."""
+    """The fixed import at each bus from regions outside this part. Exports are negative. `injection_w` includes it."""
     agreed_micro_per_h: int | None
 
 
@@ -94,8 +95,11 @@ class MarketChecks:
     def _coupled(self, ended: EndedInterval, silent: Collection[str]) -> None:
         """Check that every region is coupled, unless it was silent in this interval or the previous one.
 
-        The hub waits only briefly for a region that was silent in the interval before. A node's folder has no record of
-        scenario events, so the faults are unknown and this check always passes there.
+        The previous interval counts because the hub waits only briefly for a region that was just silent, and may
+        exclude it again.
+
+        The check needs the run's event log to know which regions were silent. A node's folder has no such log, so the
+        check always passes there.
         """
         is_scenario = bool(self._record.events)
         names = self._record.hub.parameters.regions
@@ -122,7 +126,7 @@ class MarketChecks:
     def _cost_eur_per_h(self, part: Part, outcome: IntervalOutcome) -> float:
         """Return the cost of the schedules, at the prices of the offers.
 
-        Where a flow may exceed its limit, the excess costs the line violation price.
+        If the market chose to overload a line, the cost includes the penalty for this overload.
         """
         exact = sum(cost_exact(curve, row.power_w) for _, curve, row in _rows(part, outcome))
         beyond = _excess_w(part)[outcome.shadow_price[part.branches] >= _UNKEPT_EUR_PER_MWH]
@@ -135,9 +139,10 @@ class MarketChecks:
             self.balance.add_deviation(abs(missing), outcome.interval, "", f"{part.name}, component {component}")
 
     def _limits(self, part: Part, outcome: IntervalOutcome) -> None:
-        """Check that every flow is within its limit, unless respecting it would cost the line violation price or more.
+        """Check that every flow is within its limit, and that only full lines have a shadow price.
 
-        Also check that a limit has a shadow price only if the flow reaches it.
+        A line is exempt if its shadow price reaches the penalty for overloads. Paying the penalty is then the cheapest
+        option, so the market may overload the line.
         """
         shadow = outcome.shadow_price[part.branches]
         for branch, beyond in enumerate(_excess_w(part).tolist()):
@@ -190,7 +195,8 @@ def _segments(curve: Curve) -> list[tuple[int, int]]:
 def cost_exact(curve: Curve, power_w: int) -> int:
     """Return the cost of an injection according to an offer, in W * micro-units per MWh.
 
-    Shed and curtailed power costs the value of lost load. The fixed injection alone costs the offer's fixed cost.
+    The result includes the offer's fixed cost. Shedding demand or curtailing fixed injection is penalized at the value
+    of lost load.
     """
     left = power_w - curve.lowest_w
     cost = curve.fixed_cost_micro_per_h * MICRO + max(curve.fixed_w, 0) * _LOST_MICRO

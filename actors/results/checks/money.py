@@ -28,7 +28,7 @@ from coordinator.ledger.machine.view import View
 
 _MICRO, _WH = "micro-units", "Wh"
 _ROUNDING_MAX = 64
-"""Micro-units that rounding may leave for each party to an agreement."""
+"""The largest accepted rounding error in the sum of an agreement's transfers, in micro-units per party."""
 
 
 class MoneyChecks:
@@ -140,7 +140,7 @@ class MoneyChecks:
         self._neutral(view, region)
 
     def _bill(self, region: RegionHistory, bill: Bill, credited: dict[tuple[Interval, str], int]) -> None:
-        """Check that a bill moved the difference between its credits and those of the version before."""
+        """Check the money paid for a bill. A corrected bill must pay only the difference from its previous version."""
         interval, moved = bill.interval, 0
         plans = {row.resource: row for row in region.schedules[interval].schedule.rows}
         for row in bill.rows:
@@ -152,9 +152,9 @@ class MoneyChecks:
         self.paid.add_deviation(abs(moved - bill.paid_micro), interval, region.name, f"bill, version {bill.version}")
 
     def _neutral(self, view: View, region: RegionHistory) -> None:
-        """Check that the neutral account holds the money from other regions, less the money that bills moved.
+        """Check the neutral account's balance: the money received from other regions, less the net payments to owners.
 
-        Money that the account has in escrow counts as its own.
+        The balance includes money that the account has in escrow.
         """
         hub, owner, asset = self._record.hub, NEUTRAL.decode(), region.parameters.asset
         committed = {

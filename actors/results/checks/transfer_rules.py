@@ -1,8 +1,8 @@
-"""The money between regions, as the documentation defines it for couplings and for metered exchange.
+"""Computes what regions pay each other for scheduled and for metered exchange, by the rules in the documentation.
 
-The verification compares the ledgers with these amounts. The functions share no arithmetic with the code that made the
-run: they go through tie-lines, boundary buses and links one by one, in whole numbers and fractions. They round each
-amount once, half to even, like Python's `round`.
+The verification compares the ledgers with these amounts. To keep that check independent, this module reuses none of the
+validators' arithmetic. Its functions go through tie-lines, boundary buses and links one by one, in whole numbers and
+fractions. They round each amount once, half to even, like Python's `round`.
 """
 
 from __future__ import annotations
@@ -76,9 +76,10 @@ def transfers_micro(
 
 
 def _loop_flow(public: PublicNetwork, outcome: PublicOutcome, region: int) -> Fraction:
-    """Return the value of the power that leaves a region's boundary buses over its own lines, at their LMPs.
+    """Return the payment to a region for power that flows through its grid from one boundary bus to another.
 
-    For each flowgate of the region, shadow price times flow is subtracted.
+    At each boundary bus, the flow into the region's boundary equivalent is multiplied by the LMP. The result is the sum
+    of these products, less shadow price times flow for each of the region's flowgates.
     """
     buses = public.interconnection.boundary_of(region)
     price, angle = outcome.boundary_price[buses].tolist(), outcome.boundary_angle[buses].tolist()
