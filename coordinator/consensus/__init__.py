@@ -32,7 +32,7 @@ Terms
                  epoch.
     quorum       q = n - f of n validators. At most f = (n - 1) // 3 of them may be faulty.
     leader       The validator that proposes a block in a view: validators[(view + epoch) % n].
-    block        A header. It contains no view, so the block can be proposed again in a later view.
+    block        A header. The header has no view number, so the block can be proposed again in a later view.
     vote         A validator votes to notarize a block that it accepts, to nullify a view that it gives up, and to
                  finalize a notarized block. A vote signs (kind, chain_id, epoch, view, parent_view, digest). The parent
                  view is the view in which the parent block was notarized.
@@ -43,45 +43,48 @@ Terms
 
 Rules
     R1   view_entry.enter
-         A validator never goes back to an earlier view. It votes to nullify the current view if no proposal arrives
-         within pause + 2 delta, or if the view is still open one delta later. The pause is the longest time that a
-         leader may wait (R13). The validator votes to nullify at once if the leader has been silent for a long time
-         while a quorum was active.
+         A validator never goes back to an earlier view. On entering a view, it sets two deadlines. The proposal must
+         arrive within pause + 2 delta, where the pause is the longest time that a leader may wait (R13). The view must
+         end within pause + 3 delta. If either deadline is missed, the validator votes to nullify the view. If the
+         leader has been silent for a long time while a quorum was active, the validator casts this vote without
+         waiting.
     R2   propose.try_propose
-         The leader builds on the latest block that is either final or both notarized and certified. Every view between
-         that block's view and the leader's own must be nullified. The leader requests missing certificates. If the
-         application cannot build a block, the leader votes to nullify the view.
+         The leader builds on the latest usable block. A block is usable if it is final, or if it is notarized and
+         certified. Every view between that block's view and the current view must be nullified. The leader requests
+         missing certificates. If the application cannot build a block, the leader votes to nullify the view.
     R3   notarize.try_notarize
-         A validator votes to notarize the leader's first proposal in the current view: once per view, and never after a
-         nullify vote. The parent must be final or notarized in its view, every view between parent and proposal must be
-         nullified, and the proposed block must be certified. If the proposal can never be valid, the validator votes to
-         nullify at once. If a block or certificate is missing, the validator requests it and waits.
+         A validator votes to notarize the leader's first proposal in the current view. It does so only once per view,
+         and never after voting to nullify the view. There are three conditions. The parent block must be final or
+         notarized in the parent view. Every view between the parent view and the current one must be nullified. The
+         proposed block must be certified. If the proposal can never be valid, the validator votes to nullify at once.
+         If a block or certificate is missing, the validator requests it and waits.
     R4   certify.advance_notarized
-         The notarization decides which block counts in a view, even if the validator has another proposal. Once the
-         notarized block is certified, the validator enters the next view. Before doing so, it votes to finalize the
-         block, unless it has voted to nullify the view. If the block is invalid, the validator votes to nullify the
-         view, and nobody builds on the block. The application checks notarized blocks even after the validator has left
-         the view or voted to nullify it. These checks stop only when the view or a higher one is final.
+         Once a block is notarized, it is the block of its view, even if the validator received a different proposal. If
+         the application certifies the block, the validator votes to finalize it and enters the next view. A validator
+         that has already voted to nullify the view moves on without a finalize vote. If the application rejects the
+         block, the validator votes to nullify the view, and nobody builds on the block. A later leader may need a
+         notarized block as its parent. The application therefore checks such blocks even after the validator has left
+         their view or voted to nullify it. These checks stop when that view or a later one is final.
     R5   finalize.apply_certificate
          A nullification opens the next view. If the nullified view also has a notarized block, the application still
          checks that block (R4).
     R6   finalize.finalize
-         A finalization settles its view and all views below. The final block and its ancestors are delivered in order.
+         A finalization ends its view and all earlier views. The final block and its ancestors are delivered in order.
     R7   nullify.nullify
          A validator votes to nullify the view if the view times out, the block is invalid, or the leader votes to
          nullify. A validator that has voted to finalize in a view never votes to nullify that view.
     R8   nullify.on_retry
-         A validator that is still in a view after its nullify vote sends the vote again, with the certificate that let
-         it enter the view.
+         A validator repeats its nullify vote until the view ends. Each time, it also sends the previous view's
+         certificate, so that lagging peers can enter the view.
     R9   repair.help_forward, repair.nudge_leader
-         If a validator receives a vote for a view that ended long ago, it answers with the best certificate that ends
-         the view. If the leader has not proposed in time, the validator sends the leader the certificate that began the
-         view.
+         A vote for a view that ended long ago shows that the sender lags. The validator answers with a certificate that
+         lets the sender leave that view. A leader that is late with its proposal may be lagging too, so the validator
+         sends it the previous view's certificate.
     R10  standstill, repair.ask, repair.may_answer
          If nothing becomes final for a long time, a validator resends its highest finalization, its newest certificates
          and its own votes. These messages are rate-limited, as are requests and replies.
     R11  State.delta_ns
-         Delta grows with each view since the last final one. Only a new finalization resets it.
+         Delta grows as long as views end without a final block. Only a new finalization resets delta.
     R12  propose.propose_again, boundary.try_begin_epoch
          The last block of an epoch is proposed again in each view until it is final. Only then does the next epoch
          build on it.
@@ -90,25 +93,25 @@ Rules
          heartbeat) is due.
 
 Safety, if at most f validators are faulty
-    1. No view is both finalized and nullified. The two quorums would share an honest validator, but under R4 and R7
-       that validator casts only one of the two votes. This holds across restarts, because a vote is durable before it
-       is sent.
+    1. No view is both finalized and nullified. Otherwise the two quorums would share an honest validator, which would
+       have cast both votes. R4 and R7 forbid this. A restart cannot make a validator forget its vote, because a vote is
+       durable before it is sent.
     2. A view has at most one notarized block, because an honest validator votes to notarize only once per view (R3).
     3. A finalized block is notarized in its view, because an honest validator votes to finalize only after a
        notarization (R4). By step 2, no other block is notarized in that view.
-    4. If a block is notarized in view v with parent view p, its parent is final or notarized in p, and every view
-       between p and v is nullified. An honest validator in the quorum has checked both conditions (R3).
-    5. If block b is final in view v, every block notarized in a later view is b or descends from b. The proof is by
-       induction. By step 4, the parent view of the later block cannot be below v, because v is not nullified (step 1).
-       The only block notarized in v is b (step 2). Any two final blocks are therefore on the same chain, so validators
-       agree. When the last block of an epoch is proposed again (R12), it counts as its own descendant, but it is
-       delivered only once.
+    4. Suppose that a block is notarized in view v with parent view p. Then its parent is final or notarized in p, and
+       every view between p and v is nullified. An honest validator in the quorum has checked both conditions (R3).
+    5. If block b is final in view v, every block notarized in a later view is b or descends from b. To see this, follow
+       the later block's parents backwards. They skip only nullified views (step 4), and v is not nullified (step 1), so
+       they must reach view v. The only block notarized in v is b (step 2). Any two final blocks are therefore on the
+       same chain. The argument also covers a block that is proposed again (R12): treat its earlier proposal as its
+       parent. Such a block is still delivered only once.
     By the same argument, an epoch has exactly one last block, and the next epoch builds on that block.
 
 Liveness, once the network delay is bounded
     Delta grows until it is longer than the real delay (R11). Lost votes are sent again (R8, R10), and validators that
-    lag receive help (R9). Missing ancestors are fetched from the proposer and then from anybody (R3, P3). The block of
-    an honest leader is then notarized after 2 network delays and final after 3.
+    lag receive help (R9). A validator that lacks a block's ancestors asks the proposer first, and then any peer (R3,
+    P3). The block of an honest leader is then notarized after 2 network delays and final after 3.
 
 Docstrings cite the source of each rule: the paper below, or one of three other implementations of Simplex. These are
 TON (cited by rule number), commonware (`consensus/src/simplex`) and Ava Simplex. A number such as #1078 refers to an
@@ -128,8 +131,8 @@ Differences from the paper (Chan, Pass: Simplex Consensus, 2023)
     - Notarize and finalize votes both wait until the application has checked the block. The verdict is the same on all
       nodes.
     - A view has two timeouts: one for the proposal, and one for a notarized and certified block. Timeouts grow, and
-      silent leaders are skipped. A leader may vote to nullify its own view, so a notarized block may never become
-      final.
+      silent leaders are skipped. A leader may vote to nullify its own view. A block can be notarized and still never
+      become final.
     - The paper has no separately sent payloads, no epochs, no pauses between blocks, no journal, no rejoining
       after lost records, and no requests for missing data.
 """

@@ -18,9 +18,9 @@ class Config:
     each view that ends without a final block, up to `delta_cap_ns`. A leader without transactions waits for
     `heartbeat_ns`, and two blocks are at least `minimum_interval_ns` apart.
 
-    A leader is skipped after a silence of `skip_timeout_ns`. If nothing becomes final for `standstill_ns`, the node
-    sends its messages again. If either of these two settings is 0, it is computed from the other delays. This software
-    supports the protocol versions from `lowest_version` to `highest_version`.
+    A node does not wait for a leader that has been silent for `skip_timeout_ns`. If nothing becomes final for
+    `standstill_ns`, the node sends its messages again. If either of these two settings is 0, it is computed from the
+    other delays. This software supports the protocol versions from `lowest_version` to `highest_version`.
     """
 
     delta_ns: int

@@ -34,7 +34,7 @@ class TimerKind(enum.Enum):
 
 @dataclass(frozen=True, slots=True)
 class Timer:
-    """Identity of a timer. Timers are never cancelled: the core ignores those that fire too late."""
+    """Identity of a timer. Timers are never cancelled: the core ignores those that are no longer relevant."""
 
     kind: TimerKind
     epoch: int
@@ -132,9 +132,9 @@ class Deliver:
     """Take the next final block. Blocks come in order of height, each exactly once per run.
 
     The payload is durable already. `certificate` finalizes this block, or is None if the block became final through the
-    certificate of a descendant. The host must make the block durable just as it does journal records, because the core
-    continues from the last delivered block after a restart. The block can be one that the application has not checked
-    yet.
+    certificate of a descendant. The block must be durable before the next message is sent, because the core continues
+    from the last delivered block after a restart. A lagging node may deliver a block that its application has not
+    checked yet.
     """
 
     header: Header

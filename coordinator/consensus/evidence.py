@@ -1,9 +1,9 @@
 """Evidence that a validator broke the protocol: two votes in one view that no honest validator would both sign.
 
 A validator votes to notarize a block that it accepts, to nullify a view that it gives up, and to finalize a notarized
-block. In one view, an honest validator never votes to notarize two blocks, to finalize two blocks, or both to nullify
-and to finalize. It may vote to nullify after a notarize vote. If a leader makes two proposals, the notarize votes in
-them are the evidence.
+block. In one view, an honest validator never casts two different notarize votes or two different finalize votes. Nor
+does it cast both a nullify vote and a finalize vote. It may vote to nullify after a notarize vote. If a leader makes
+two proposals, the notarize votes in them are the evidence.
 
 Only the owner of a key can produce its Ed25519 signatures, so the votes prove the fault. Evidence expires after a
 number of epochs (`expired`).

@@ -25,8 +25,8 @@ def payload_digest(payload: bytes) -> bytes:
 class Header:
     """A block, as far as consensus is concerned.
 
-    It contains no view, because the same block may be proposed again in a later view. `time_ms` is the block's time in
-    UTC, which must be later than its parent's time. Roots and digests have 32 bytes.
+    It has no view number, because the same block may be proposed again in a later view. `time_ms` is the block's time
+    in UTC, which must be later than its parent's time. Roots and digests have 32 bytes.
     """
 
     version: int

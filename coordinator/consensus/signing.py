@@ -2,8 +2,8 @@
 
 All nodes must agree on which signatures are valid. Otherwise one node would accept a certificate that others reject.
 All nodes therefore verify with libsodium. This library refuses keys and nonces of small order, and encodings that are
-not canonical. It accepts only the fourth of the 12 test cases of ed25519-speccheck. It is also twice as fast as
-OpenSSL.
+not canonical. The test suite ed25519-speccheck has 12 borderline signatures, and libsodium accepts only the fourth. The
+library is also twice as fast as OpenSSL.
 
 Signatures must be deterministic: a validator that signs a recorded vote again after a restart must produce the same
 bytes.

@@ -26,7 +26,7 @@ class SequenceTaken(InvalidTransaction):
 
 
 class Contradiction(RuntimeError):
-    """A transaction contains a proof that contradicts the state, so the next block cannot include the transaction.
+    """A transaction cannot go into the next block, because its proof contradicts the chain's current state.
 
     Usually this means that the node is lagging, and a later state will agree with the proof.
     """

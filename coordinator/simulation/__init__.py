@@ -14,7 +14,7 @@ oracle       checks after every event, written independently of the production c
 node         the real core and its host, which can crash between any two effects
 byzantine    Byzantine nodes: the real core with altered messages
 chain        one chain: its nodes, network, disks and random faults
-simulation   one seed of one chain: safety phase, healing, liveness phase, replay from genesis
+simulation   runs one chain with faults, then checks that it recovers once the faults end
 twins        exhaustive search of small worlds: two copies of one validator, and a crash between any two effects
 escrow/      several chains with escrow between them, and a model checker of the protocol
 """

@@ -1,10 +1,11 @@
 """The state machine of simulated chains: a registry of validators, and the books.
 
-Some operations in blocks change the registry. All other operations change the books: the application's data, which is
-either a count of notes or a set of accounts with escrow.
+Some operations in blocks change the registry. All other operations change the books: the application's data. In escrow
+simulations, the books hold accounts. Otherwise they just count dummy operations, called notes.
 
-Execution is a pure function of the parent's state and the block. Each block is therefore executed once for all nodes of
-a run. At the end of the run, all blocks are executed again from genesis, and must give the same result.
+Execution is a pure function of the parent's state and the block. Each block is therefore executed only once, and all
+nodes share the result. At the end of the run, all blocks are executed again from genesis, and must give the same
+result.
 
 The registry at the end of epoch e determines the validators of epoch e + 2. During epoch e + 1, headers commit to these
 validators as `next_validators_root`.

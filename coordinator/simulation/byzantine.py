@@ -114,7 +114,7 @@ class ByzantineNode(UnwatchedNode):
         return style in self._styles and self.chain.world.rng.random() < 0.5
 
     def receive(self, sender: bytes, message: Message, label: str) -> None:
-        """Pass a message to the core, and attack if no Byzantine node has seen the message's value before."""
+        """Pass a message to the core, and possibly attack if it names a block that is new to the Byzantine nodes."""
         seen = self._cabal.see(message)
         super().receive(sender, message, label)
         if seen is None or self.core is None or self.frozen:
@@ -208,8 +208,7 @@ class ByzantineNode(UnwatchedNode):
     def _rival(self, proposal: Proposal) -> list[Proposal]:
         """Return a proposal of another block on the same parent, or nothing if there is none.
 
-        No rival exists if the proposal repeats the last block of the epoch (R12), because that block then acts as its
-        own parent.
+        No rival is built if the leader is only proposing the epoch's last block again (consensus rule R12).
         """
         parent = self.chain.application.state(proposal.header.parent_digest)
         if self.core is None or parent is None:
@@ -286,8 +285,7 @@ class ByzantineNode(UnwatchedNode):
     def _garbage(self, message: Message) -> Message | None:
         """Return a damaged copy of a message, or None if nobody could decode it.
 
-        In the copy, headers or signers are missing, a signature or the epoch is wrong, or one byte of the encoding is
-        changed.
+        The copy has one defect: missing headers, a missing signer, a wrong signature, a wrong epoch, or a changed byte.
         """
         rng = self.chain.world.rng
         choice = rng.randrange(5)

@@ -271,8 +271,8 @@ class Chain:
         """End the random faults, and return the nodes that must make progress from now on.
 
         With `core_only`, exactly `max_faulty` nodes are frozen: they do not run, send or receive. Byzantine nodes are
-        frozen first, then damaged ones, then others at random. In every epoch, the validators that are not frozen are a
-        quorum. Without `core_only`, every honest node runs again, and Byzantine nodes keep attacking.
+        frozen first, then damaged ones, then others at random. The remaining validators still form a quorum in every
+        epoch. Without `core_only`, every honest node runs again, and Byzantine nodes keep attacking.
         """
         self.healed = True
         rng = self.world.rng

@@ -1,7 +1,7 @@
 """A simulated disk with a journal, payloads, and a sign guard, which is a second copy of the votes.
 
 The journal has a frame for each record and block: a length, a checksum, and the content. After some faults the node
-must rejoin: it follows the chain, but votes only in views in which it cannot have voted before.
+must rejoin: it follows the chain, but does not vote until it is past every view in which it may have voted.
 
 These faults can happen, and a node must survive each of them:
 
@@ -13,16 +13,16 @@ These faults can happen, and a node must survive each of them:
     lost sync    the disk reported success but lost the newest frames. If the sign guard has a vote that the journal
                  lacks, the node must rejoin.
     bit flip     one bit of a durable frame changed. If a good frame follows the bad one, the journal is corrupt and
-                 the node must rejoin. If the last frame is bad, it looks torn. If that frame held a vote, the sign
-                 guard reveals the loss, and the node must rejoin in this case too.
+                 the node must rejoin. A bad last frame looks like a torn tail and is dropped. If it held a vote, the
+                 sign guard reveals the loss, and the node must rejoin.
     lost disk    everything is gone, including blocks and the guard. The operator knows this, and the node must rejoin
                  from genesis.
 
 After a lost sync, a bit flip or a lost disk, a node counts as damaged until it may vote again and has caught up.
 Byzantine and damaged nodes together are always fewer than a third of the validators, because no protocol survives more.
 
-Two faults are not simulated. One is a damaged payload. In the other, an operator restores an old copy of the disk
-without telling the node. The node cannot notice this, because the journal and the guard are equally old.
+Damaged payloads are not simulated. Neither is an operator who restores an old copy of the disk without telling the
+node. A node cannot detect such a restore, because the journal and the guard then lack the same votes.
 """
 
 from __future__ import annotations
@@ -178,8 +178,8 @@ class Disk:
     def _lacks_votes(self, epoch_length: int) -> bool:
         """Return whether the journal lacks a vote that the sign guard has.
 
-        Votes in final views do not count. Neither do votes at or below the floor set by an earlier rejoin
-        (FloorRecord).
+        Views in which the node will never vote again are ignored. These are the final views, and the views that an
+        earlier rejoin ruled out (FloorRecord).
         """
         final = newest_final(self.all_blocks(), epoch_length)
         floors = [(entry.epoch, entry.view) for entry in self.entries if isinstance(entry, FloorRecord)]
@@ -189,7 +189,7 @@ class Disk:
 
 
 def newest_final(blocks: list[StoredBlock], epoch_length: int) -> tuple[int, int]:
-    """Return the epoch and view up to which blocks are final: (e + 1, 0) once epoch e is over."""
+    """Return the latest final (epoch, view). If the last block ended epoch e, the result is (e + 1, 0)."""
     if blocks and blocks[-1].header.height % epoch_length == 0:
         return blocks[-1].header.epoch + 1, 0
     for block in reversed(blocks):

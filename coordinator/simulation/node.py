@@ -180,8 +180,9 @@ class Node:
     def _signer_in(self, epochs: tuple[EpochConfig, EpochConfig]) -> Any:
         """Return the signer of the key with which this node validates.
 
-        `epochs` are the epoch of the next block and the one after it. Use the key from the first of these epochs in
-        which the node is a validator. If the node is a validator in neither, return the signer of its newest key.
+        `epochs` are the epoch of the next block and the one after it. If the node is a validator in the first epoch,
+        use its key for that epoch. Otherwise try the second epoch. If the node is a validator in neither, use its
+        newest key.
         """
         generations = self.state.registry.generations[self.seat]
         application = self.chain.application

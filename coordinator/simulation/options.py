@@ -89,7 +89,7 @@ class Options:
     torn: float = 0.0
     """Share of crashes after which the last record of the journal is incomplete."""
     ledger_ahead: float = 0.0
-    """Share of crashes that lose all data that was not synchronised to the disk, except final blocks."""
+    """Share of crashes in which the newest final blocks survive, but unsynchronised journal records are lost."""
     lost_sync: float = 0.0
     bit_flip: float = 0.0
     lost_disk: float = 0.0

@@ -4,11 +4,12 @@ Validators vote to notarize a block that they accept, to nullify a view that the
 block. The votes of a quorum form a certificate.
 
 The oracle records the votes of honest nodes across restarts. It sees each vote when the vote is written, and again when
-the vote becomes durable or is sent. From these votes the oracle derives what is possible:
+the vote becomes durable or is sent. From these votes the oracle works out which certificates could exist, and checks
+each node against that:
 
-- A certificate is possible if the honest voters plus all Byzantine nodes make a quorum.
-- A notarize vote is correct only if a notarization is possible for the block's parent, and a nullification is possible
-  for every skipped view.
+- A certificate could exist if its honest voters, together with all Byzantine nodes, make a quorum.
+- A node may vote to notarize a block only if the parent could have been notarized, and every skipped view could have
+  been nullified.
 - A delivered block needs a certificate that finalizes it or a higher block.
 """
 

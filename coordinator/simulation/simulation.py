@@ -8,18 +8,19 @@ comes first.
 Liveness phase: the network heals, which ends the random faults. With `core_only`, f nodes stop for good, where f is the
 largest number of faulty nodes that the chain tolerates. Byzantine nodes and nodes with a damaged disk are the first to
 be chosen. All other nodes keep running, and messages between them arrive within one DELTA_NS. Without `core_only`,
-every honest node runs and Byzantine nodes keep attacking. Within `bound_ns`, every running honest validator must then
-get HEIGHTS_AFTER blocks beyond the greatest height that any honest node had when the phase began. The run then
+every honest node runs and Byzantine nodes keep attacking. Let h be the greatest height of any honest node when this
+phase begins. Every running honest validator must reach height h + HEIGHTS_AFTER within `bound_ns`. The run then
 continues until it has lasted RUN_DELTAS time units or RUN_EVENTS events.
 
 `bound_ns` is the sum of three parts. Here, pause is the longest time that a leader waits before it proposes, delta is
 DELTA_NS, and cap is the upper limit on the assumed network delay (`delta_cap_ns`).
 
-- (f + 3) * (pause + 7 * cap), once. When the network heals, timeouts may have grown to their cap, up to f + 1 silent
-  leaders may follow each other, and a lost vote is repeated only after four assumed delays.
-- (f + 2) * (pause + 7 * delta) for each block, because the first final block resets the timeouts.
-- The time after which a node without new final blocks sends everything again, and twice the longest time between
-  requests for missing data.
+- (f + 3) * (pause + 7 * cap) to recover. When the network heals, the assumed delay may have grown to cap. A failed view
+  then takes pause + 3 * cap to time out, and 4 * cap more to repeat a lost vote. Up to f + 1 leaders in a row may be
+  silent.
+- (f + 2) * (pause + 7 * delta) for each block. This part uses delta, because the first final block resets the timeouts.
+- pause + 26 * delta to replace lost messages. A stalled node resends everything after pause + 10 * delta. Two requests
+  for missing data take up to 8 * delta each.
 """
 
 from __future__ import annotations

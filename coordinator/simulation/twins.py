@@ -1,13 +1,13 @@
 """Exhaustive search of small worlds: Twins scenarios (Bano et al. 2020), and a crash before every action of a node.
 
 A Twins scenario has four validators. One of them runs as two processes with the same key, so it can contradict itself.
-In each of the first views, the five processes are divided into two groups. For DIVIDED_DELTAS network delays after the
-first message of a view, messages of this view do not cross between the groups. This time is longer than the timeouts of
-the view.
+In each of the first views, the five processes are divided into two groups. Messages of that view cannot cross between
+the groups. This partition starts with the view's first message and lasts DIVIDED_DELTAS network delays, long enough for
+the view to time out.
 
 Leaders take turns, as in production. The order of the leaders is fixed, and each scenario chooses which validator is
-duplicated. Its two processes are interchangeable, so if swapping them turns one scenario into another, only one of the
-two scenarios is run.
+duplicated. Two scenarios are equivalent if they differ only by swapping this validator's two processes. Only one
+scenario of each such pair is run.
 
     python -m coordinator.simulation.twins [--views 4] [--sample N] [--seed S] [--start I] [--stop J]
 """
@@ -48,7 +48,8 @@ _FAILURES = (SafetyFailure, LivenessFailure, SafetyViolation, LocalMisuse)
 class Scenario:
     """A Twins scenario: `seat` is the validator that runs as two processes.
 
-    In view v, bit i - 1 of `divisions[v - 1]` is set if process i and process 0 are in different groups.
+    `divisions` has one bit mask per view, starting with view 1. Process 0 is always in group 0. The bits give the
+    groups of processes 1 to 4, lowest bit first.
     """
 
     seat: int

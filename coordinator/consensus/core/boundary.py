@@ -81,7 +81,10 @@ def remember_boundary(state: State) -> None:
 
 
 def begin(state: State) -> None:
-    """Enter the view after the last final one, or the highest view in which this node has voted, if that is higher."""
+    """Enter the view after the last final one.
+
+    If this node voted in later views before a restart, enter the highest of them instead.
+    """
     view_entry.enter(state, max(state.final_view + 1, recovery.view_to_enter(state)))
     standstill.arm(state)
     state.dirty = True

@@ -47,9 +47,9 @@ def advance_notarized(state: State) -> None:
 
 
 def adopt_proposed(state: State, view: int, digest: bytes) -> None:
-    """Keep the header of a notarized block, if the view's proposal has it.
+    """Take the header of a notarized block from the view's proposal.
 
-    The notarization, not the proposal, decides which block counts.
+    Do nothing if this node has no proposal, or a proposal for a different block.
     """
     proposal = state.rounds[view].proposal
     if proposal is not None and proposal.header.digest == digest:
@@ -59,8 +59,8 @@ def adopt_proposed(state: State, view: int, digest: bytes) -> None:
 def finalize_vote(state: State, view: int) -> None:
     """R4: vote to finalize the valid block, unless this node voted to nullify the view or the view is final.
 
-    This node may have received a different proposal, because a faulty leader can send several. The notarization decides
-    which block counts. Source: Simplex (Chan, Pass 2023); commonware `construct_finalize`.
+    The vote is always for the notarized block, even if a faulty leader sent this node a different proposal. Source:
+    Simplex (Chan, Pass 2023); commonware `construct_finalize`.
     """
     current = state.round(view)
     certificate = current.notarization
@@ -72,7 +72,7 @@ def finalize_vote(state: State, view: int) -> None:
 def request(state: State, digest: bytes, candidates: Sequence[bytes]) -> None:
     """Request what is missing for a verdict on this block: a header, a payload, or the application's answer.
 
-    Ancestors come first (P8): the application is never asked about a block whose parent it has not executed.
+    Ancestors come first (P8): the application must execute a block's parent before it can check the block.
     """
     while True:
         block = state.blocks.get(digest)

@@ -59,7 +59,8 @@ from coordinator.consensus.signing import Scheme, Signer
 class Status:
     """The progress of a validator, for metrics and health checks.
 
-    `may_vote` is False while the node could contradict votes that its journal has lost.
+    `may_vote` is False while the node rejoins after losing journal records, because a new vote could contradict a lost
+    one.
     """
 
     epoch: int

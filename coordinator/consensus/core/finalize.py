@@ -23,7 +23,7 @@ _WAITING_BLOCKS = 2 * MAX_HEADERS
 
 
 def finalize(state: State, certificate: Certificate) -> None:
-    """R6: settle the view of a finalization and all views below. This node need not have voted for the block.
+    """R6: end a finalized view and all earlier views, whether or not this node voted for the final block.
 
     Only a finalization resets the timeouts (R11) and lets this node discard old views. Source: Simplex (Chan, Pass
     2023), TON rule 5.

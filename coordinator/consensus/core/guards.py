@@ -65,12 +65,12 @@ def is_second_proposal(current: Round, proposal: Proposal) -> bool:
 
 
 def is_parent_below(state: State, proposal: Proposal) -> bool:
-    """R3: return True if the parent's view is below the proposal's view, but not below the last final view."""
+    """R3: return True if last final view <= parent's view < proposal's view."""
     return state.final_view <= proposal.parent_view < proposal.view
 
 
 def missing_nullifications(state: State, parent_view: int, view: int) -> list[int]:
-    """R2, R3: return the views strictly between parent and proposal that have no nullification.
+    """R2, R3: return the views that a proposal skips although this node has no nullification for them.
 
     Skipping such a view could fork the chain (P2).
     """
@@ -121,8 +121,8 @@ def fault_of_identity(state: State, header: Header) -> str | None:
 def is_vote_in_window(state: State, view: int) -> bool:
     """Return True if votes of a view are kept (P13).
 
-    The view must be above the last final view. It must also be less than `tally_views` behind the current view, and at
-    most one view ahead.
+    Votes are kept for the next view and for the latest `tally_views` views, including the current one. They are never
+    kept for the last final view or earlier ones.
     """
     return max(state.final_view, state.view - state.config.tally_views) < view <= state.view + 1
 
@@ -130,8 +130,8 @@ def is_vote_in_window(state: State, view: int) -> bool:
 def is_certificate_in_window(state: State, certificate: Certificate) -> bool:
     """Return True if a certificate is kept. Its view must be above the last final one.
 
-    A notarization must not be too far ahead. A nullification or finalization may be any distance ahead, because it
-    moves this node forward.
+    A notarization may be at most `certificate_views` ahead of this node's view. Other certificates have no such limit,
+    because they let this node jump ahead at once.
     """
     if certificate.view <= state.final_view:
         return False

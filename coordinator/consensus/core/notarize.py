@@ -21,8 +21,8 @@ _VIEWS_ASKED_AT_ONCE = 16
 def on_proposal(state: State, sender: bytes, proposal: Proposal) -> None:
     """R3: accept the certificates attached to a proposal. `keep_proposal` then keeps the proposal itself.
 
-    The certificates count even if the proposal does not. They are processed first, because they may let this node enter
-    the view. Source: commonware #1078 (P10).
+    The certificates are kept even if the proposal is discarded. They are processed first, because they may let this
+    node enter the view. Source: commonware #1078 (P10).
     """
     if not repair.is_this_epoch(state, sender, proposal.epoch):
         return
@@ -37,7 +37,8 @@ def on_proposal(state: State, sender: bytes, proposal: Proposal) -> None:
 def keep_proposal(state: State, sender: bytes, proposal: Proposal) -> None:
     """R3: keep the first proposal of a view, and count the leader's notarize vote, which the proposal carries.
 
-    If the leader sends a second, different proposal, this node votes for neither, unless it has voted already.
+    A second, different proposal shows that the leader is faulty. From then on, this node casts no notarize vote in the
+    view.
     """
     if proposal.epoch != state.epoch or not guards.is_from_leader(state, sender, proposal):
         return
@@ -132,8 +133,9 @@ def is_timely(state: State, header: Header, parent_view: int) -> bool:
     """Return True if the header's time is close enough to this node's clock.
 
     If the header's time is too far ahead, this node checks it again later in the view. The application cannot make this
-    check, because clocks differ and its verdict must be the same on all nodes. The result affects only this node's
-    notarize vote. If the last block of an epoch is proposed again, it keeps its old time and is always accepted.
+    check, because clocks differ and its verdict must be the same on all nodes. A wrong time therefore does not make the
+    block invalid; this node just withholds its notarize vote. If the last block of an epoch is proposed again, it keeps
+    its old time and is always accepted.
     """
     if propose.digest_at(state, parent_view) == header.digest:
         return True
@@ -151,7 +153,8 @@ def is_timely(state: State, header: Header, parent_view: int) -> bool:
 def on_payload(state: State, sender: bytes, message: Payload) -> None:
     """Store a payload that a block needs.
 
-    The leaders of this view and the next may send payloads early. Store up to two such payloads per view.
+    The leaders of this view and the next may send a payload before its proposal. Store up to two such payloads per
+    view.
     """
     digest = payload_digest(message.payload)
     if digest in state.stored_payloads or not is_payload_welcome(state, sender, digest):

@@ -34,8 +34,9 @@ def set_retry(state: State) -> None:
 def on_timeout(state: State, timer: Timer) -> None:
     """R7: vote to nullify the current view when it times out.
 
-    The leader timeout applies only if there is no proposal. The later view timeout always applies. A rejoining node
-    cannot vote yet, so it restarts the timer in case it finishes rejoining during this view.
+    A view has two timers. The first is the deadline for the proposal, and is ignored if a proposal has arrived. The
+    second is the deadline for the whole view. A rejoining node cannot vote yet, so it restarts the timer in case it
+    finishes rejoining during this view.
     """
     if timer.view != state.view:
         return

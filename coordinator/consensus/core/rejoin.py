@@ -49,15 +49,14 @@ def has_other_members(validators: ValidatorSet, coming: ValidatorSet) -> bool:
 
 
 def begin_next_epoch(state: State, must_ask: bool) -> None:
-    """Enter the next epoch as a node that lost records. The node may already have voted in that epoch too.
+    """Decide whether a node that lost records also needs a floor in the epoch that now begins.
 
-    Before the loss, this node may have been the first to know that the old epoch was over, and may have voted in view 1
-    of the next epoch. Any later view or epoch can begin only after a quorum has voted in view 1, and so has left the
-    old epoch. If a quorum has answered this node from the old epoch, this node therefore cannot have voted beyond view
-    1. The floor in the next epoch is then 1, and later epochs need no floor.
+    Before the loss, this node may have been ahead of its peers, and may have voted in view 1 of the new epoch. It could
+    have reached view 2 only after a quorum had entered the new epoch. But the replies after the loss showed that a
+    quorum was still in the old epoch. The floor in the new epoch is therefore 1, and later epochs need no floor.
 
     This argument holds only if both epochs have the same validators. If the validators differ, or if a quorum has not
-    answered yet, this node asks again.
+    answered yet, this node asks the peers for their views again.
     """
     nonce, next_epoch_too = state.rejoin_nonce, state.rejoin_next_epoch_too
     state.rejoin, state.rejoin_nonce = None, None
@@ -73,8 +72,8 @@ def begin_next_epoch(state: State, must_ask: bool) -> None:
 def restore(state: State, record: FloorRecord) -> None:
     """Restore the floor from the journal.
 
-    If the record belongs to another epoch, this node may have crashed before writing the current epoch's record. If
-    votes from the current epoch could be lost, the node asks its peers again.
+    The record can belong to another epoch if this node crashed during a change of epochs. If the lost votes could
+    include votes of the current epoch, the node asks its peers for their views again.
     """
     if record.epoch == state.epoch:
         state.floor, state.rejoin_nonce, state.rejoin_next_epoch_too = record.view, record.nonce, record.next_epoch_too
@@ -106,11 +105,9 @@ def on_view_request(state: State, sender: bytes, request: ViewRequest) -> None:
 
 
 def provable_view(state: State) -> tuple[int, Certificate | None]:
-    """Return the highest view that this node can prove has begun.
+    """Return the latest view whose start this node can prove, and the proof.
 
-    Also return the proof: the previous view's certificate.
-
-    View 1 needs no proof.
+    The proof is the previous view's certificate. View 1 needs no proof.
     """
     for view in range(state.view, state.final_view + 1, -1):
         before = state.rounds.get(view - 1)
@@ -123,9 +120,10 @@ def provable_view(state: State) -> tuple[int, Certificate | None]:
 def on_view_reply(state: State, sender: bytes, reply: ViewReply) -> None:
     """Record a peer's view. Once a quorum of peers has replied, the floor is one above their highest view.
 
-    This node can have voted in view w only after a quorum had voted in view w - 1. Any quorum of replies includes an
-    honest validator that voted in view w - 1 and is now in that view or a later one. So w is at most one above the
-    highest view in the replies. Each reported view needs a proof, so faulty peers cannot raise the floor.
+    Suppose that this node voted in view w before the loss. Then a quorum had already voted in view w - 1. At least one
+    honest member of that quorum is among the peers that replied, and it reports view w - 1 or a later one. So w is at
+    most one above the highest view in the replies. Each reported view needs a proof, so faulty peers cannot raise the
+    floor.
 
     A peer in an earlier epoch counts as a peer in view 0. A peer in a later epoch does not count, because this node has
     to catch up to that epoch and ask again.

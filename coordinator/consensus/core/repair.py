@@ -38,8 +38,8 @@ def ask(
 ) -> None:
     """R10, P3: send a request to one of the `candidates`, which most likely have the data. Later, ask any peer.
 
-    The interval between requests grows, and is never less than one network delay. Sources: TON retries (x 1.5, cap 30
-    s); commonware #4625 (fetch must widen beyond the proposer).
+    The interval between requests grows, and is never less than one network delay. Sources: TON, where the interval
+    grows by half each time, up to 30 s; commonware #4625, which shows that asking only the proposer is not enough.
     """
     request = state.requests.get(key)
     if request is None:
@@ -134,7 +134,7 @@ def best_certificate(state: State, view: int) -> Certificate | None:
 
 
 def answer_stale(state: State, sender: bytes, current: Round) -> None:
-    """R9: help a peer that is still voting in a view that this node left more than a network delay ago (P12)."""
+    """R9: help a peer whose vote comes late: more than one network delay after this node left the view (P12)."""
     cleared = current.ended_at_ns
     if cleared is not None and state.now_ns - cleared >= state.config.delta_ns:
         help_forward(state, sender, current.view)
@@ -163,8 +163,8 @@ def nudge_leader(state: State, view: int) -> None:
     """R9: if the leader has not proposed in time, send it the certificate that began the view.
 
     The leader may not know that the view has begun. In the Simplex paper, everybody relays every certificate instead.
-    Without such messages, faulty validators that send votes to only a few nodes could keep honest nodes in different
-    views forever. Source: commonware #4332, #1078.
+    Some such help is needed, because faulty validators can send their votes to only a few nodes. Those nodes then move
+    on, and the others could stay behind forever. Source: commonware #4332, #1078.
     """
     if view != state.view or state.is_over or state.validators.leader(view) == state.me:
         return
@@ -188,10 +188,10 @@ def entry_certificate(state: State, view: int) -> Certificate | None:
 
 
 def on_want(state: State, sender: bytes, want: Want) -> None:
-    """Answer Want with the highest finalization.
+    """Answer a request for the certificates of a view.
 
-    If the requested view is not final yet, send its notarization and its nullification instead, because the peer may
-    lack either.
+    If that view or a later one is final, send the highest finalization. Otherwise send the view's notarization and its
+    nullification, if this node has them.
     """
     if not is_this_epoch(state, sender, want.epoch) or not may_answer(state, sender):
         return

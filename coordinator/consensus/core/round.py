@@ -28,7 +28,7 @@ class Ballot:
 
 
 class Tally:
-    """The votes of one kind in one view. Signatures are verified only when a quorum depends on them.
+    """The votes of one kind in one view. Signatures are verified only once there are enough for a quorum.
 
     Only the first vote of each validator counts. A later, different vote is evidence against the validator.
     """
@@ -76,7 +76,7 @@ class Tally:
 
 
 class Round:
-    """One view. After a restart, this node's own votes are restored from the journal first. They never change."""
+    """One view. This node's own votes in the view never change; after a restart, they are restored from the journal."""
 
     __slots__ = (
         "accused",

@@ -11,7 +11,7 @@ from coordinator.consensus.effects import TimerKind
 from coordinator.consensus.signing import VoteKind
 
 _SLOWEST = 6
-"""The period doubles with each consecutive standstill, up to 2^6 times the first period."""
+"""The wait before each resend doubles while nothing becomes final, up to 2^6 times the first wait."""
 _OWN_VIEWS = 8
 
 

@@ -1,7 +1,7 @@
 """Everything that a validator holds in memory.
 
-The core delivers a block when it gives the block to its host as final. To bound the memory, the state holds only the
-last final view and later ones, and only blocks above the last delivered one.
+A block is "delivered" once the core has handed it to the host as final. To bound the memory, the state drops delivered
+blocks, and all views before the last final one.
 
 See `coordinator.consensus` for the numbered rules (R) and pitfalls (P), the kinds of votes, and the cited sources.
 """
@@ -96,10 +96,10 @@ class State:
         self.stored_payloads: dict[bytes, None] = {}
         self.rejoin: Rejoin | None = None
         self.rejoin_nonce: int | None = None
-        """The nonce of `rejoin`, kept because the next epoch may need it again. None if no vote can be missing."""
+        """The nonce of `rejoin`, kept to ask the peers again in the next epoch. None if lost votes are no concern."""
         self.rejoin_next_epoch_too = False
         self.later_votes: list[VoteRecord] = []
-        """Votes from the journal for later epochs, which this node had entered before a crash and will enter again."""
+        """Votes that this node cast in later epochs before a crash. They are restored when it reaches those epochs."""
         self.answers: dict[bytes, tuple[int, int]] = {}
         self.stale_answers: dict[bytes, int] = {}
         self.rotation = 0

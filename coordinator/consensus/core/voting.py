@@ -25,7 +25,7 @@ def signed_bytes(state: State, kind: VoteKind, view: int, value: Value) -> bytes
 def record_vote(state: State, current: Round, kind: VoteKind, value: Value) -> bytes:
     """Write a vote of this node to the journal, sign it and count it. Return the signature.
 
-    The journal comes first, because nobody may learn of a vote that is not recorded.
+    The journal comes first. Otherwise the node could send a vote, forget it in a crash, and later contradict it.
     """
     assert guards.may_vote(state, current.view), "this node must not vote in this view"
     current.record_own(kind, value)

@@ -95,8 +95,8 @@ class KeyClaim(Record):
     """The statement that a new key signs: whose key it is, who registers it, and the account that a device belongs to.
 
     The signature covers all fields. Someone who intercepts the claim therefore cannot register the key under another
-    name. A participant signs only its name, for `ANY_CHAIN`, so that all validators can register the participant on all
-    their chains.
+    name. A participant's claim leaves `registrar` and `account` empty, and is signed for `ANY_CHAIN`. Any validator can
+    therefore use the same claim to register the participant on any chain.
     """
 
     kind: Holder

@@ -1,8 +1,9 @@
 """The history of a chain: the append-only Merkle tree of RFC 9162 over the digests of its headers.
 
-`Frontier` has all that is needed to append a header: the roots of the complete subtrees, one for each set bit in the
-tree's size (a Merkle mountain range). `HistoryTree` creates proofs from stored nodes. A tree of n headers has fewer
-than 2n nodes, and a proof reads O(log n) nodes. Both classes compute the tree hash of RFC 9162, section 2.1.
+The tree consists of complete subtrees whose sizes are powers of two: 13 headers form subtrees of 8, 4 and 1. `Frontier`
+keeps only the roots of these subtrees (a Merkle mountain range), which is enough to append a header. `HistoryTree`
+creates proofs from stored nodes. A tree of n headers has fewer than 2n nodes, and a proof reads O(log n) nodes. Both
+classes compute the tree hash of RFC 9162, section 2.1.
 """
 
 from __future__ import annotations
@@ -91,7 +92,7 @@ class HistoryTree:
     def _hash(self, start: int, end: int) -> bytes:
         """Return the tree hash of the leaves from `start` to `end`.
 
-        `start` must be a multiple of some power of two that is at least `end - start`.
+        The range must be aligned: round its length up to a power of two, and `start` must be a multiple of the result.
         """
         frontier = []
         while start < end:
@@ -165,7 +166,7 @@ def _climb(place: int, last: int, root1: bytes, root2: bytes, path: Sequence[byt
 
 
 def _siblings(place: int, size: int) -> Iterator[tuple[int, int]]:
-    """Yield the spans of leaves beside the path from the root to a leaf."""
+    """Walk from the root to a leaf, and yield the range of leaves below each sibling on the way."""
     start, end = 0, size
     while end - start > 1:
         middle = start + _split(end - start)

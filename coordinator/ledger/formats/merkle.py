@@ -5,9 +5,10 @@ the nodes of the level below. An unpaired last node moves up unchanged, which gi
 `MerkleTree.open` proves any set of leaves. In a tree of n leaves, the proof of a contiguous range has at most 2 log2 n
 hashes.
 
-A `SaltTree` derives one 16-byte salt per leaf from a secret, top down. Revealing the salts of a contiguous range takes
-at most 2 log2 n seeds. No other salt can be derived from those seeds (Goldreich, Goldwasser, Micali, "How to construct
-random functions", J. ACM 33(4), 1986).
+A `SaltTree` derives one 16-byte salt per leaf from a secret. The secret is the seed of the root, each seed yields the
+seeds of its two children, and the leaves' seeds are the salts. One seed thus reveals all salts below it, and a
+contiguous range needs at most 2 log2 n seeds. No other salt can be derived from those seeds (Goldreich, Goldwasser,
+Micali, "How to construct random functions", J. ACM 33(4), 1986).
 """
 
 from __future__ import annotations
@@ -152,7 +153,7 @@ def _width(size: int, height: int) -> int:
 
 
 def _cover(chosen: set[int], size: int, depth: int) -> list[tuple[int, int]]:
-    """Return (level, index) of the largest subtrees whose existing leaves are all chosen.
+    """Return (level, index) of the largest subtrees that contain only leaves in `chosen`.
 
     The subtrees are sorted from the leaves upwards, and from left to right.
     """

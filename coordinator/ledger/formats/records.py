@@ -1,19 +1,23 @@
 """The records of the ledger's state, with their keys. Each record has exactly one encoding.
 
-Key                                 record
-account/<owner> 0x00 <asset>        Account; absent where balance and credit limit are both zero
-asset/<asset>                       Asset: issuer, minted, burned
-escrow/<id>                         Escrow: owner, asset, amount
-participant/<name>                  Participant: key, next sequence number, frozen, used bytes
-device/<name>                       Device: owner, account, key
-key/<32 bytes>                      KeyHolder: who signs with this key; retired keys stay, so that nobody reuses them
+Key                                       record
+account/<owner> 0x00 <asset>              Account; absent if balance and credit limit are both zero
+asset/<asset>                             Asset: its issuer, and the amounts minted and burned
+escrow/<id>                               Escrow: owner, asset, amount
+participant/<name>                        Participant: its public key, next sequence number and byte allowance, and
+                                          whether it is frozen
+device/<name>                             Device: owner, account, public key
+key/<32 bytes>                            KeyHolder: who signs with this public key. Replaced keys stay listed, so that
+                                          nobody reuses them
 reputation/<participant> 0x00 <counter>   a count, 8 bytes
-signal/<kind>/<participant>         the validator's latest signal of this kind: the change's digest, the time, and
-whether the change was made without this validator's signal validators/current, next, pending   Committee: of this
-epoch, the next, and the one after validators/previous                 Committee of the epoch before; absent in epoch 0
+signal/<kind>/<participant>               the validator's latest signal for this kind of change (`registry.signal`)
+validators/previous                       Committee: the validators of the previous epoch; absent in epoch 0
+validators/current                        Committee of this epoch
+validators/next                           Committee of the next epoch
+validators/pending                        Committee of the epoch after next
 misconduct/<participant> 0x00 <offence>   misconduct.Offence: proven misconduct of a validator
-protocol                            Protocol: version of this epoch, the next, and the one after
-parameter/<name>                    a parameter of the chain, as text
+protocol                                  Protocol: the protocol versions of this epoch and the next two
+parameter/<name>                          a parameter of the chain, as text
 
 Other modules of the state machine keep their entries under their own prefix (see `state.Module`).
 """
@@ -85,7 +89,7 @@ class Asset(Record):
 
     Only `issuer` may mint the asset. The issuer is a participant, or "quorum" for a quorum of the validators. If
     `issuer` is empty, nobody can mint. The totals have 128 bits, because an issuer could overflow smaller integers by
-    repeatedly minting and burning. Nobody could then mint or burn the asset any more.
+    repeatedly minting and burning. After an overflow, nobody could mint or burn the asset any more.
     """
 
     issuer: str

@@ -1,8 +1,9 @@
 """The state of a chain: a map from keys to values with one root hash. It is a crit-bit tree (Morrison's PATRICIA).
 
-Each byte of a key counts as nine bits: a 1 bit that means "a byte follows", then the byte itself. An inner node names
-the first bit in which the keys below it differ. The shape therefore depends only on the set of keys, not on the order
-of writes, and keys are sorted by their bytes.
+A key is read as a string of bits, with an extra 1 before each byte and zeros after the end. The extra bit tells a short
+key apart from a longer one that starts with the same bytes. An inner node names the first bit in which the keys below
+it differ. The shape therefore depends only on the set of keys, not on the order of writes, and keys are sorted by their
+bytes.
 
     leaf   SHA-256(0x02 || length of key || key || SHA-256(salt || value))
     inner  SHA-256(0x03 || bit || hash of the 0 side || hash of the 1 side)
@@ -11,9 +12,10 @@ of writes, and keys are sorted by their bytes.
 Each key has its own salt, which is derived from the chain's secret. A proof shows the hashes of other entries, but not
 their salts. Nobody can therefore use these hashes to confirm a guess at an entry's value.
 
-A proof is the path from the root that a key's bits select. If the path ends at the key's leaf, it proves inclusion. If
-it ends at another leaf, it proves absence, because the bits of an existing key lead to its own leaf. Trees are
-immutable and share their nodes. A write copies one path, and only copied nodes are hashed again when `root` is read.
+To look up a key, start at the root. At each inner node, the named bit of the key selects the 0 side or the 1 side. A
+proof is the path of such a lookup. If the key exists, the path ends at its leaf. A path that ends at any other leaf
+therefore proves that the key is absent. Trees are immutable and share their nodes. A write copies one path, and only
+copied nodes are hashed again when `root` is read.
 """
 
 from __future__ import annotations
@@ -183,9 +185,9 @@ def verify_state(root: bytes, key: bytes, value: bytes | None, proof: StateProof
             raise OpeningError("the proof is for an empty state, but this state is not empty")
         return
     if value is None and (proof.leaf_key == key or proof.salt != NO_SALT):
-        raise OpeningError("the proof shows that a key is in the state, not that this one is absent")
+        raise OpeningError("expected a proof of absence, but this is a proof of inclusion")
     if len(proof.salt) != SALT_SIZE:
-        raise OpeningError(f"the salt must have {SALT_SIZE} bytes, so that no part of it can pass for the value")
+        raise OpeningError(f"the salt must have {SALT_SIZE} bytes; otherwise it is unclear where the value begins")
     if value is not None and (proof.leaf_key != key or proof.leaf_value_hash != value_hash(proof.salt, value)):
         raise OpeningError("the proof is for another entry")
     _verify_path(root, key, proof)
@@ -251,7 +253,10 @@ def _nearest(node: _Node | None, key: bytes) -> _Leaf | None:
 
 
 def _descend(node: _Node, key: bytes, limit: int) -> tuple[list[_Inner], _Node]:
-    """Follow a key to the first node that does not branch before bit `limit`. Return the path and that node."""
+    """Follow a key down the tree. Return the inner nodes passed, and the node at which the walk stops.
+
+    The walk stops at a leaf, or at a node that branches at bit `limit` or later.
+    """
     path, size = [], len(key)
     while isinstance(node, _Inner) and node.bit < limit:
         path.append(node)

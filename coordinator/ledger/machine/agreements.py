@@ -115,8 +115,8 @@ def close(view: View, agreement: Agreement) -> None:
 def drop_impossible(view: View, signer: str, wanted: bytes) -> None:
     """Forget an agreement that could not be carried out when the last party accepted it.
 
-    Otherwise this party could make all validators retry the agreement again and again, at the cost of just one short
-    transaction per attempt.
+    If the agreement stayed open, this party could accept it again and again. Each attempt costs the party only one
+    short transaction, but makes all validators execute the whole agreement.
     """
     proposal = view.find(_AGREEMENT + wanted, Proposal)
     if proposal is not None and {*proposal.agreement.parties} - {*proposal.accepted} == {signer}:

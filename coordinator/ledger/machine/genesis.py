@@ -65,8 +65,8 @@ Section = Mapping[str, object]
 class ChainIdentity(Record):
     """The part of a genesis document that is needed to verify certificates. The chain id is the hash of this record.
 
-    `document` is the SHA-256 of the whole document. The chain id therefore commits to every byte of the document. Even
-    so, a proof can be checked against the id without revealing the document's accounts and devices.
+    `document` is the SHA-256 of the whole document. The chain id therefore commits to every byte of the document. A
+    proof needs to include only this record, so the accounts and devices in the document stay private.
     """
 
     MAGIC = b"gridaccord/chain1"

@@ -8,8 +8,8 @@ version      begins the next protocol version
 participants registers participants, or replaces lost keys
 frozen       freezes a participant or releases it
 limit        changes a limit for meter readings, such as late_limit_s
-mint, burn, credit_limit    like the transactions with these names, for assets whose issuer is `quorum`. A quorum
-                            burns money that participants have transferred to `quorum`
+mint, burn, credit_limit    like the transactions with these names, for assets whose issuer is `quorum`. To have such
+                            money burned, a participant first transfers it to the account `quorum`.
 """
 
 from __future__ import annotations

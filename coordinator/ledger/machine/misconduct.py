@@ -7,12 +7,12 @@ whose key signed the votes, even if the key has been replaced since. Only votes 
 accepted as evidence; the chain does not keep the keys of earlier epochs.
 
 Evidence that is submitted in epoch e removes the validator from the committee of epoch e + 2, because the committee of
-e + 1 is already fixed. A committee of `REMAINING_MIN` validators stays as it is, because a smaller committee could not
-tolerate any faulty validator. A quorum can still choose another committee, with or without the validator.
+e + 1 is already fixed. Nobody is removed if fewer than `REMAINING_MIN` validators would remain, because so small a
+committee could not tolerate any faulty validator. A quorum can still choose another committee, with or without the
+validator.
 
-The participant is not frozen: it can still send transactions, which every node checks like all others. The cause of
-the misconduct is often a stolen key, or two copies of a node running at once. The participant must therefore be able to
-replace its key, and to settle its payments.
+The participant is not frozen: it can still send transactions. The cause of the misconduct is often a stolen key, or two
+copies of a node running at once. The participant must therefore be able to replace its key, and to settle its payments.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
 """The registry: participants, devices, keys, validators, the protocol version, and counters per participant.
 
-A committee is the set of validators of an epoch. It changes with one full epoch of notice: a committee that a quorum
-chooses in epoch e votes from epoch e + 2 on, because the headers of epoch e already commit to the committee of e + 1.
-The same notice applies to a validator's new key and to a new protocol version.
+A committee is the set of validators of an epoch. If a quorum chooses a new committee in epoch e, that committee takes
+over in epoch e + 2. It cannot start earlier, because the headers of epoch e already name the committee of e + 1.
+The same delay applies to a validator's new key and to a new protocol version.
 """
 
 from __future__ import annotations
@@ -45,11 +45,11 @@ _CURVE_D = -121665 * pow(121666, -1, _FIELD) % _FIELD
 
 
 def has_small_order(public_key: bytes) -> bool:
-    """Return whether an Ed25519 key is a point whose order divides 8, in any encoding. Anyone can sign for such a key.
+    """Return whether an Ed25519 key is a curve point of order 1, 2, 4 or 8. Anyone can sign for such a key.
 
-    A point has order 1 if y = 1, order 2 if y = -1, and order 4 if y = 0. Doubling a point of order 8 gives y = 0, so
-    this point has x^2 = -y^2. With this, the curve -x^2 + y^2 = 1 + d x^2 y^2 becomes d y^4 + 2 y^2 - 1 = 0. The sign
-    of x, the top bit, makes no difference.
+    A point has order 1 if y = 1, order 2 if y = -1, and order 4 if y = 0. Doubling a point of order 8 gives y = 0,
+    which requires x^2 = -y^2. Substituting this into the curve's equation, -x^2 + y^2 = 1 + d x^2 y^2, gives
+    d y^4 + 2 y^2 - 1 = 0. All these conditions depend only on y, so the key's top bit (the sign of x) is ignored.
     """
     y_squared = (int.from_bytes(public_key, "little") & (1 << 255) - 1) ** 2
     return y_squared * (y_squared - 1) * (_CURVE_D * y_squared**2 + 2 * y_squared - 1) % _FIELD == 0
@@ -252,9 +252,9 @@ def end_epoch(view: View) -> None:
 def signal(view: View, signer: str, kind: str, change: bytes, time_ms: int) -> bool:
     """Record a validator's signal for a change. Once a quorum agrees, clear all signals of this kind and return True.
 
-    A validator's new signal replaces its previous signal of the same kind. Each signal is valid for 30 days. If a
-    change is made before a validator has signalled it, that validator's late signal is ignored. Otherwise late signals
-    could add up to a quorum and trigger the change a second time.
+    A validator's new signal replaces its previous signal of the same kind. Each signal is valid for 30 days. A quorum
+    can be reached before all validators have signalled. The remaining signals for the change are then ignored when they
+    arrive. Otherwise they would count towards making the same change a second time.
     """
     current = committee(view, CURRENT)
     if signer not in current.names:

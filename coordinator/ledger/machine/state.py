@@ -4,11 +4,16 @@ A `Machine` consists of modules. Each module has a handler for each of its kinds
 an end-of-block rule, initial records at genesis, and a check of its own entries. These entries are in the common state
 tree, under the module's name. `handlers.py` has the core module; the packages `escrow` and `interval` add others.
 
-A transaction makes the whole block invalid if its signature or sequence number is wrong, if it has expired, or if its
-signer is unknown, frozen (blocked by a quorum) or has sent too many bytes. The proposer can check all of this, and must
-leave such a transaction out. A transaction that cannot be carried out (`Rejected`) uses up its sequence number and
-changes nothing else, and its receipt says why. There is one special case: if the last party's `accept` is rejected, the
-proposed agreement is deleted. Any unexpected exception is a bug and stops the chain.
+A transaction can fail in two ways:
+
+- It is invalid if it has expired, or if its signature or sequence number is wrong. It is also invalid if its signer is
+  unknown, is frozen (blocked by a quorum), or has sent too many bytes. The proposer must leave such a transaction out,
+  or the whole block is invalid.
+- It is rejected (`Rejected`) if it is valid but cannot be carried out. Its receipt says why. It uses up its sequence
+  number, and normally changes nothing else. The only special case is an agreement that fails when its last party
+  accepts it: that agreement is deleted.
+
+Any unexpected exception is a bug and stops the chain.
 """
 
 from __future__ import annotations
@@ -60,7 +65,7 @@ SIGNAL = "signal"
 AGREEMENTS_MAX = 4
 """The maximum number of agreement transactions that a node puts into a block.
 
-The limit is low because one agreement with 64 formulas can take half a second to execute.
+The limit is low because one large agreement, such as a contract with 64 formulas, can take half a second to execute.
 """
 
 Handler = Callable[[Context, bytes], None]
@@ -82,8 +87,8 @@ class Module:
     """A part of the state machine.
 
     `handlers` carry out transactions, by kind. If a handler raises Rejected or DecodeError, its writes are undone.
-    `listeners` receive the payloads of other modules' events, by kind, right after the transaction or end-of-block rule
-    that emitted them. If a listener raises Rejected, only its own writes are undone.
+    `listeners` react to other modules' events, by kind. A listener gets the event's payload as soon as the emitting
+    transaction or end-of-block rule has finished. If a listener raises Rejected, only its own writes are undone.
     `changes` are the handlers of each kind of `Change` that a quorum can signal. Their `signer` is `QUORUM`.
     `agreements` are the handlers for each kind of `Agreement`. They take effect once all `parties` have accepted.
     `end_of_block` runs after the transactions of each block, in the order of the modules. It must not raise.

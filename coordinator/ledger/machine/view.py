@@ -138,5 +138,5 @@ class _NoScheme:
 
 
 def reading_context(view: View) -> Context:
-    """Return a context that lets functions written for handlers read a state outside of a block."""
+    """Return a context for reading a state outside of a block, for use with functions that expect a `Context`."""
     return Context(view, BlockContext(b"", 0, 0, 0, 0, _NoScheme()), Records(view, b""))

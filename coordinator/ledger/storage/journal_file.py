@@ -1,12 +1,14 @@
 """A validator's journal on disk: its votes and other consensus records, and the payloads of blocks not yet final.
 
 A record must be on the disk before the node sends a message that depends on it. Every vote therefore waits for the
-journal, so an append must be fast: it is one write at the end of the file, and one fsync. Each append is one frame,
-which survives a crash completely or not at all. An incomplete last frame is dropped, because no message depends on it.
+journal, so an append must be fast: it is one write at the end of the file, and one fsync. Each append writes one frame:
+a group of records with a checksum. If a crash leaves the last frame incomplete, the whole frame is dropped. This is
+safe, because the node had not sent the messages that depend on it.
 
-Any other damage raises JournalCorrupt. The journal's votes are then lost, and the node must rejoin: it votes again only
-in views in which it cannot have voted before. The sign guard (`sign_guard.py`) still has the lost votes, and refuses
-conflicting ones. When the journal is long, the node rewrites it with only the records that it still needs.
+Any other damage raises JournalCorrupt. The journal's votes are then lost, and the node must rejoin: it stops voting
+until the chain has passed every view in which it may have voted. The sign guard (`sign_guard.py`) still has the lost
+votes, and refuses conflicting ones. When the journal is long, the node rewrites it with only the records that it still
+needs.
 """
 
 from __future__ import annotations
@@ -139,7 +141,7 @@ class JournalFile(ClosableFile):
         os.close(self._file)
         self._file, self._size, self._records = handle, _HEAD_SIZE, 0
         self._take(places, len(records), len(frame))
-        # Allow twice the present size. Otherwise a journal that needs many records would be rewritten at every append.
+        # Let the journal double before the next rewrite. Otherwise a large journal would be rewritten at every append.
         self._long_records = max(_LONG_RECORDS, 2 * self._records)
         self._long_bytes = max(_LONG_BYTES, 2 * self._size)
 

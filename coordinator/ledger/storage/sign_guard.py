@@ -2,11 +2,14 @@
 
 The guard does not depend on the journal. Even if the journal is lost, wrong or restored from a backup, the guard
 refuses every vote that conflicts with an earlier one. A key votes to notarize a block (accept it), to finalize it, or
-to nullify a view (continue without its block). Within one view, these votes conflict: two votes of one kind for
-different blocks, finalize together with nullify, and notarize after nullify. Nullify after notarize is allowed.
+to nullify a view (continue without its block). Within one view, the guard refuses:
 
-The guard also has a floor, which is a view. Votes in that view or an earlier one are refused. The floor rises with
-each final block, and the guard forgets the votes at or below the floor.
+- two votes of the same kind for different blocks
+- a finalize vote and a nullify vote, in either order
+- a notarize vote after a nullify vote (the reverse order is allowed)
+
+The guard also refuses all votes up to and including a certain view, called the floor. The floor rises with each final
+block, and the guard forgets the votes at or below the floor.
 
 Each vote is written to the guard and to the journal before it is sent. At that moment only the journal is forced to the
 disk (fsync). The guard's file is synced later, with the next final block (`sync`). When a node starts, it copies any
@@ -224,8 +227,8 @@ def _check(vote: Vote, known: Sequence[Vote], floor: Round) -> None:
 def _is_torn(record: bytes, place: int) -> bool:
     """Return whether a record is incomplete: it is cut short, or its end was never written and contains only zeros.
 
-    The end of a record is its checksum. If the checksum spans two disk sectors, only the part in the second sector
-    counts.
+    The test for zeros looks at the checksum, which comes last. If the checksum spans two disk sectors, a crash may have
+    lost just the second sector, so only that part is tested.
     """
     sector = SECTOR_SIZE - place % SECTOR_SIZE
     end = record[max(_RECORD.size, sector) :] or record[_RECORD.size :]

@@ -37,7 +37,7 @@ _HEADERS_MAX = 1024
 
 @dataclass(frozen=True, slots=True)
 class Finalized:
-    """A finalized block and its effects. `certificate` is None if only a later block's certificate finalizes this one.
+    """A finalized block and its results. `certificate` is None if the block became final through a later block.
 
     `batches` has the meter readings that the block commits to, keyed by the index of their transaction in the block.
     """
@@ -182,7 +182,7 @@ class Store(ClosableFile):
         return None if found is None else decode_header(found)
 
     def certificate(self, height: int) -> Certificate | None:
-        """Return a block's own certificate, or None if only a later block's certificate finalizes the block."""
+        """Return a block's own certificate, or None if the block became final through a later block."""
         found = self._one("SELECT certificate FROM certificates WHERE height = ?", height)
         return None if found is None else decode_certificate(found)
 

@@ -1,7 +1,7 @@
 """Verifies a ledger file from its genesis alone, and names the table, height and field of the first error.
 
 The audit executes every block again, and compares the header, receipts, state and history with the file. It verifies
-every certificate with the validators that the chain itself has chosen.
+every certificate against the validators of its epoch, as determined by the earlier blocks.
 
 Each batch of meter readings must match its hash on the chain, and its devices must have signed it. The registers and
 clocks of each device must not run backwards. All money on the chain must add up after every block.

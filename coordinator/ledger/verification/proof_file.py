@@ -1,8 +1,11 @@
 """A file that proves a single fact to anyone who knows a chain's id. Verifying it needs no node or ledger.
 
-    chain id -> first validators -> later validators -> certified header -> header of the block with the fact
-    that header -> entries of the state after the block
-                -> or a receipt -> its transaction, or a leaf below a Merkle root in one of its events
+    1. The chain id proves who the first validators are.
+    2. Each set of validators signs a header that names the next set.
+    3. The last set signs a header. The fact is in that block, or in an earlier block of its history.
+    4. The header of the fact's block proves either entries of the state or a receipt.
+    5. A receipt in turn proves either its transaction or a Merkle leaf, such as a meter reading. The root of the leaf's
+       tree is in one of the receipt's events.
 
 The file is JSON with bytes in hexadecimal. `kind` and `subject` say what the proof is about. The caller of `verified`
 supplies a function that turns the proven data into a sentence. That sentence must equal the file's `statement`.
@@ -176,7 +179,7 @@ class PartialState(StateTree):
 
 
 Say = Callable[[Shown], str]
-"""Returns the sentence that follows from what a proof shows. Raises InvalidProof or DecodeError."""
+"""A function that states the proven data as a sentence. Raises InvalidProof or DecodeError."""
 
 
 def verified(proof: ProofFile, say: Say, scheme: Scheme) -> str:
@@ -231,8 +234,9 @@ def _check_receipt(header: Header, outcome: Outcome) -> None:
 def _final_header(chain: ChainIdentity, finality: Finality, scheme: Scheme) -> Header:
     """Return the header that is proven to be final.
 
-    An epoch that keeps the previous epoch's validators needs no proof of its own. Every header commits to its
-    validators, so a certificate from an earlier epoch's validators is accepted only if the header names the same set.
+    The proof lists only the epochs after which the validators changed. Between changes, the last proven validators are
+    assumed to be still in office. Every header names its validators by a hash, and is rejected if they differ from that
+    set.
     """
     keys, epoch = chain.validators, 0
     for change in finality.new_validators:

@@ -1,10 +1,12 @@
 """Proofs that an event happened, for other chains, light clients, and anyone who knows the chain's genesis.
 
-    finalization certificate of h'  ->  header h in the history of h'  ->  receipt in h  ->  event in the receipt
+    1. A certificate proves that a block is final.
+    2. That block's history contains the header of the event's block.
+    3. That header commits to a receipt.
+    4. The receipt contains the event.
 
-Here h is the height of the block with the event, and h' is the height of a block with a certificate. A verifier checks
-the steps in this order. The verifier must know the validators of the certificate's epoch. If the block at h has its own
-certificate, then h' = h and the history part is empty. Surplus data at any step makes the proof invalid.
+A verifier checks these steps in order, and must know the validators of the certificate's epoch. Step 2 is skipped if
+the certificate is for the event's own block. Surplus data at any step makes the proof invalid.
 """
 
 from __future__ import annotations

@@ -205,7 +205,7 @@ class RegionLedger:
     def execute(self, operations: Operations, height: int, epoch: int) -> tuple[RegionLedger, tuple[bytes, ...]] | None:
         """Execute the operations of a block. Return None if a COMMIT cannot be applied.
 
-        This happens only to a block whose parent is not final.
+        A COMMIT can fail in this way only if the block's parent is not final.
         """
         ledger, events = self, list[bytes]()
         try:

@@ -1,8 +1,8 @@
 """The invariants I1 to I10 of the escrow protocol across all chains. The model, the simulator and tests check them.
 
-An observation has the present state of each chain (its books) and the history of all final blocks: the settlements that
-the hub opened and decided, the votes that it counted, and the states that settlements reached in each region. I11 (a
-replay gives the same state) needs two runs, so the simulator checks it elsewhere.
+An observation has the present state of each chain (its books) and the chain's history. The hub's history lists the
+opened settlements, the counted votes and the decisions. A region's history lists the stages that each settlement went
+through. I11 (a replay gives the same state) needs two runs, so the simulator checks it elsewhere.
 
 `coordinator.escrow` explains the protocol and its terms.
 """
@@ -232,7 +232,10 @@ def _check_commit(
 
 
 def _check_conservation(observation: Observation) -> None:
-    """I4: free balances, escrow, the hub's accounts and COMMITs not yet applied add up to what genesis issued."""
+    """I4: the total of all money equals the amount issued at genesis.
+
+    The total covers free balances, escrow, the hub's accounts, and committed amounts that regions have yet to apply.
+    """
     hub = observation.hubs[0]
     openings = dict(hub.opened)
     committed = [openings[item.sid].open for item in hub.decided if item.outcome is Outcome.COMMIT]

@@ -36,8 +36,8 @@ class HubMemory:
     """The books of the hub. Amounts are keyed by (name, asset).
 
     `reservations` is collateral that is reserved for nettings. Its keys are (nonce of the netting, region, asset).
-    `claims` has what each region owes the hub for debts that were paid from the region's collateral. The amount is
-    negative if the hub owes the region.
+    If a region's debt is paid from its collateral, the region must pay that amount back to the hub. `claims` has these
+    amounts. A claim is negative if the hub owes the region.
     """
 
     chain_id: bytes

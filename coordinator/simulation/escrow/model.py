@@ -2,9 +2,10 @@
 
     python -m coordinator.simulation.escrow.model [--in-flight K] [--window BLOCKS] [--scenario NAME] [--large]
 
-The search uses the transition functions of the production code. A state is a world (all chains) and at most K messages
-in flight. A message is a proof of any final event, and anybody can send it at any time. It may be delivered, delivered
-and kept as a duplicate, or lost. When a node crashes, all messages on their way to that node are lost.
+The search uses the transition functions of the production code. A world is a snapshot of all chains. A state of the
+search is a world plus at most K messages in flight. A message is a proof of any final event, and anybody can send it at
+any time. A message may be delivered once, delivered repeatedly, or lost. When a node crashes, all messages on their way
+to that node are lost.
 
 Final events can be sent again and again, so K = 1 already reaches every order in which chains can see each other's
 events. A larger K adds crashes that lose more messages at once.

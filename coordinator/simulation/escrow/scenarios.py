@@ -44,8 +44,9 @@ class Scenario:
     it learns of the settlement. `mover` may enter its next epoch, once. The chain of `equivocator` has a fork, in which
     it votes NO. At even heights, the hub's leader leaves out the votes and other receipts of `censored`.
 
-    If a netting misses its deadline, the hub reopens the netting without the silent regions. If `short` is set, only
-    the first attempt can miss its deadline, and the search ends before the hub closes its records.
+    If a netting misses its deadline, the hub reopens the netting without the silent regions. `short` makes the search
+    smaller in two ways. A reopened netting never misses its deadline, and the search does not wait for the hub to close
+    decided settlements.
     """
 
     name: str

@@ -1,7 +1,7 @@
 """A hub and its regions as immutable values. They run the escrow protocol for the model and for tests.
 
-There is no consensus, network or light client here, but the same guarantee holds: an event can be proved once its block
-is final, and nothing else can ever be proved.
+Consensus, the network and light clients are left out. The model simply assumes what they guarantee: an event can be
+proved if and only if its block is final.
 """
 
 from __future__ import annotations
