@@ -8,60 +8,59 @@ metering/    energy and bills from meter readings
 
 Statements
     A statement is a message that a quorum of a chain's validators has signed. One transaction brings it to a chain,
-    together with the signatures. Anyone can submit this transaction. The hub knows the validators of each region, so
-    nobody can falsify a region's statement or hold it back. The order of statements on the hub's chain determines
-    the result. `protos/gridaccord/v1/coupling.proto` defines the messages of the coupling.
+    together with the signatures. Anyone can submit this transaction, so no single node can hold a statement back.
+    Nobody can forge a region's statement, because the hub knows the keys of that region's validators. The order of
+    statements on the hub's chain determines the result. `protos/gridaccord/v1/coupling.proto` defines the messages of
+    the coupling.
 
 Steps
-    The first column shows which chain records the statement. "region" means the region's own chain, and "region, hub"
-    means both chains. "hub" and "region to hub" mean the hub's chain; in the second case, a region makes the statement.
-
-    region         GATE      the gate closes: offers are final
-    region to hub  COMMIT    the Merkle root of the offers; the hub waits for all regions or until the deadline
+    Step       Made by  Recorded on  Content
+    GATE       region   region       the gate closes: offers are final
+    COMMIT     region   hub          the Merkle root of the region's offers
     In each round:
-    region to hub  SUBMIT    sums of the offers, offer steps near the margin, and their effect on the flowgates
-    hub            RESULT    prices and accepted quantities; one validator proposes them, the others verify them
-    region to hub  INJECT    the region's injections, reduced to its boundary buses
-    hub            STATE     angles and prices at boundary buses
-    region to hub  VOTE      the region accepts, or objects with flowgates or offers
-    hub            DECISION  an agreement with the transfers of all regions, or the flowgates of the next round
+    SUBMIT     region   hub          totals of the offers, the offers near the expected price, and flowgate loadings
+    RESULT     hub      hub          prices and accepted quantities
+    INJECT     region   hub          the region's injections, expressed as equivalent injections at its boundary buses
+    STATE      hub      hub          voltage angles and prices at boundary buses
+    VOTE       region   hub          the region accepts the result, or objects because it needs more flowgates or offers
+    DECISION   hub      hub          either the flowgates of another round, or an agreement. An agreement fixes each
+                                     region's transfer: the amount that the region receives or pays
     After an agreement:
-    region         SCHEDULE  the region's schedule, and its consent to the transfer; the hub learns only that the
-                             schedule is set
-    hub            netting   one settlement with one amount per region, by the escrow protocol
+    SCHEDULE   region   region       the region's schedule, and its consent to its transfer. The hub learns only that
+                                     the schedule is set, and then settles all transfers in one netting
     After the interval:
-    region         METERED   metered energy, from which the chain computes the bill or a corrected version of it
-    region, hub    TIES      meter readings at the region's ends of tie-lines
-    region, hub    ACCEPT    the region's consent to its part of the settlement of metered exchange
-    region, hub    REPAY     the region's consent to settle the balance of its collateral account at the hub
-    region         SUSPECTS  once a day: meters that show too little
+    METERED    region   region       metered energy, from which the chain computes or corrects the bill
+    TIES       region   both         meter readings at the region's ends of tie-lines
+    ACCEPT     region   both         the region's consent to the amount that it receives or pays for metered exchange
+    REPAY      region   both         the region's consent to settle the balance of its collateral account at the hub
+    SUSPECTS   region   region       the meters that are suspected of showing too little; checked once a day
     At any time:
-    region to hub  OUTAGE    an end of a tie-line is open, or closed again, starting with a given interval
-    region, hub    SHIPMENTS certificates of origin and contract payments, to and from other regions
+    OUTAGE     region   hub          the region disconnects or reconnects a tie-line, starting with a given interval
+    SHIPMENTS  region   both         certificates of origin and contract payments, to and from other regions
 
 How an interval begins and ends
-    An interval begins when two regions have committed to it. The validators of one region alone cannot begin it.
+    The hub begins to couple an interval once two regions have made their COMMIT statements. One region alone therefore
+    cannot start the deadlines for the others.
 
-    Every interval ends. The number of rounds is limited, and each round adds a flowgate or an offer. The hub excludes a
+    The coupling always ends, because steps have deadlines and the number of rounds is limited. The hub excludes a
     region that makes no statement within `step_s` seconds of the start of a step. It also excludes a region that sends
-    an unusable message or still objects in the last round. If the region had committed, a new attempt starts without
-    it. The number of attempts is limited to the number of regions, plus a few in case the hub's validators do not agree
-    in time.
+    an unusable message or still objects in the last round. If that region had already committed, the other regions
+    start again from COMMIT, in a new "attempt". The hub allows as many attempts as there are regions, plus a few in
+    case its own validators do not agree in time.
 
     An excluded region clears its own market (`party/fallback.py` has the rule for its exchange). In the next interval,
     the hub gives this region less time to commit. No region can delay payments: if a region sets no
     schedule, its part of the settlement is booked on its collateral account.
 
 Restarts
-    Validators store nothing between intervals except caches. While regions and topology stay the same (a session),
-    flowgates stay active, and the hub's chain has the messages that activated them. In the first round, a region
-    publishes the offers that are near the prices of its last schedule. That schedule is on the region's own chain. A
-    validator that restarts reads the hub's blocks since the last interval ended, and then computes the same messages as
-    the others.
+    A validator that restarts computes the same messages as the others, because the chains hold all the history that it
+    needs. The hub's recent blocks have the statements about the current interval. The hub's state has the flowgates
+    that are still active from earlier intervals. The region's chain has the previous interval's prices, which determine
+    the offers that the region publishes in the first round.
 
 Checks
     A validator signs only messages that it has verified. A hub validator checks in integers that prices and accepted
-    quantities are optimal. Validators compare all other messages with their own numbers. Two different messages on the
-    same topic can both be correct and signed. The first one on the chain counts. Deadlines are measured by the times of
-    the hub's blocks.
+    quantities are optimal. For all other messages, a validator computes its own version and compares the two. Two
+    different messages for the same step can both be correct, for example because of rounding. If both get signed, the
+    first one on the chain counts. Deadlines are measured by the times of the hub's blocks.
 """

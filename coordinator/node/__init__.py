@@ -15,8 +15,8 @@ node           combines all of this in one process
 import os
 
 # gRPC reads both variables when it is imported, so they are set before any module of this package imports it.
-# The first variable restricts TLS 1.2 to a suite that needs an RSA certificate. The consortium's certificates use
-# P-256 instead, so TLS 1.2 always fails. This leaves only TLS 1.3, which the variable does not affect.
+# The first variable enforces TLS 1.3 indirectly. It restricts TLS 1.2 to a cipher suite that needs an RSA certificate.
+# The consortium's certificates use P-256, so every TLS 1.2 handshake fails. TLS 1.3 is not affected.
 os.environ["GRPC_SSL_CIPHER_SUITES"] = "ECDHE-RSA-AES256-GCM-SHA384"
 # Without the second variable, gRPC logs every failed handshake, so strangers could flood the log.
 os.environ.setdefault("GRPC_VERBOSITY", "NONE")

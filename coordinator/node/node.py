@@ -45,7 +45,8 @@ _BLOCK_REPLY_BYTES = 8 * 2**20
 _READINGS_VALID_BLOCKS = 64
 """Number of blocks after which a commitment to readings expires.
 
-If a batch conflicts with another batch, this node's later transactions must wait until the commitment expires.
+No block can include a batch that conflicts with final readings. Its commitment then holds up all later transactions of
+this node until it expires.
 """
 _CONNECTIONS_MAX = 2_048
 _FILES_MIN = _CONNECTIONS_MAX + 512

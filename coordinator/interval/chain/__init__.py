@@ -10,12 +10,12 @@ hub_books       the hub's records of intervals
 hub_claims      repayments between a region and the hub after a netting that excluded the region
 hub_exchange    the settlement of metered exchange
 hub_shipments   forwards money and certificates between regions
-hub_genesis     the section of the hub's genesis document
+hub_genesis     reads the rules for intervals from the hub's genesis document
 hub             the hub's transactions, and the rules that run at the end of each block
 region_records  a region's records: resources, schedules, bills
 region_ties     a region's ends of tie-lines, and their meters
 region_outages  outages that the owners of breakers announce on the region's chain
 region          a region's transactions: offers, schedules, bills
 sealing         offers that stay secret until the gate is closed
-recovery        recovers a deficit of a region's neutral account
+recovery        charges owners for a deficit in a region's neutral account
 """

@@ -1,8 +1,7 @@
 """Settlement of metered exchange over tie-lines: the rules from genesis, and the amounts that follow from them.
 
-A region's meter at its end of a tie-line shows the energy that the tie-line injects into the region's grid, minus the
-energy that it withdraws. A reading above twice the tie-line's limit counts as missing. All amounts are computed in
-integers, so anyone can reproduce them.
+Each region meters its own end of a tie-line. The reading is the region's net import over that line. A reading above
+twice the tie-line's limit counts as missing. All amounts are computed in integers, so anyone can reproduce them.
 """
 
 from __future__ import annotations
@@ -45,9 +44,9 @@ class TieLine(Record):
 class TieRules(Record):
     """The rules for metered exchange from the hub's genesis.
 
-    Once the first region has stated its readings, the hub waits `patience_s` seconds for the others. Before the
-    coupling, the hub reserves `collateral` micro-units of each region's collateral. Once the actual amounts are known,
-    the hub reserves those amounts instead.
+    Once the first region has stated its readings, the hub waits `patience_s` seconds for the others. The payments for
+    metered exchange are unknown at first, so the hub reserves a flat amount (`collateral`, in micro-units) from each
+    region. Once the payments are known, the hub reserves exactly what each region owes.
     """
 
     lines: tuple[TieLine, ...]
@@ -64,7 +63,7 @@ class TieRules(Record):
 class Exchange(Record):
     """The metered exchange of a coupled interval. The hub keeps this entry until the exchange is settled.
 
-    `since` is the block in which the current step began, or None until a region has stated its readings.
+    The current deadline is measured from the block `since`, which is None until a region has stated its readings.
     `amounts` are the sums that regions receive, in micro-units. This tuple is empty while the hub waits for readings.
     `accepted` are the numbers of the regions that have agreed to their amounts.
     """

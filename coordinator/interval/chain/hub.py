@@ -120,7 +120,7 @@ def _on_outage(books: HubIntervals, topic: Topic, number: int, message: bytes) -
 
 
 def _restart_with_topology(books: HubIntervals, running: Running, number: int) -> None:
-    """Start another attempt because a region committed before it knew of an outage.
+    """Start another attempt, because a region had not learned of an outage and committed to the old topology.
 
     This can happen only once per interval.
     """
@@ -333,7 +333,8 @@ def _check_hub_message(books: HubIntervals, running: Running, message: HubMessag
 def _check_legs(books: HubIntervals, running: Running, agreed: Agreed) -> None:
     """Raise DecodeError unless one settlement can hold all transfers of an agreement.
 
-    The hub opens this settlement later, at the end of a block, where an error must not happen.
+    The check must happen now: the hub may open the settlement at the end of a later block, and code that runs there
+    must not fail.
     """
     legs, nonce = _legs(books.parameters.asset, agreed), books.nonce(running.interval)
     seal(Open(books.escrow.chain_id, nonce, Kind.NETTING, running.since.height, legs))

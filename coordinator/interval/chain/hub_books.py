@@ -5,8 +5,8 @@ parameters           Parameters
 running              Running; absent between intervals
 heard/<region>       present if the region with this number has made its statement in the current step
 ready/<region>       Ready: the region's commitment to an interval that has not begun
-transfers            Agreed, while regions set their schedules
-ended                Ended: the end of the last interval
+transfers            Agreed: the agreement; kept only while the regions set their schedules
+ended                Ended: how the last interval ended
 session              Session; absent after an interval that was not coupled
 opening/<topic>      an announcement that activated flowgates in the current session
 injected/<region>    the region's INJECT message (injections at boundary buses) in the current attempt
@@ -53,16 +53,16 @@ _PARAMETERS, _RUNNING, _RECEIVED, _TRANSFERS, _ENDED, _SESSION, _OPENING, _READY
 
 @dataclass(frozen=True, slots=True)
 class Parameters(Record):
-    """Parameters from the hub's genesis. The regions are in the order of the interconnection.
+    """Parameters from the hub's genesis. `regions` has the same order as in the grid's `Interconnection`.
 
     In each step the hub waits `step_s` seconds for a region before it excludes the region. If the last interval
-    excluded a region, the hub waits only `absent_s` for its commitment. An excluded region exchanges nothing, unless
-    `holds` is true: it then keeps the exchange of its last agreement. `collateral` is reserved for each region before
+    excluded a region, the hub waits only `absent_s` for its commitment. If `holds` is true, an excluded region keeps
+    the exchange of its last agreement. Otherwise it exchanges nothing. `collateral` is reserved for each region before
     the coupling, in micro-units.
 
-    `price_seed` chooses among equally good prices, so that a simulated scenario always has the same result. If
-    `price_seed` is empty, the seed is the digest of the block that closes the gate, which nobody can know when offers
-    are made.
+    If several prices are equally good, a seed determines the choice. Normally the seed is the digest of the block that
+    ends the COMMIT step, which nobody can predict while making offers. Simulations set `price_seed` instead, so that
+    their results are repeatable.
     """
 
     asset: str
@@ -214,9 +214,9 @@ class HubIntervals:
             self.records.put(key, ready.encode())
 
     def held_injections(self) -> dict[int, bytes]:
-        """Return the kept INJECT messages by region number.
+        """Return the INJECT message of each region's last agreement, by region number.
 
-        Each fixes a region's exchange if that region is excluded.
+        If a region is excluded, it keeps the exchange that its message describes.
         """
         return {int.from_bytes(key[len(_HELD) :], "big"): value for key, value in self.records.items(_HELD)}
 

@@ -1,9 +1,9 @@
 """Repayments between a region and the hub after nettings that excluded the region.
 
-If the region should have paid, such a netting takes the amount from the region's collateral account at the hub. If the
-region should have received money, the netting credits that account. The region later makes a REPAY statement, in which
-it agrees to settle exactly this balance. The hub then opens a netting between the region's neutral account and its
-collateral account. A region can do this once per interval, and not while another netting changes the balance.
+Such a netting cannot use the region's own chain. It debits or credits the region's collateral account at the hub
+instead, which leaves a balance there. The region later makes a REPAY statement, in which it agrees to settle exactly
+this balance. The hub then opens a netting between the region's neutral account and its collateral account. A region can
+make one REPAY statement per interval. It must wait while another netting on its collateral account is undecided.
 
 Key                entry
 repaid/<number>    the interval in which the region made its last REPAY statement

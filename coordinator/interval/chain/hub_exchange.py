@@ -10,15 +10,15 @@ The hub settles past intervals while a later interval is under way.
     netting  the hub opens one settlement with all amounts. If a region has not accepted its amount, the amount is
              booked on the region's collateral account
 
-If a region's free collateral does not cover the amount that it must pay, the schedule replaces the readings of its
-tie-lines. This ensures that collateral covers every payment. If no region states readings, nothing is paid. Readings
-are too late once the amounts are known.
+Every payment must be covered by collateral. If a region has too little, the hub treats that region's tie-lines as if
+they had carried exactly the scheduled energy. Nothing is then due for those lines. If no region states readings,
+nothing is paid at all. Once the hub has computed the amounts, it rejects further readings.
 
 Key                       entry
 tie_rules                 TieRules; absent if metered exchange is not settled
 exchange/<interval>       Exchange, until the netting is opened
 tied/<interval><region>   the readings that the region with this number has stated
-clock/<interval>          present once a region has stated its readings
+clock/<interval>          marks that a deadline is running; set when the first region states its readings
 """
 
 from __future__ import annotations
@@ -52,8 +52,8 @@ _RULES, _EXCHANGE, _TIED, _CLOCK = b"tie_rules", b"exchange/", b"tied/", b"clock
 class AmountsDue(Record):
     """The event `exchange`: the sum that each region receives for the metered exchange of an interval.
 
-    Amounts are in micro-units and in the order of the regions. For the tie-lines of regions in `left_out`, the schedule
-    replaces the readings.
+    Amounts are in micro-units and in the order of the regions. The regions in `left_out` had too little collateral, so
+    nothing is paid for their tie-lines.
     """
 
     interval: Interval

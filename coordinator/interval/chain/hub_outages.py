@@ -6,7 +6,7 @@ an interval under way keeps its topology.
 
 Key                     entry
 tie_line/<name>         numbers of the regions at the tie-line's ends, from genesis
-breaker/<region><name>  Breaker at the region's end of the tie-line; absent if it is closed and stays closed
+breaker/<region><name>  Breaker at the region's end of the tie-line; absent if it is closed and no outage is planned
 outages/<region>        the sequence number of the region's last accepted OUTAGE statement
 """
 

@@ -50,8 +50,8 @@ def forward(books: HubIntervals, number: int, message: bytes) -> None:
     reachable = {name for name in regions if name != sender and takes_part(escrow.region(name))}
     sent = escrow.reserved(_UNNETTED, sender, asset)
     free = escrow.limit(sender, asset) - exposure(escrow, sender, asset)
-    # Leave enough collateral for the next interval. Money that is sent counts twice, because the same amount is
-    # reserved again when the region settles its balance.
+    # Leave enough collateral for the next interval. Only half of the rest may be sent: the hub needs collateral for the
+    # money now, and the same amount again when the region settles its balance.
     most = min(_SENT_MAX, sent + max(0, free - sent - books.parameters.collateral - collateral(books)) // 2)
     for shipment in channel(books, number).receive(message):
         amount = shipment.amount if shipment.cargo is Cargo.MONEY else 0

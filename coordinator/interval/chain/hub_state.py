@@ -15,8 +15,8 @@ class Running(Record):
     """The current interval.
 
     `waiting_for` is the current step, which began in the block `since`. `gate_height` is the height of the block in
-    which the interval's COMMIT step first ended. The digest of this block decides between equally good prices.
-    `excluded` lists the numbers of the excluded regions.
+    which the interval's COMMIT step first ended. That block's digest is the random seed for choosing among equally good
+    prices. `excluded` lists the numbers of the excluded regions.
     """
 
     interval: Interval

@@ -1,8 +1,8 @@
 """Charges the owners of resources for a deficit in a region's neutral account when an interval is first billed.
 
 The neutral account receives the payments of other regions and pays the region's bills. If metered energy differs from
-the schedule, the account may pay more than it receives. This module counts an interval's income and payments as soon as
-the interval is billed, even if the other regions have not paid yet.
+the schedule, the account may pay more than it receives. This module keeps its own running balance, `position`. It adds
+an interval's income and payments as soon as the interval is billed, even if the other regions have not paid yet.
 
 A deficit above `threshold` is shared among the resources of the interval, in proportion to the energy that they
 injected or withdrew. A surplus stays on the account. The surplus is the congestion rent of the region's lines and
@@ -10,7 +10,7 @@ covers later deficits. Transmission rights are paid from this rent, and the even
 
 Key                  entry
 threshold            the largest deficit that is not recovered, in micro-units, from genesis
-received/<interval>  what the other regions pay for the schedule, until the interval has a bill
+received/<interval>  the amount due from other regions for the scheduled exchange; kept until the interval is billed
 position             the sum received less the sum paid, over all intervals with bills, in micro-units
 
 Event: `recovered`, with the interval and the sum that owners paid.

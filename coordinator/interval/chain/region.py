@@ -1,13 +1,14 @@
 """The ledger module for intervals on a region's chain: offers, gate closure, schedules, and bills.
 
-Gates close by the clock. If genesis names a participant as the stepper, this participant closes them instead.
+Gates normally close at fixed times. Alternatively, genesis can name a participant, the "stepper", who decides when each
+gate closes.
 
 Transactions
 interval_offers  offers for the signer's resources
 interval_target  names the interval whose gate the stepper wants to close
 mandate          lets an agent make offers for the signer's resource, until the signer withdraws this right
 statement        a message signed by the region's validators
-tie_outage       opens or closes the signer's breaker
+tie_outage       opens or closes the signer's breaker at the end of a tie-line
 
 Events
 dispatch   an interval, the Merkle root of its instructions, and the number of instructions
@@ -28,11 +29,11 @@ parameters                       Parameters
 resource/<name>                  Resource
 gate                             the last interval whose gate is closed
 target                           the interval whose gate the stepper wants to close
-offer/<interval><name>           OwnOffer, until the interval has its schedule
+offer/<interval><name>           OwnOffer; kept until the interval has its schedule
 scheduled                        the topic of the last schedule
-schedule/<interval><name>        Position (schedule and bill), until readings of the interval are too late to count
-stated/<topic>                   set for each statement about settlement, so that none counts twice
-owed/<owner> 0x00 <asset>        money that bills could not transfer, in 16 bytes; positive if due to the owner
+schedule/<interval><name>        Position (schedule and bill); kept as long as late readings can correct the bill
+stated/<topic>                   marks a TIES, ACCEPT or REPAY statement as made, so that it cannot count twice
+owed/<owner> 0x00 <asset>        the total of unpaid bills, in 16 bytes; positive if the region owes it to the owner
 
 `region_ties`, `region_outages`, `conduct/suspects` and `conduct/scores` list further entries.
 
@@ -125,7 +126,7 @@ class Billed(Record):
 
 @dataclass(frozen=True, slots=True)
 class Paid(Record):
-    """The content of the events `exchanged`, `recovered` and `unopened`.
+    """The content of the events `exchanged`, `recovered`, `rent_paid` and `unopened`.
 
     `amount` is what the neutral account receives for the interval, in micro-units.
     """
@@ -226,7 +227,7 @@ class RegionIntervals:
         return [Interval.decode(key) for key in dict.fromkeys(keys)]
 
     def owed(self, owner: str) -> int:
-        """Return what bills could not transfer, in micro-units. It is positive if the region owes it to the owner."""
+        """Return the total of unpaid bills, in micro-units. It is positive if the region owes it to the owner."""
         return money(
             self.records, money_key(_OWED, present_name(self.context.view, owner).encode(), self.parameters.asset)
         )
@@ -242,7 +243,7 @@ class RegionIntervals:
         return self.parameters.opens_s if gate is None else gate.end_s
 
     def is_settled(self, interval: Interval) -> bool:
-        """Return whether readings of an interval are too late to count."""
+        """Return whether the deadline for late readings of an interval has passed."""
         gate = self.gate
         return gate is not None and interval.end_s + reading_rules(self.context.view).late_limit_s < gate.start_s
 
@@ -336,8 +337,8 @@ def _on_mandate(context: Context, content: bytes) -> None:
         raise Rejected("not_owner", f"{context.signer} owns no resource {mandate.resource[:60]!r} in this region")
     last = books.scheduled_topic
     if books.gate != (None if last is None else last.interval):
-        # Otherwise an owner could read other offers, then change the mandate to decide whether its agent's offers
-        # count.
+        # Mandates cannot change while sealed offers are being opened. Otherwise an owner could read its competitors'
+        # offers, and then cancel its agent's offers by withdrawing the mandate.
         raise Rejected("gate_closed", "offers are being opened; repeat this after the schedule of the interval")
     if mandate.agent and participant_of(context.view, mandate.agent) is None:
         raise Rejected("unknown_participant", f"agent {mandate.agent[:60]!r} is not registered")
@@ -357,9 +358,9 @@ def _on_outage(context: Context, content: bytes) -> None:
 def check_open(books: RegionIntervals, interval: Interval) -> None:
     """Raise Rejected unless the interval's gate is open and the interval is within the horizon.
 
-    The horizon limits how many intervals are open at once. It normally starts with the first interval whose gate is
-    open. If the chain has been stalled, this interval may already be over. The horizon then starts with the last
-    interval whose gate should be closed by now, so that participants can still submit offers for coming intervals.
+    The horizon is the range of intervals that accept offers. It has a fixed length, and normally starts at the first
+    open gate. After a long stall of the chain, that whole range could lie in the past, and nobody could offer for
+    coming intervals. So if gates are overdue, the horizon is counted from the latest overdue gate.
     """
     parameters, earliest_s = books.parameters, books.first_open_s
     length = parameters.duration_s
@@ -481,7 +482,7 @@ def _dispatch(books: RegionIntervals, interval: Interval, rows: Sequence[Schedul
 
 
 def _prune(books: RegionIntervals, interval: Interval) -> None:
-    """Delete the records of intervals whose readings are too late to count."""
+    """Delete the records of intervals whose deadline for late readings has passed."""
     late_s = reading_rules(books.context.view).late_limit_s
     for prefix in (_SCHEDULE, _STATED):
         for key, _ in books.records.items(prefix):
@@ -545,7 +546,7 @@ def _missed_ppm(positions: Mapping[str, Position], duration_s: int) -> dict[str,
 
 
 def pay(books: RegionIntervals, owner: str, amount: int) -> None:
-    """Transfer an amount between the neutral account and an owner, together with what earlier bills could not transfer.
+    """Transfer an amount between the neutral account and an owner, together with any earlier unpaid bills.
 
     If the payer cannot pay the whole sum, all of it stays owed.
     """
@@ -563,7 +564,7 @@ def pay(books: RegionIntervals, owner: str, amount: int) -> None:
 
 
 def release_owed(books: RegionIntervals, owner: str) -> int:
-    """Delete and return the sum that bills could not transfer. Call this when another party takes over the sum."""
+    """Delete and return the total of an owner's unpaid bills. Call this when another party takes over the sum."""
     owed = books.owed(owner)
     set_sum(books.records, money_key(_OWED, owner.encode(), books.parameters.asset), 0)
     return owed
@@ -618,7 +619,10 @@ def _is_sold(books: RegionIntervals, before: Resource, after: Resource) -> bool:
 
 
 def _check_standing(books: RegionIntervals, owner: str) -> None:
-    """Raise Rejected if a pseudonym would escape unpaid bills or a ban by selling a resource to another key."""
+    """Raise Rejected if a pseudonymous owner has unpaid bills or too low a score.
+
+    Such an owner could otherwise start afresh by selling its resource to a new pseudonym of its own.
+    """
     if books.owed(owner) < 0 or books.scores.score(owner) < books.scores.least:
         remedy = "agree on `new_pseudonym` first, or let the validators change the resource"
         raise Rejected("bad_standing", f"{owner} has unpaid bills or too low a score; {remedy}")

@@ -15,10 +15,12 @@ from coordinator.ledger.machine.genesis_section import SMALL, hash_of, number_of
 class Parameters(Record):
     """Parameters from the region's genesis. Participants can offer for the next `horizon` intervals.
 
-    A gate closes `gate_closure_s` before its interval, by the time of the region's blocks. If there is a `stepper`,
-    this participant closes gates instead. A bill waits for missing readings until `billing_delay_s` after its interval.
-    `imbalance_spread` is in 2**-20 micro-units per MWh; see `schedules.credit`. The `operator` runs the region's grid,
-    and must agree to each new connection.
+    A gate closes `gate_closure_s` seconds before its interval starts. The timestamps of the region's blocks serve as
+    the clock. If there is a `stepper`, this participant closes gates instead. A bill waits for missing readings until
+    `billing_delay_s` seconds after its interval ends.
+
+    `imbalance_spread` is the charge for deviating from the schedule, in 2**-20 micro-units per MWh (see
+    `schedules.credit`). The `operator` runs the region's grid, and must agree to each new connection.
     """
 
     asset: str
@@ -115,8 +117,9 @@ class Position(Record):
     """A resource's schedule in an interval, and its latest bill.
 
     Bills go to `owner`, who owned the resource when the offer was made. `available_w` is the highest injection that was
-    offered. `version` is 0 if there is no bill. `credited` is the total that all versions have paid, in micro-units.
-    `distrust_per_mille` follows from the scores at the time of the schedule.
+    offered. `version` is 0 until the first bill, and rises with each correction. `credited` is the net amount credited
+    to the owner so far, in micro-units. `distrust_per_mille` is the penalty for a low score, which `substitute_w`
+    applies if readings are missing. It is fixed when the schedule is set.
     """
 
     power_w: Int64
@@ -132,7 +135,11 @@ class Position(Record):
 
     @property
     def substitute_w(self) -> int:
-        """The power that replaces missing readings. A low score means less injection or more withdrawal."""
+        """The power that replaces missing readings.
+
+        This is the scheduled power, adjusted to the owner's disadvantage if the score is low: injection is reduced, and
+        withdrawal is increased.
+        """
         return self.power_w - abs(self.power_w) * self.distrust_per_mille // 1000
 
     def energy_wh(self, duration_s: int) -> tuple[int, int]:

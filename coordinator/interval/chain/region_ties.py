@@ -2,7 +2,7 @@
 
 Key                 entry
 tie/<name>          the owner of the meters `<name>.injected` and `<name>.withdrawn` at this region's end
-tied/<interval>     the rows of the TIES statement, until readings of the interval are too late to count
+tied/<interval>     the rows of the TIES statement; kept until the deadline for late readings
 """
 
 from __future__ import annotations

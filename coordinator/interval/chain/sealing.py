@@ -1,21 +1,28 @@
 """The ledger module for sealed offers: nobody, not even a validator, reads an offer before the gate is closed.
 
-Transactions                                          Event
-sealed_offers  hashes of the signer's offers          unopened  interval, and the sum of all penalties
-open_offers    the offers, once the gate is closed
+An owner first submits only hashes of its offers. After gate closure, it "opens" the offers by submitting their content.
+
+Transactions
+sealed_offers  hashes of the signer's offers
+open_offers    the offers themselves
+
+Event
+unopened       an interval, and the sum of the penalties for offers that were not opened
 
 Key                         entry
 rules                       Rules
 sealed/<interval><owner>    the hashes of offers that the owner has not opened
-opened/<interval><name>     set for each resource whose offer is open
-closing                     Closing: the gate that was closed last, while some of its offers are sealed
+opened/<interval><name>     marks that an offer for this resource has been opened
+closing                     Closing: the latest gate closure; kept only while offers remain unopened
 
 When an owner submits new hashes, they replace its earlier hashes. The region makes no schedule while offers can still
 be opened. An owner that does not open its offers in time pays a penalty, and the interval goes on without these offers.
-Without the penalty, an owner could read the offers of others and then decide whether its own offers count. For the same
-reason, an owner can open only one offer for each resource. If its account cannot cover the penalty, the penalty remains
-as a debt. An agent can make offers for the owner. An offer does not count unless the signer owns the resource or has a
-mandate for it. An offer to sell does not count if the owner's score is too low.
+Without the penalty, an owner could read the offers of others and then withdraw its own by leaving them sealed.
+Likewise, only the first opened offer for a resource counts, so an owner cannot replace it after reading the others. A
+penalty that the owner cannot pay remains as a debt.
+
+An offer counts only if its signer owns the resource, or is an agent with a mandate for it. An offer to sell does not
+count if the owner's score is too low.
 """
 
 from __future__ import annotations
@@ -94,8 +101,8 @@ def _on_open(context: Context, content: bytes) -> None:
         if context.records.get(key) is not None:
             raise Rejected("opened", f"{name[:60]}: another offer is open already, and only the first one counts")
         context.records.put(key, b"\x01")
-    # The signer's score was checked when the offers were sealed. The owners for whom it sells were not known then, so
-    # their scores are checked now.
+    # The signer's score was checked when the offers were sealed. If the signer is an agent, the hashes did not reveal
+    # which owners it represents, so their scores are checked now.
     scores = RegionIntervals(context).scores
     customers = {name: one.owner for name, one in resources.items() if one is not None and one.owner != owner}
     excluded = {name for name, customer in customers.items() if scores.score(customer) < scores.least}
@@ -135,7 +142,8 @@ def _end_of_block(context: Context) -> None:
             pay(RegionIntervals(context), owner, -rules.penalty)
             _put_hashes(context, gate, owner, ())
         if unopened:
-            # One event for all owners. The end of a block must not fail, and a receipt has room for few events.
+            # Emit one event for all owners together. An event per owner could exceed the receipt's limit, and code at
+            # the end of a block must not fail.
             total = min(rules.penalty * len(unopened), INT64_MAX)
             context.emit(UNOPENED_EVENT, Paid(gate, total).encode())
         context.records.delete(_CLOSING)

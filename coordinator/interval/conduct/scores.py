@@ -1,14 +1,15 @@
 """The score of each owner: the share of its energy that is delivered, measured and paid as agreed, in thousandths.
 
-Each resource also has a score, so an owner can see which resources perform badly. A resource's score does not depend on
-payment. The lower of the two scores determines the value that replaces missing readings.
+Each resource also has a score, so an owner can see which resources perform badly. Unpaid bills lower only the owner's
+score. If readings are missing, the resource is billed by its schedule, with a penalty if either score is low.
 
-The score is a mean over days. Each day counts a tenth less than the one after it, so an owner regains a good score with
-time. Bills are deleted after a while, so the chain keeps a running total of the score that each owner has lost.
+The score is a weighted mean over past days. A day's weight shrinks by 10% with each day that passes, so an owner can
+regain a good score. The mean cannot be recomputed from bills, because old bills are deleted. The chain therefore keeps
+a running total of the points that each owner has lost.
 
 Key              entry
 least_score      LeastScore
-lost/<owner>     Lost, once the owner has a bill. For a resource, `resource_entry` returns the name to use
+lost/<owner>     Lost; exists once the owner has a bill. For a resource, <owner> is `resource/<name>`
 """
 
 from __future__ import annotations
@@ -25,7 +26,7 @@ from coordinator.ledger.machine.view import Records
 BEST = 1000
 PPM = 10**6
 CONVICTED_PPM = PPM // 2
-"""After its validator is convicted, an owner's score is at least this share below the best score."""
+"""If an owner's validator is convicted, the owner's score drops to at most half of the best score."""
 _TRUSTED = 900
 """At or above this score, the schedule replaces missing readings without a penalty."""
 _DAY_S, _DAYS = 86_400, 10
@@ -90,7 +91,11 @@ class RegionScores:
         return max(0, _TRUSTED - min(self.score(owner), self.score(resource_entry(resource))))
 
     def lose(self, owner: str, share_ppm: int, interval: Interval) -> None:
-        """Count a share of an owner's energy in an interval as lost. A negative share corrects an earlier one."""
+        """Lower an owner's score for an interval.
+
+        `share_ppm` is the share of the energy that was not delivered, measured or paid as agreed. A negative value
+        gives points back after a bill is corrected.
+        """
         if not share_ppm and self.knows(owner):
             return
         lost = Lost(share_ppm * interval.duration_s // (_DAY_S * _DAYS), interval.start_s // _DAY_S)
@@ -117,8 +122,9 @@ class RegionScores:
     def _key(self, owner: str) -> bytes:
         """Return the key of a score.
 
-        The owner's own entry is tried before any new pseudonym is looked up, because a proof cannot show that an entry
-        is missing.
+        If a pseudonym has been replaced, its score is stored under the new pseudonym. This method looks for a
+        replacement only if the given name has no score. The order matters when the state comes from a proof, because
+        such a proof cannot show that no replacement exists.
         """
         own = _LOST + owner.encode()
         is_own = not is_pseudonym(owner) or self.records.get(own) is not None

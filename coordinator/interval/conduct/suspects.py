@@ -1,8 +1,8 @@
 """Meters of a region that show too little, and the rules from genesis for billing them.
 
 The region's validators compare feeder meters with the meters behind them (`metering/slow_meters.py`), and state which
-meters are suspected (SUSPECTS). A statement applies to the intervals whose gate is still open, until the next
-statement.
+meters are suspected (SUSPECTS). A statement takes effect with the first interval whose gate is still open. It stays in
+force until the next statement replaces it.
 
 Key                  entry
 suspect_rules        SuspectRules
@@ -32,7 +32,7 @@ class Substitute(IntEnum):
     """The energy for which a suspected meter is billed."""
 
     FEEDER = 1
-    """Its reading, plus its share of the energy that the feeder meter measures but the meters behind it do not."""
+    """Its reading, plus a share of the unaccounted energy (the gap between the feeder meter and the households)."""
     SCHEDULE = 2
     """The schedule, as if the reading were missing."""
     READING = 3
@@ -70,9 +70,12 @@ class SuspectRules(Record):
 
 @dataclass(frozen=True, slots=True)
 class Suspect(Record):
-    """A meter that shows too little. If it is a feeder meter, the total of the meters behind it is too low.
+    """A meter that shows too little.
 
-    `missing_per_mille` is the missing energy in thousandths of the energy that is shown.
+    If `meter` names a feeder meter, the suspicion falls on the meters behind it as a group: their total is too low.
+
+    `missing_per_mille` is the uncounted energy relative to the reading. A meter that shows 80 kWh instead of 100 has
+    the value 250.
     """
 
     meter: str

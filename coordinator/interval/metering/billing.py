@@ -100,7 +100,7 @@ class Billing:
             self._ties = {name: points for name, points in all_meters.items() if name in ties}
             self._meters = {name: points for name, points in all_meters.items() if name not in ties}
             if self._meters.keys() - metered_before:
-                # A new meter can correct bills that counted as complete while the resource had no meter.
+                # Bills of a resource without a meter count as complete. Once it has a meter, check them again.
                 self._unsettled = dict.fromkeys(books.scheduled(), True) | self._unsettled
             for interval in {*self._unsettled, *self._recent}:
                 self._examine(interval)
@@ -135,8 +135,8 @@ class Billing:
     def _bill_of(self, interval: Interval, books: RegionIntervals, time_ms: int) -> DueBill | None:
         """Return an interval's next bill if it is due now, or None.
 
-        The first version has all resources. It is due once all meters have readings, or once the deadline for readings
-        has passed. Later versions correct resources whose readings came late.
+        The first version of a bill covers all resources. It is due once all meters have readings, or once the deadline
+        for readings has passed. Later versions cover only the resources whose readings came late.
         """
         positions = books.positions(interval)
         keys = {name: (name, position.owner) for name, position in positions.items()}
@@ -193,7 +193,7 @@ class Billing:
     def tie_rows(self, interval: Interval, *, is_urgent: bool) -> tuple[Metered, ...] | None:
         """Return the energy at the region's tie-lines in a recent interval, or None while readings are missing.
 
-        With `is_urgent`, the readings of some tie-lines are enough.
+        With `is_urgent`, return the available rows even if some tie-lines still lack readings.
         """
         if not self._ties:
             return None
@@ -206,7 +206,7 @@ class Billing:
         return tuple(rows) if len(rows) == len(self._ties) or (rows and is_urgent) else None
 
     def increases_wh(self, names: Sequence[str], interval: Interval) -> Mapping[str, int]:
-        """Return the increases of those named registers that have readings.
+        """Return the increase of each register in `names`. Registers without readings are left out.
 
         Values that were cached for a due bill are reused, so the result may include other registers too.
         """

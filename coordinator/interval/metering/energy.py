@@ -13,15 +13,15 @@ The value of a register never decreases. The energy of a point in an interval is
 injected energy, minus the increase of its register for withdrawn energy. The energy of a resource is the sum over its
 points.
 
-A point is not usable if it lacks a reading or its energy is implausible. If one of n points is not usable, one n-th of
-the resource's scheduled energy replaces the energy of this point. If no point is usable, the scheduled energy replaces
-the energy of the resource. In both cases the result is marked as substituted. If the resource has meters and a low
-score, `Position.substitute_w` takes the place of the schedule.
+A point is not usable if it lacks a reading or its energy is implausible. Such a point is assumed to have delivered an
+equal share of the resource's schedule: a quarter, for example, if the resource has four points. The result is then
+marked as substituted. If the score of the resource or its owner is low, the assumed energy includes a penalty
+(`Position.substitute_w`). A resource without any meters is billed by its schedule, without a penalty.
 
 The operator of the grid can install a feeder meter, `<name>.feeder`, which measures the total of several meters.
 
-The registers of a tie-line are named in the same way, with the tie-line's name instead of `<resource>`. They count the
-energy that the tie-line injects into this region's grid, and the energy that it withdraws.
+The registers of a tie-line are named like those of a resource, with the tie-line's name instead of `<resource>`. They
+count the energy that the tie-line injects into this region's grid, and the energy that it withdraws.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
-"""Compares the readings of one interval with the region's grid, and names the places that do not fit.
+"""Compares the readings of one interval with the region's grid, and names the places where they are inconsistent.
 
 A feeder is measured twice, by its feeder meter and by the household meters. A tie-line is also measured twice, once at
-each end. In addition, the net energy that enters the grid must equal the grid's losses. Each validator makes this check
-for itself, so it can use floats.
+each end. In addition, the net energy that enters the grid must equal the grid's losses. Validators need not agree on
+the result of this check, so it can use floats.
 """
 
 from __future__ import annotations
@@ -29,14 +29,19 @@ from topology.regions import Interconnection, RegionGrid
 GRID = "grid"
 _HOUR_S = 3600
 _CHANCE, _CHANCE_OF_LOSSES = 0.3, 0.1
-"""Initial estimates of one interval's random error: a share of the meters' tolerance, and a share of the losses."""
+"""Initial estimates of the random errors in one interval.
+
+`_CHANCE` is a meter's random error as a share of its tolerance. `_CHANCE_OF_LOSSES` is the share by which losses
+fluctuate.
+"""
 _GROUPS = 64
 """The check learns separate losses for up to this many households per feeder. Beyond that, households are grouped."""
 _MOST_LOAD = 10
 _IDLE_RAD = 0.03
 """Reactive power causes losses even in an idle tie-line.
 
-These losses are assumed to vary as much as the losses of a flow at this angle difference.
+To allow for them, the check adds the uncertainty of a small extra flow. `_IDLE_RAD` is the voltage angle across the
+line at that flow.
 """
 
 
@@ -53,8 +58,8 @@ class Blame(StrEnum):
 class Misfit:
     """A feeder meter, a tie-line or the whole `grid`, where more energy disappears than honest meters explain.
 
-    `missing_wh` is negative if energy appears. `significance` is the size of the discrepancy in standard deviations.
-    `blame` is None if the check cannot tell which meters are wrong.
+    `missing_wh` is negative if the meters show more energy coming out than going in. `significance` is the size of the
+    discrepancy in standard deviations. `blame` is None if the check cannot tell which meters are wrong.
     """
 
     place: str
@@ -176,8 +181,8 @@ class GridCheck:
             yield Misfit(place.name, network.bus_ids[place.bus], residual.energy_wh, residual.significance, blame)
         if rest.is_significant:
             yield Misfit(GRID, network.bus_ids[first], rest.energy_wh, rest.significance, None)
-        # If the check learned the balance from a false reading at one end of a tie-line, it would later blame the
-        # honest end.
+        # Calibrate the island's balance only with trustworthy readings. Otherwise a false reading at one end of a
+        # tie-line would come to look normal, and the check would blame the honest end.
         if balance is not None and not doubtful and 0 not in bad.values():
             self._calibration(island, balance).learn(balance, unbalanced, start_s)
 
@@ -247,7 +252,8 @@ class GridCheck:
     def _closed_islands(self) -> set[int]:
         """The electric islands that have no links or converters.
 
-        The energy of links and converters is not metered at the bus, so other islands cannot be balanced.
+        Only these islands have an energy balance that can be checked, because the energy of links and converters is not
+        metered at the bus.
         """
         network = self.grid.network
         others = [bus for bus, carrier in enumerate(network.carriers) if carrier != ELECTRICITY]

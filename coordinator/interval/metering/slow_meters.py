@@ -3,8 +3,8 @@
 A feeder meter measures the total of all households at a bus. If a meter is slow, this total exceeds the sum of the
 household readings. The difference rises and falls with the slow meter's readings. A non-negative least-squares
 regression of the difference on all household readings therefore identifies that meter. Honest meters are not exact
-either, and lines have losses. The fit expects errors of this size (`Tolerances`), so it accuses only meters that are
-much worse.
+either, and lines have losses. The regression allows for these normal errors (`Tolerances`), and accuses a meter only if
+its error is much larger.
 """
 
 from __future__ import annotations
@@ -19,12 +19,13 @@ _LEAST_SIGNIFICANCE = 5.0
 _LEAST_RATIO = 0.05
 """Smallest ratio of missing to shown energy for which a meter is accused.
 
-For a whole bus, the limit applies to the ratio of missing energy to the feeder meter's energy.
+When the households of a bus are judged together, the missing energy is divided by the feeder meter's energy instead.
 """
 _LEAST_INTERVALS, _LEAST_TO_NAME, _LEAST_PER_HOUSEHOLD = 4, 24, 0.75
-"""Minimum numbers of intervals: for judging the households' total, for accusing a single meter, and per household.
+"""The number of intervals with readings that a finding requires.
 
-An accusation must meet both of the last two limits. With fewer intervals, the wrong meter could be accused.
+Judging the households' total requires `_LEAST_INTERVALS`. Accusing a single meter requires `_LEAST_TO_NAME`, and also
+`_LEAST_PER_HOUSEHOLD` times the number of households. With fewer intervals, the wrong meter could be accused.
 """
 _UNEVEN_LOSSES = 0.8
 _ROUNDING_WH = 1.0
@@ -60,7 +61,10 @@ class BusReadings:
 
 @dataclass(frozen=True, slots=True)
 class SlowMeter:
-    """A meter that shows too little. `number` is its column, or None for the sum of all households.
+    """A meter that shows too little.
+
+    `number` is the meter's column in `BusReadings.households_wh`. It is None if the finding concerns all households
+    together.
 
     `missing_share` is the share of the true energy that the meter does not show. `significance` is the ratio of the
     missing energy to its standard deviation.
@@ -75,9 +79,9 @@ class SlowMeter:
 def find_slow_meters(readings: BusReadings, tolerances: Tolerances) -> list[SlowMeter]:
     """Return the slow meters at a bus.
 
-    An entry for the sum of all households comes first if this sum is much too small. Single meters are named only if
-    there are enough intervals. Meters that lack a reading are not judged, and the mean of the other households replaces
-    the reading.
+    If the households' total is much too small, the list starts with an entry whose `number` is None. Single meters are
+    named only if there are enough intervals. A missing reading is replaced by the mean of the other households, and its
+    meter is never accused.
     """
     used = (readings.feeder_wh > 0) & ~np.isnan(readings.households_wh).all(axis=1)
     if np.count_nonzero(used) < _LEAST_INTERVALS:
@@ -102,8 +106,8 @@ class _Errors:
     """The expected errors of the difference between the feeder meter and the households.
 
     `chance_wh` is the standard deviation of the independent error in each interval. Other errors, such as a meter's
-    calibration error, are common to all intervals. The columns of `directions` are their patterns, and `kept` is the
-    share of each pattern that remains after whitening.
+    calibration error, are common to all intervals. Each column of `directions` is a pattern over time that such errors
+    produce. `whiten` scales each pattern down by its factor in `kept`.
     """
 
     chance_wh: FloatArray
@@ -147,10 +151,10 @@ def _together(feeder_wh: FloatArray, errors: _Errors, difference: FloatArray) ->
 
 
 def _significant(shown: FloatArray, difference: FloatArray) -> list[tuple[int, float, float]]:
-    """Return the columns that explain a part of the difference, each with its ratio of missing to shown energy.
+    """Return the meters whose readings explain a part of the difference.
 
-    The third number is the significance. The least convincing column is dropped repeatedly until all remaining columns
-    are significant.
+    Each entry has the meter's column in `shown`, its ratio of missing to shown energy, and its significance. The fit is
+    repeated without the least convincing meter until all remaining meters are significant.
     """
     from scipy.optimize import nnls  # Importing this only when needed saves half a second at startup.
 

@@ -1,8 +1,8 @@
 """Finds the meters that do not fit a grid: weighted least squares, and the test of the largest normalized residual.
 
-The state is the energy that enters the grid at each place. Lines inside a region have no meters, so the only constraint
-is that these energies sum to zero. The estimate therefore has a closed form, which takes linear time. See Abur and
-Gomez Exposito, Power System State Estimation, chapter 5.
+The unknowns are the energies that enter the grid at each "place": a resource, feeder or tie-line. Lines inside a region
+have no meters, so the only constraint is that these energies sum to zero. The estimate therefore has a closed form,
+which takes linear time. See Abur and Gomez Exposito, Power System State Estimation, chapter 5.
 """
 
 from __future__ import annotations
@@ -16,7 +16,10 @@ import numpy as np
 from topology.arrays import FloatArray
 
 _LIMIT, _LIMIT_AGAIN, _AGAIN_S = 4.5, 2.0, 86_400
-"""Limits in standard deviations. The lower one applies for a day after the higher one was exceeded."""
+"""The size at which a residual is significant, in standard deviations.
+
+`_LIMIT` normally applies. Once a place has reached it, the stricter `_LIMIT_AGAIN` applies there for a day.
+"""
 _DECISIVE = 9.0
 """One of two readings is blamed only if dropping it, rather than the other, gives a clearly better fit.
 
@@ -31,9 +34,9 @@ _REMOVED = 1e-12
 class Difference:
     """The energy that is missing between meters in an interval, and what honest meters could explain.
 
-    `missing_wh` excludes the likely losses. `lasting_wh` has a standard deviation for each persistent source of error,
-    such as the error of a meter or the resistance of a cable. `chance_wh` is the standard deviation of the random
-    errors in this interval.
+    The expected line losses are already subtracted from `missing_wh`. `lasting_wh` has a standard deviation for each
+    persistent source of error, such as the error of a meter or the resistance of a cable. `chance_wh` is the standard
+    deviation of the random errors in this interval.
     """
 
     missing_wh: float
@@ -85,7 +88,7 @@ class Calibration:
         return Residual(found.missing_wh - float(found.lasting_wh @ self._mean), variance, limit)
 
     def learn(self, found: Difference, residual: Residual, start_s: int) -> None:
-        """Learn from an interval once.
+        """Update the calibration with an interval, unless that interval has been seen before.
 
         Learn nothing for a day after a clear misfit, so that the check does not come to treat a theft as normal.
         """
@@ -112,12 +115,17 @@ class Calibration:
 
 
 def bad_readings(pairs: Sequence[Residual], balance: Residual) -> tuple[dict[int, int | None], Residual]:
-    """Return the places that do not fit, each with its wrong reading, and the grid's balance without those readings.
+    """Find the places whose two readings disagree, and decide which of the two is wrong.
 
-    Each place has two readings of the energy that enters the grid. `pairs` has reading 1 minus reading 0, and `balance`
-    uses reading 0. The wrong reading is None if the balance does not reveal which of the two is wrong. A reading is
-    removed only if the other reading at the same place contradicts it. Otherwise many thefts together could put the
-    blame on an honest place.
+    The energy at each place is measured twice, for example at both ends of a tie-line. These are readings 0 and 1.
+    `pairs` has reading 1 minus reading 0 for each place. `balance` is the grid's energy balance, computed from reading
+    0 of every place.
+
+    The first result maps each disagreeing place to its wrong reading: 0, 1, or None if that is unclear. The second
+    result is the balance without the wrong readings.
+
+    A place whose two readings agree is never blamed. Otherwise many thefts elsewhere could add up to an imbalance that
+    points to an honest place.
     """
     waiting = np.array([one.is_significant for one in pairs], dtype=np.bool_)
     bad: list[int] = np.flatnonzero(waiting).tolist()

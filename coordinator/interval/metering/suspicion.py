@@ -1,15 +1,17 @@
 """Searches once a day for meters that show too little, and estimates their energy in bills.
 
-Validators compute the list of suspects with floats, so a quorum must sign it (`conduct/suspects.py`). The consequences
-are computed in integers, so anyone with the readings can reproduce them:
+The search uses floats, so the chain cannot repeat it. Instead, a quorum of validators signs the list of suspects
+(`conduct/suspects.py`). The bills that follow from this list are computed in integers, so anyone with the readings can
+reproduce them:
 
 1. The reading of an accredited check meter replaces that of the suspect, and is final.
-2. Otherwise the rule `substitute` decides. With `schedule`, the suspect's reading counts as missing.
-3. The unaccounted energy is the feeder meter's energy, minus losses and minus all readings behind that meter. With
-   `feeder`, the suspects pay for this energy in proportion to their missing energy. If no single meter is suspected
-   but the total is too low, the rule `unaccounted` decides who pays.
+2. Without a check meter, the setting `substitute` applies. If it is `schedule`, the suspect's reading counts as
+   missing. If it is `reading`, the reading is billed as it is.
+3. If it is `feeder`, the suspects also pay for the unaccounted energy: the feeder meter's energy, minus losses and
+   minus all readings behind that meter. Each suspect's share is proportional to its own estimated shortfall.
+4. If the households' total is too low but no single meter is suspected, the setting `unaccounted` says who pays.
 
-While a meter behind the feeder meter has no reading, nobody pays for unaccounted energy. If one feeder meter is behind
+Unaccounted energy is billed only once all meters behind the feeder meter have readings. If one feeder meter is behind
 another, the meters behind the inner one are corrected first. Later readings can correct every bill in which something
 is estimated.
 """
@@ -74,7 +76,7 @@ def suspicion(view: View, interval: Interval, areas: Mapping[str, Sequence[str]]
 def checked_meters(view: View, rules: SuspectRules, registers: Collection[str]) -> frozenset[str]:
     """Return the meters for which an accredited participant has registered a check meter, `<meter>.check`.
 
-    Nobody can check a meter of their own.
+    A check meter does not count if it has the same owner as the meter that it checks.
     """
     found = set()
     for name in registers if rules.accredited else ():
@@ -173,7 +175,7 @@ class SuspectSearch:
 
 
 def _end_of_period(books: RegionIntervals, rules: SuspectRules, gate: Interval, time_ms: int) -> Interval | None:
-    """Return the last interval of the latest period that is over, unless there is a statement about it."""
+    """Return the last interval of the latest completed period, or None if that period already has a statement."""
     parameters = books.parameters
     over_s = gate.start_s if parameters.stepper else min(gate.start_s, time_ms // 1000 - parameters.billing_delay_s)
     periods = (over_s - parameters.opens_s) // rules.period_s

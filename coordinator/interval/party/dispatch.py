@@ -33,8 +33,8 @@ def offered(
 ) -> Offered:
     """Return the offers as a table of steps.
 
-    A new resource can be at a bus that the region's grid does not have, and an offer could run a converter in reverse.
-    Such offers become empty, so that the other offers can still be cleared.
+    An offer is impossible if its bus is not in the region's grid, or if it would run a converter in reverse. Such an
+    offer is replaced by an empty one, so that the other offers can still be cleared.
     """
     position = {site: place for place, site in enumerate(network.site_ids)}
 
@@ -58,7 +58,7 @@ def offered(
 def known_prices(
     prices: Mapping[str, int], resources: Mapping[str, Resource], site_ids: Sequence[str]
 ) -> FloatArray | None:
-    """Return the price at each site in micro-units per MWh.
+    """Return the price at each site (bus or converter) in micro-units per MWh.
 
     `prices` has the price of each resource, in 2**-20 micro-units per MWh. A site without a known price gets the mean
     of the others. Return None if no price is known.
@@ -75,8 +75,8 @@ def scheduled(offers: Offered, clearing: Clearing) -> tuple[Scheduled, ...]:
 
     For a converter, the power that it draws takes the place of the net injection.
 
-    If demand at a bus is shed, the resources there share the loss in proportion to the demand for which they would pay
-    any price. If injection is curtailed, they share the loss in proportion to their fixed injection.
+    Shed demand is divided among the resources at the bus, in proportion to their inflexible demand. Curtailment is
+    divided in proportion to their fixed injection.
     """
     book = offers.table.book
     power = offers.fixed_w.copy()

@@ -18,7 +18,7 @@ class HubDuty:
     """One validator's part in the hub's decisions on intervals."""
 
     def __init__(self, known: HubKnowledge, transcript: Transcript) -> None:
-        """Start with the statements (transcript) in the hub's final blocks since the last interval ended."""
+        """`transcript` supplies the statements in the hub's final blocks since the last interval ended."""
         self._transcript = transcript
         self._party = HubParty(known)
         self._attempt: Topic | None = None
@@ -37,7 +37,7 @@ class HubDuty:
 
     @property
     def stand_ins(self) -> tuple[ExcludedRegion, ...]:
-        """Objects that create the messages of the regions that the current or last attempt excludes."""
+        """One stand-in for each region excluded from the latest attempt. It creates messages on the region's behalf."""
         return self._party.stand_ins
 
     def follow(self, view: View) -> None:
@@ -67,9 +67,10 @@ class HubDuty:
                 party.on_region_messages(topic, self._region_messages(books, topic))
 
     def _keep_beacon(self, books: HubIntervals, running: Running) -> None:
-        """Store the value that decides between equally good prices: the seed from genesis, or else a block's digest.
+        """Store the beacon: the random seed for choosing among equally good prices.
 
-        Later attempts need the digest after the transcript has dropped it.
+        The beacon is `price_seed` from genesis, or else a block's digest. It is stored here because later attempts need
+        it, and the transcript keeps only recent digests.
         """
         interval = running.interval.encode()
         if running.gate_height and self._beacon[0] != interval:

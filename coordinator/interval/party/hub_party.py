@@ -2,8 +2,8 @@
 
 The validator signs a proposal only after verifying it. There are three kinds of proposal:
 
-result            The validator checks the integer conditions of optimality. The result may differ from its own, because
-                  there may be several optimal solutions.
+result            The validator checks in integers that the result is optimal. The result need not equal the
+                  validator's own, because there may be several optimal solutions.
 boundary state    The voltage angles and prices at the ends of tie-lines must match the validator's, up to rounding.
 decision          It must equal the validator's own.
 
@@ -60,8 +60,8 @@ class HubKnowledge:
 class GateClosure:
     """Data from the chain at the time when all participating regions have committed.
 
-    `beacon` decides between equally good prices. `openings` are the hub's announcements of the active flowgates. `held`
-    are the INJECT messages that fix the exchange of excluded regions, by the region's number.
+    `beacon` is the random seed for choosing among equally good prices. `openings` are the hub's announcements of the
+    active flowgates. `held` are the INJECT messages that fix the exchange of excluded regions, by the region's number.
     """
 
     excluded: tuple[int, ...]
@@ -161,7 +161,7 @@ class HubParty:
 
     @property
     def stand_ins(self) -> tuple[ExcludedRegion, ...]:
-        """Objects that create the messages of the regions that this attempt excludes."""
+        """One stand-in for each region excluded from this attempt. It creates messages on the region's behalf."""
         return tuple(self._excluded)
 
     @property

@@ -22,11 +22,11 @@ from coordinator.interval.statements.topics import ALONE, REGION_STEPS, Amount, 
 from coordinator.ledger.machine.view import View
 
 _AloneKey = tuple[Interval, bytes | None, tuple[str, ...]]
-"""An interval, the INJECT message that fixes the region's exchange or None, and the tie-lines out of service."""
+"""The cache key for a schedule that the region cleared alone: (interval, held INJECT message, tie-lines out)."""
 TieRows = Callable[[Interval, bool], Sequence[Metered] | None]
 """Returns the energy at a region's tie-lines in an interval, or None while readings are missing.
 
-If the second argument is True, the readings of some tie-lines are enough.
+If the second argument is True, it returns the available rows even if some tie-lines still lack readings.
 """
 
 
@@ -50,7 +50,7 @@ class RegionDuty:
     """One validator's part in its region's statements."""
 
     def __init__(self, known: RegionKnowledge, transcript: Transcript) -> None:
-        """Start with the statements (transcript) in the hub's final blocks since the last interval ended."""
+        """`transcript` supplies the statements in the hub's final blocks since the last interval ended."""
         self._number = known.grid.index
         self._transcript = transcript
         self._party = RegionParty(known)
@@ -66,7 +66,7 @@ class RegionDuty:
     # Following the hub.
 
     def advance(self, hub: View, region: View) -> None:
-        """Process the statements that were added to the transcript, with the final states of both chains."""
+        """Process new statements in the transcript. `hub` and `region` are the latest final states of the chains."""
         on_hub, here = HubIntervals.of(hub), RegionIntervals.of(region)
         if here.gate is not None and not are_offers_final(region, here.gate):
             return
@@ -101,7 +101,11 @@ class RegionDuty:
         return on_hub.ties_out(attempt.interval) != self._ties_out and self._number not in on_hub.received_from()
 
     def _attempt_of(self, on_hub: HubIntervals, here: RegionIntervals) -> Topic | None:
-        """Return the hub's current attempt, or the first attempt of the interval whose gate this region has closed."""
+        """Return the COMMIT topic of the hub's current attempt.
+
+        If the hub has yet to begin the interval whose gate this region closed last, return that interval's first COMMIT
+        topic. If nothing waits to be coupled, return None.
+        """
         running, gate, last = on_hub.running, here.gate, on_hub.last
         if running is not None:
             return follow_attempt(None, running)
@@ -203,7 +207,7 @@ class RegionDuty:
     def _without_readings(self, on_hub: HubIntervals, recent: Iterable[Interval]) -> dict[Interval, bool]:
         """Return the intervals whose tie-line readings the hub still needs from this region.
 
-        The value is True if the hub will soon settle the interval without these readings.
+        An interval maps to True if it is urgent: half of the hub's waiting time for readings has passed.
         """
         exchanges = Exchanges(on_hub)
         rules, regions = exchanges.rules, exchanges.books.parameters.regions

@@ -1,8 +1,8 @@
 """The computations of a region's validator in an interval: the region's messages and its schedule.
 
 All validators of a region use the same input: the region's grid, the offers and schedules on its chain, the hub's
-statements, and a shared secret. The secret hides the region's buses and offers from outsiders. The messages of these
-validators differ only by rounding. A validator that restarts during an interval needs no other data and computes the
+statements, and a shared secret. The secret hides the region's buses and offers from outsiders. The validators' messages
+therefore differ only by rounding. A validator that restarts during an interval needs no other data and computes the
 same messages again.
 """
 
@@ -29,7 +29,7 @@ from topology.errors import GridError
 from topology.regions import RegionGrid
 
 UNUSABLE = (ProtocolError, CertificateError, OfferError, SolverError, ArithmeticError, GridError)
-"""Errors that other parties' data can cause. A validator then has no message, but continues to follow the interval."""
+"""Errors that other parties' data can cause. After such an error, the validator abstains but keeps running."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -122,9 +122,9 @@ class RegionParty:
     ) -> bytes | None:
         """Return the schedule of the region if it is excluded and clears its own market.
 
-        `held` is the INJECT message of the last agreement, if it fixes the region's exchange. If there is none, or if
-        the offers cannot deliver this exchange, the region exchanges nothing. If the offers do not clear at all, return
-        None and set `fault`.
+        Under the fallback rule `held`, the region keeps its last agreed exchange, and the argument `held` is that
+        agreement's INJECT message. The region exchanges nothing if the argument is None, or if its offers cannot
+        deliver that exchange. If the offers do not clear at all, return None and set `fault`.
         """
         for message in dict.fromkeys((held, None)):
             try:

@@ -1,8 +1,8 @@
 """Compares the messages of two validators in the same region. Their machines may round floats differently.
 
 Discrete choices must be identical: published steps, accepted power, votes and flowgates. Results of linear algebra may
-differ in their last digits. A validator then signs the other validator's message, but keeps its own numbers for later
-steps.
+differ in their last digits. If that is the only difference, a validator signs the other validator's message, but keeps
+its own numbers for later steps.
 """
 
 from __future__ import annotations
@@ -21,16 +21,19 @@ from coordinator.market.fixed_point import PRICE_BITS
 from protos.gridaccord.v1 import coupling_pb2 as pb
 
 _UNITS, _BITS = 2, 36
-"""Numbers may differ by `_UNITS` units plus 2**-`_BITS` of the largest number of their kind in the message."""
+"""Two numbers match if they differ by at most `_UNITS + largest / 2**_BITS`.
+
+`largest` is the largest magnitude of the same kind in the message, such as the highest price.
+"""
 _GAP_UNITS = 10**7 << PRICE_BITS
 """Tolerance for the gap of an optimality certificate: the cost of 1 W at 10 EUR/MWh.
 
-The gap is itself only a rounding error.
+A relative tolerance would not work here, because the gap consists entirely of rounding errors.
 """
 _BLOCKS = 16
-"""A bill may use readings that are up to this many blocks older than the validator's own."""
+"""A proposed bill may lag behind the validator's own bill by this many blocks (see `Bill.readings_height`)."""
 _Split = tuple[object, list[tuple[int, list[int]]]]
-"""The choices in a message, and its rounded numbers by kind. Each kind has a tolerance in units."""
+"""A message in two parts: the data that must match exactly, and lists of numbers, each with a tolerance."""
 
 
 def is_same(step: Step, own: bytes, other: bytes) -> bool:

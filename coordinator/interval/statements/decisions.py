@@ -33,7 +33,10 @@ class Computed(Record):
 
 @dataclass(frozen=True, slots=True)
 class Blamed(Record):
-    """Any step of the hub: these regions sent unusable messages. The next attempt excludes them."""
+    """Names regions that sent unusable messages. The next attempt excludes them.
+
+    The hub can send this instead of a RESULT, STATE or DECISION.
+    """
 
     MAGIC: ClassVar[bytes] = b"\x01"
     regions: Numbers

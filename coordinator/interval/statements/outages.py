@@ -18,7 +18,7 @@ from coordinator.ledger.formats.codec import Height, Record
 
 @dataclass(frozen=True, slots=True)
 class Outage(Record):
-    """A region's breaker at a tie-line is open (`out`) or closed from the interval that starts at `from_s`.
+    """The new state of a region's breaker at a tie-line, from the time `from_s` on. `out` is True if it is open.
 
     This is the content of a `tie_outage` transaction on the region's chain, and the message of the OUTAGE statement
     that the region then makes on the hub.

@@ -43,12 +43,12 @@ class Curve(Record):
 
     @property
     def lowest_w(self) -> int:
-        """The lowest possible power in W: fixed injection is curtailed."""
+        """The lowest possible power in W, reached if no step is accepted and any fixed injection is curtailed."""
         return min(self.fixed_w, 0)
 
     @property
     def highest_w(self) -> int:
-        """The highest possible power in W: all steps are accepted, or fixed withdrawal is shed."""
+        """The highest possible power in W, reached if all steps are accepted and any remaining demand is shed."""
         return max(self.fixed_w + sum(step.width_w for step in self.steps), 0)
 
     @staticmethod
@@ -64,7 +64,8 @@ class Curve(Record):
 def check_curve(name: str, bus: str, curve: Curve, rules: MarketRules) -> None:
     """Raise OfferError if the offer breaks the market rules or its fixed cost exceeds the price cap.
 
-    The coupling accepts a welfare gap that is proportional to the total cost, so an offer must not inflate the cost.
+    The coupling accepts a result if it misses the optimum by at most a share of the total cost. A huge fixed cost would
+    widen this tolerance, and let poor results pass.
     """
     check_offer(curve.offer(name, bus), rules)
     offered_w = abs(curve.fixed_w) + sum(step.width_w for step in curve.steps)
@@ -155,8 +156,9 @@ def credit(power_w: int, price: int, metered_wh: int, duration_s: int, imbalance
 
         scheduled * LMP + (metered - scheduled) * imbalance price
 
-    The imbalance price is the LMP minus the spread for a surplus of injection, and the LMP plus the spread for a
-    deficit. A deviation therefore never earns more than the LMP. The result is rounded once, half to even.
+    If the resource injects more than scheduled, the imbalance price is the LMP minus the spread. If it injects less,
+    the price is the LMP plus the spread. A deviation therefore never earns more than the LMP. The result is rounded
+    once, half to even.
     """
     scheduled = power_w * duration_s
     deviation = metered_wh * WATT_SECONDS_PER_WH - scheduled
@@ -186,8 +188,8 @@ def scheduled_wh(power_w: int, duration_s: int, silent: int = 1, points: int = 1
 class Setpoint(Record):
     """The instruction to one resource for one interval: a leaf under the root of a `Dispatch`.
 
-    The recipient of one instruction sees the hashes of other instructions. The salt keeps it from guessing their
-    content.
+    The Merkle proof of one instruction contains hashes of other instructions. Without the salt, the recipient could
+    discover those instructions by hashing guesses.
     """
 
     interval: Interval

@@ -6,7 +6,7 @@ once, and in order.
 
 Key                     entry
 <prefix>counts          Counts
-<prefix>queue/<number>  Shipment, until the other chain has confirmed it
+<prefix>queue/<number>  Shipment; kept until the other chain has confirmed it
 """
 
 from __future__ import annotations
@@ -45,8 +45,9 @@ class Cargo(IntEnum):
 class Shipment(Record):
     """Money (in micro-units) or certificates (in Wh) for a participant, which has the same name in both regions.
 
-    On the way to the hub, `region` names the destination. Once the hub has forwarded the shipment, it names the sender.
-    Certificates were issued to the unit `resource` for `interval`, and cover the energy withdrawn at `meter`.
+    On the way to the hub, `region` names the destination. Once the hub has forwarded the shipment, `region` names the
+    sender. In a shipment of certificates, `resource` and `interval` say which unit produced the energy and when.
+    `meter` says whose consumption the certificates are to cover.
     """
 
     cargo: Cargo

@@ -5,8 +5,8 @@ computations exactly. Therefore one validator proposes its message, and the othe
 transaction brings the message and the signatures to the chain, whose state machine checks signatures, order and
 integers.
 
-A signature confirms only that a message is correct. A quorum can sign two different messages on the same topic if both
-are correct. The chain accepts the one that arrives first.
+A signature confirms that a message is correct, but not that it is the only correct one. A quorum can sign two different
+messages on the same topic if both are correct. The chain accepts the one that arrives first.
 """
 
 from __future__ import annotations

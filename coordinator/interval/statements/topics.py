@@ -15,18 +15,21 @@ _RUNS = (DAY_AHEAD, INTRADAY, REAL_TIME)
 
 
 class Step(IntEnum):
-    """The steps of an interval, in their order. The steps from SUBMIT to DECISION form a round."""
+    """The steps of an interval, in their order. The steps from SUBMIT to DECISION form a round.
+
+    The description of each step begins with the author of its statement: a region or the hub.
+    """
 
     GATE = 1
     """Region, on its own chain: the gate is closed, and offers are final."""
     COMMIT = 2
     """Region: the Merkle root of its offers."""
     SUBMIT = 3
-    """Region: the sums of its offers, and the offered steps near the margin."""
+    """Region: the totals of its offers, and the individual offers near the expected price."""
     RESULT = 4
     """Hub: prices and accepted quantities."""
     INJECT = 5
-    """Region: its injections, reduced to its boundary buses."""
+    """Region: its injections, expressed as equivalent injections at its boundary buses."""
     STATE = 6
     """Hub: voltage angles and prices at boundary buses."""
     VOTE = 7
@@ -120,7 +123,7 @@ class Amount(Record):
 
 
 ALONE = 2**32 - 1
-"""The attempt number in the topic of a schedule if the region cleared its own market."""
+"""A special value of `Topic.attempt`. It marks the schedule of a region that cleared its own market."""
 
 
 @dataclass(frozen=True, slots=True, order=True)

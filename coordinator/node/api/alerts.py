@@ -16,11 +16,11 @@ from coordinator.node.setup.identity import Identity
 
 _CERTIFICATE_DAYS = 60
 _CLOCK_S = 5.0
-"""Half of the clock difference at which validators no longer vote for each other's blocks."""
+"""The node warns if its clock is off by more than this. At twice this error, validators refuse each other's blocks."""
 BLOCKED_BLOCKS = 100
 """A transaction that waits for more than this many blocks counts as blocked."""
 _CLEARING_S = 60
-"""A gate can close at the start of its interval, so the schedule may be this late."""
+"""Time allowed for clearing after an interval starts, because its gate may close as late as the start."""
 FREE_BYTES = 2 * 2**30
 """With less free space, the node warns that the disk is almost full."""
 

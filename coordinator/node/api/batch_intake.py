@@ -1,6 +1,6 @@
 """Receives batches of readings from gateways, checks and stores them, and commits to them on the chain.
 
-The node is responsible for the batches that it accepts. It signs the commitment with its validator key, as the
+A commitment is a transaction that contains the batch's Merkle root. The node signs it with its validator key, as the
 participant `<organization>-validator`. A caller can send one batch at a time, and the total size of all uploads in
 progress is limited. The node's own organization is exempt from the size limit, so that slow uploads by others cannot
 block its readings.

@@ -239,7 +239,8 @@ class LedgerService:
 def _has_key(host: ChainHost, caller: Identity) -> bool:
     """Return whether the caller's key is one that its organization has on the chain.
 
-    Without this check, the certificate authority could read a region's data in the name of any organization.
+    Without this check, the certificate authority could issue itself a certificate in any organization's name, and read
+    a region's data with it.
     """
     names = (caller.organization, validator_of(caller.organization))
     participants = (participant_of(host.durable_state.view, name) for name in names)

@@ -40,10 +40,11 @@ class EscrowReader(StoreThread[EscrowIndex]):
         return None if found is None else found.encode()
 
     def event(self, kind: Kind, sid: SettlementId, known_epoch: int) -> bytes | None:
-        """Return the proof of an event for a light client that knows the validators of two epochs.
+        """Return the proof of an event for another chain's light client.
 
-        These are `known_epoch` and the epoch before. Return None if this chain does not have the event, or if no
-        certificate of these epochs proves it yet.
+        The client knows only the validators of `known_epoch` and of the epoch before, so the proof must use a
+        certificate from one of those epochs. Return None if there is no such certificate yet, or if this chain does not
+        have the event.
         """
         store, found = self._now(), self._index.find(kind, sid)
         if found is None or found.height > store.state.header.height:

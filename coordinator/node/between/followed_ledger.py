@@ -40,8 +40,8 @@ def check_finality(machine: Machine, state: LedgerState, block: Block, certifica
 def finalized_run(machine: Machine, state: LedgerState, run: Sequence[Claim]) -> list[Finalized]:
     """Verify and execute a run of blocks. Each must be the parent of the next, and the last needs a certificate.
 
-    Raises InvalidCertificate, or SafetyViolation if a final block is not valid. In the second case more validators are
-    faulty than the chain tolerates, or this node and the validators run different versions of the software.
+    Raises InvalidCertificate, or SafetyViolation if a final block is not valid. A SafetyViolation means that too many
+    validators are faulty, or that this node runs a different software version than they do.
     """
     found: list[Finalized] = []
     waiting: list[Block] = []

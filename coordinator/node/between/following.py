@@ -2,8 +2,8 @@
 
 A chain tolerates f faulty validators. The node therefore reads from f + 1 of them at once, so that at least one is
 honest. It takes each block from the first validator that sends it. It trusts none of them: `followed_ledger` verifies
-each block from genesis on. If a validator lies, sends nothing or lags, the node reads from another one instead. It uses
-only calls that are open to every client, and neither sends nor receives votes.
+each block from genesis on. If a validator lies, sends nothing or lags, the node reads from another one instead. The
+node uses only calls that are open to every client, and neither sends nor receives votes.
 """
 
 from __future__ import annotations
@@ -226,7 +226,7 @@ class FollowedChain:
         return [peer for key, peer in self._peers.items() if key in keys]
 
     def _check_seat(self, peer: _Peer) -> None:
-        """Raise CallFailed if the peer no longer validates the chain, provided that another current source does.
+        """Raise CallFailed if the peer is no longer a validator and this node is already reading from a validator.
 
         The error stops the node from reading from this peer, so call this method only when no write is in progress.
         """
@@ -337,8 +337,8 @@ class FollowedChain:
         """
         height, parent, tip = block.header.height, block.header.parent_digest, self.durable_state.header
         refusal = PeerRefused(f"its block of height {height} {reason}")
-        # A block that continues the tip can contradict earlier blocks of this source, but it cannot contradict a final
-        # block.
+        # A child of the last final block cannot conflict with the final history. It conflicts only with other blocks
+        # that this peer has sent.
         continues = height == tip.height + 1 and parent == tip.digest
         if certificate is None or continues or height > tip.height + 1:
             return refusal

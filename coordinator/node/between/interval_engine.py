@@ -142,7 +142,7 @@ class IntervalEngine:
         for seat in self.seats:
             targets |= {(seat.chain_id, hub_id): hub, (seat.chain_id, seat.chain_id): seat.side}
         self._targets = targets
-        """The chain that receives a statement, by the ids of the signing and the receiving chain."""
+        """Maps (id of the signing chain, id of the receiving chain) to the receiving chain."""
         self._signers = {key: self._statement_signer(signer, *key, side) for key, side in targets.items()}
         self._under_way: set[tuple[int, Topic, bytes]] = set()
         self.fault = ""

@@ -1,9 +1,11 @@
 """Signs and submits the node's own transactions, and waits until they are final.
 
 Each transaction gets the next free sequence number. A transaction becomes void if it expires or another transaction
-uses its sequence number. The node then signs it again. The node relies only on durable blocks for this decision, so no
-transaction is carried out twice while the node keeps running. After a restart, a caller may repeat a transaction that
-is already in a block; repeating it must therefore be harmless.
+uses its sequence number. The node then signs it again. It does so only after a durable block proves the first copy
+void, so the transaction cannot be carried out twice.
+
+This guarantee does not survive a restart: a caller may then submit a transaction that is already in a block. Callers
+must therefore submit only transactions that are safe to repeat.
 """
 
 from __future__ import annotations

@@ -1,9 +1,9 @@
 """Carries proofs between the hub and a region, in both directions. It makes no decisions about settlements.
 
-`missing` compares the final states of both chains, and finds the items that one of them has and the other still needs:
-events of settlements, and epoch boundaries. `turns` decides which node submits an item. `escrow_reader` creates the
-proof from the ledger of the chain that has the item. If two nodes submit the same item, the second submission changes
-nothing.
+The relay carries two kinds of items: settlement events, and epoch boundaries (proofs of a chain's next validators). The
+function `missing` compares the final states of both chains to find the items that have not arrived yet. `turns` decides
+which node submits an item. `escrow_reader` creates the proof from the ledger of the chain that has the item. If two
+nodes submit the same item, the second submission changes nothing.
 """
 
 from __future__ import annotations

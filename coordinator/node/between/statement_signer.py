@@ -16,8 +16,8 @@ from coordinator.node.between.turns import Moment, Turns
 class Agenda:
     """The topics on which statements are due, according to the final blocks, and the validators that sign them.
 
-    The validators in `ring` can submit statements and take turns. For statements to the hub, the validators in `others`
-    get later turns.
+    The validators in `ring` take turns submitting statements. `others` lists a region's validators that have no seat on
+    the hub. They submit a statement to the hub only after everyone in `ring` has had a turn.
     """
 
     author: Author

@@ -1,9 +1,9 @@
 """Decides when a node submits an item that several nodes could submit, so that usually only one of them does.
 
-The nodes form a ring that begins at a different node for each item. The first node submits the item at once. Each
-further node submits the item only if it is still missing after a delay. The delay is measured both in seconds and in
-blocks of the target chain, so a slow chain does not get extra copies. Waiting times are only in memory; after a restart
-a node waits again.
+The nodes take turns in a fixed circular order. The item's hash determines which node goes first. The first node submits
+the item at once. Each further node submits the item only if it is still missing after a delay. The delay ends only when
+enough seconds have passed and the target chain has made enough blocks. A slow chain therefore does not get extra
+copies. Waiting times are only in memory; after a restart a node waits again.
 """
 
 from __future__ import annotations
@@ -60,7 +60,7 @@ class Turns(Generic[_D]):
         self._size = 1
 
     def update(self, items: Iterable[_D], ring: Sequence[str], now: Moment, others: Sequence[str] = ()) -> None:
-        """Replace the missing items and the nodes that submit them. Known items keep their times.
+        """Set the items that still need to be submitted. An item that was already waiting keeps its due time.
 
         Nodes in `ring` validate both the hub and the region; nodes in `others` validate only the region. All of them
         take equal turns for items to the region. For items to the hub, `others` come after `ring`. Any other node comes

@@ -2,9 +2,9 @@
 
 The evidence is two votes of a validator that contradict each other. Every node that received both votes can submit the
 evidence. Each node first waits a random time and then checks the chain, so one transaction is usually enough. A single
-conviction per epoch already costs a validator its seat. The nodes therefore submit no further evidence against that
-validator for that epoch. Otherwise a faulty validator could flood all nodes with work. A restart forgets evidence that
-is not on the chain yet, but the log and other nodes still have it.
+conviction per epoch already costs a validator its seat. Further evidence for the same validator and epoch is not
+submitted, so a faulty validator cannot flood the chain by misbehaving repeatedly. A restart forgets evidence that is
+not on the chain yet, but the log and other nodes still have it.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Builds blocks for consensus to propose, and checks the blocks that others propose.
 
 Small blocks are executed at once, and large blocks in a thread. If a block commits to batches of meter readings,
-consensus gets a verdict on the block only when this node has all these batches and they are valid.
+this node approves the block only after it has received and verified all these batches.
 """
 
 from __future__ import annotations
@@ -84,7 +84,8 @@ class Application:
             self._changed()
         block, applied = await self._build_in_thread(parent, candidates, effect.time_ms)
         if len(committed_roots(applied.receipts)) != _batches_of(candidates):
-            # The block left out a batch that the checks of later batches relied on, so build it without any batches.
+            # A selected batch did not get into the block. Later batches were checked on the assumption that it would,
+            # so they may now be invalid. Build the block again without any batches.
             without = [one for one in candidates if one.transaction.kind != READINGS]
             block, applied = await self._build_in_thread(parent, without, effect.time_ms)
         self._built(effect, started, block, applied)

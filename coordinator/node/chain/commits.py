@@ -65,9 +65,9 @@ class Commits:
     def deliver(self, effect: Deliver, entry: Finalized) -> None:
         """Add a final block to the batch.
 
-        A block without its own certificate is final because a descendant has a certificate. Such a block is held until
-        that descendant is delivered, because the ledger stores them together. After a restart, consensus delivers a
-        held block again; its payload is already durable.
+        Some blocks have no certificate of their own: the certificate of a descendant makes them final. Such a block
+        waits in memory until that descendant is delivered, because the ledger stores them together. A crash meanwhile
+        loses nothing: the payload is already durable, and consensus delivers the block again.
         """
         self._held.append(entry)
         if effect.certificate is not None:

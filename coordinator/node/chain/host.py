@@ -1,10 +1,13 @@
 """Runs one chain: passes input from peers, disk, application and clock to consensus, and carries out the effects.
 
-Everything here runs on the event loop; a step takes well under a millisecond. Steps collect their writes and messages
-in a `writer.Batch` (not to be confused with a batch of readings). As soon as the disk is free, this batch is written,
-and then its messages are sent. The loop continues during a write, so under load one sync covers many steps. A payload
-counts as stored once it is in such a batch. This is safe: batches are written in order, so a message that depends on
-the payload cannot be sent before the payload is on the disk.
+Everything here runs on the event loop. In each "step", the consensus core processes one input, which takes well under a
+millisecond. Steps collect their writes and messages in a `writer.Batch` (not to be confused with a batch of readings).
+As soon as the disk is free, this batch is written, and then its messages are sent. The loop continues during a write,
+so under load one sync covers many steps.
+
+The core is told that a block's payload is stored as soon as the payload is in a batch, before it is written. This is
+safe: batches are written in order, so a message that depends on the payload cannot be sent before the payload is on the
+disk.
 """
 
 from __future__ import annotations
@@ -196,8 +199,8 @@ class ChainHost:
         if not recovered.is_new:
             self._step(Recovered(recovered.records))
         self._step(Start(secrets.randbits(63) if must_rejoin else None))
-        # A node that may have lost votes rejoins: it follows the chain without voting for a while. The record of this
-        # must be on disk before any new block.
+        # A node that may have lost its record of votes must rejoin: it follows the chain without voting for a while.
+        # The journal must record the start of the rejoin before any new block is written.
         self._commits.flush()
 
     async def run(self) -> None:
@@ -385,7 +388,7 @@ class ChainHost:
     def _stored_payload(self, digest: bytes) -> bytes | None:
         """Return a payload from the batch that waits for its write, or else from the disk.
 
-        The journal thread finishes a running write before it reads, so it also finds the payloads of that write.
+        A payload that is being written right now is found too, because the journal thread finishes the write first.
         """
         waiting = self._commits.payload(digest)
         return self.writer.payload(digest).result() if waiting is None else waiting
@@ -410,7 +413,7 @@ class ChainHost:
         first.
         """
         self.mempool.drop_expired(self.execution.delivered)
-        # If the PayloadStored of a payload is still queued, consensus does not know the payload yet, but will use it.
+        # Also keep payloads whose `PayloadStored` input is still queued: consensus is about to use them.
         coming = (event.digest for event in self._answers if isinstance(event, PayloadStored))
         in_use = {*self.core.payloads_in_use, *coming}
         gone = [digest for digest in self._payloads_stored if digest not in in_use]

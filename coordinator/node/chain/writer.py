@@ -1,15 +1,18 @@
 """Writes the files of one chain in separate threads, so that the event loop never waits for the disk.
 
-A `Batch` holds the writes of several steps of the core, and the messages that may be sent afterwards. Votes are first
-written, without a sync, to the sign guard (a file that records every vote). Then they go to the journal with all other
-records and payloads. A message therefore waits for one sync only. If the batch has final blocks, they are written to
-the ledger before the journal is written. A second thread does this, and also serves readers. The messages are sent when
-both ledger and journal are durable.
+A `Batch` holds the writes of several steps of the core, and the messages that may be sent afterwards. A batch is
+written in this order:
 
-A crash between the writes to two files is harmless. A vote that only the guard has was never sent. At the next start
-the core gets this vote back, so that it never signs a conflicting vote. If the ledger has a block but the journal
-lacks the records of the same batch, nothing important is lost. Those records concern either views before a finalized
-view, or messages that were never sent.
+1. Votes go to the sign guard, a file that keeps the node from signing conflicting votes. This write is not synced.
+2. Final blocks, if there are any, go to the ledger.
+3. All records, including the votes, go to the journal together with the payloads.
+
+The messages are sent once the ledger and the journal are durable. Without final blocks, this takes only one sync.
+
+A crash between these writes is harmless. After write 1, the guard may hold a vote that was never sent. At the next
+start, the core gets this vote back and signs nothing that conflicts with it. After write 2, the ledger has the batch's
+blocks, but its journal records are lost. The node does not need them: they concern either views that are already over,
+or messages that were never sent.
 """
 
 from __future__ import annotations
@@ -76,8 +79,8 @@ class Writer:
     """Owns the ledger file, the journal, the sign guard and the index of transactions.
 
     The disk thread accesses the ledger and the index, and the journal thread accesses everything else. There is one
-    exception: the disk thread syncs the guard while the journal thread waits for a ledger write. The disk thread never
-    waits for the journal thread.
+    exception: the disk thread syncs the guard while the journal thread waits for a ledger write. The threads cannot
+    deadlock, because the disk thread never waits for the journal thread.
     """
 
     def __init__(self, folder: Path, genesis: Genesis, machine: Machine, public_key: bytes) -> None:
@@ -142,7 +145,7 @@ class Writer:
         must_rejoin = must_rejoin or self.guard.floor > final
         records = tuple(decode_record(data) for data in self.journal.found.records)
         if must_rejoin:
-            # The journal may be ahead of the ledger, so its blocks and certificates may depend on missing blocks.
+            # Drop the journal's blocks and certificates: they may build on blocks that the ledger has lost.
             records = tuple(record for record in records if isinstance(record, VoteRecord | FloorRecord))
         known = [record for record in records if isinstance(record, VoteRecord)]
         guarded = tuple(VoteRecord(v.kind, v.epoch, v.view, v.parent_view, v.digest) for v in self.guard.votes())

@@ -76,8 +76,9 @@ class Outbox:
     def next_frame(self) -> pb.Frame | None:
         """Return the next frame, or None if no message waits.
 
-        Small messages, such as votes, go first. Parts of long messages come next, and transactions last. A request for
-        readings, or a part of a reply, can share a frame with either of those two.
+        Small messages, such as votes, go first. Parts of long messages come next, and transactions last. Requests and
+        replies about meter readings have a separate queue. One of them is added to each frame that has no small
+        messages.
         """
         frame, size = pb.Frame(), 0
         while self._small and size < SMALL_BYTES and len(frame.messages) < _MESSAGES_PER_FRAME:

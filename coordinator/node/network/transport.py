@@ -2,8 +2,8 @@
 
 The node that is dialed identifies the caller by the certificate of the connection. The dialer cannot do the same,
 because gRPC does not show it the server's certificate. gRPC only guarantees that the consortium issued the certificate
-for the right key. So the dialer sends a challenge. The reply contains the certificate and a signature, and the dialer
-refuses a revoked certificate or a wrong role.
+for the right key. It does not check the role, or whether the certificate is revoked. To check these itself, the dialer
+sends a random challenge. The other node replies with its certificate and a signature over the challenge.
 """
 
 from __future__ import annotations

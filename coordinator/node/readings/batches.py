@@ -3,8 +3,8 @@
 A transaction commits to each batch by the Merkle root of its readings. A validator that receives the transaction
 fetches the batch from the node that signed the transaction. The validator proposes the transaction only once it has the
 batch. It votes for a block only once it has stored all batches of the block and has checked them against the readings
-in earlier blocks. Until then it does not vote, and the view may time out. Missing or wrong readings never make a block
-invalid, because the fault may lie in this node's copy alone.
+in earlier blocks. Until then it does not vote, and the view may time out. It never declares a block invalid because of
+missing or wrong readings, since other validators may have a correct copy.
 """
 
 from __future__ import annotations
@@ -65,7 +65,10 @@ class _Above:
 
 
 class _Ahead:
-    """Batches that are fetched early from one validator. A slow validator does not delay the batches of others."""
+    """The batches that are being fetched from one validator before any block needs them.
+
+    Each validator has its own limit, so a slow validator does not delay downloads from the others.
+    """
 
     def __init__(self) -> None:
         self.roots: set[bytes] = set()
@@ -176,7 +179,10 @@ class Batches:
     async def select(
         self, parent: LedgerState, candidates: Sequence[SignedTransaction], time_ms: int
     ) -> list[SignedTransaction]:
-        """Return the candidates that a block may include. Other batches must wait until more readings are final."""
+        """Return the candidates that a block may include.
+
+        A batch that is left out is held back, and tried again after more readings have become final.
+        """
         above = await self._ancestors(parent.header.digest)
         selected = await self._in_thread(self._checks.select, above, parent, candidates, time_ms)
         offered = {id(signed) for signed in selected}
@@ -198,7 +204,8 @@ class Batches:
     async def are_valid_in(self, before: LedgerState, block: Block, applied: Applied) -> bool:
         """Return whether all batches of a block are valid and stored on this node.
 
-        Fetch missing batches until none is missing or the chain has finalized a block at this height.
+        Missing batches are fetched first. Give up and return False if the chain finalizes a block at this height in the
+        meantime.
         """
         header, commitments = block.header, committed_batches(block, applied)
         if sum(one.size for _, one in commitments) > BATCH_READINGS_MAX:

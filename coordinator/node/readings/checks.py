@@ -1,7 +1,8 @@
 """The slow work on batches of readings: decoding, signatures, order and disk access. It runs in one thread.
 
-The root of a batch covers its readings, but not their signatures. A copy with wrong signatures therefore never makes a
-block invalid. The node drops the copy and fetches a new one from another validator.
+The root of a batch covers its readings, but not their signatures. A peer can therefore send a copy that matches the
+root but has wrong signatures. This does not make the block invalid. The node drops the copy and fetches a new one from
+another validator.
 """
 
 from __future__ import annotations
@@ -39,7 +40,7 @@ from coordinator.node.transactions.signatures import RememberedSignatures
 
 _ANOTHER = "the batch does not match the commitment in the transaction"
 _PROPOSED_READINGS = 2**17
-"""Maximum readings in a block that this node proposes, because others must check them within the view.
+"""Maximum readings in a block that this node proposes, so that others can check them before the view times out.
 
 A block with only one batch may exceed this limit.
 """
@@ -47,7 +48,11 @@ _REMEMBERED_CHECKS = 4
 _UNCHECKED = object()
 
 _Below = tuple[int | None, tuple[bytes, ...]]
-"""Height of the last block with readings in the ledger, and the roots of later batches with the same devices."""
+"""Identifies the readings that precede a batch.
+
+The first item is the height of the ledger's last block with readings. The second lists the roots of the earlier batches
+that share a device with this batch.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,7 +66,7 @@ class Above:
 class _Copy:
     """A decoded batch, with the results of slow computations and checks.
 
-    `holds_after` lists the last positions in the chain at which the batch was valid.
+    `holds_after` records which readings preceded the batch in its latest successful checks.
     """
 
     def __init__(self, batch: MeterBatch) -> None:
@@ -228,8 +233,9 @@ class BatchChecks:
     def _check(self, copy: _Copy, below: Sequence[bytes], state: LedgerState, now_s: int) -> None:
         """Check a batch against the ledger file and the batches before it. Raises InvalidReadings.
 
-        Only readings of the same device must be in order. The order is not checked again if the batch passed an earlier
-        check and the preceding readings of its devices have not changed. Signatures and times are always checked.
+        Each device's readings must be in order, so only earlier batches that share a device with this batch matter. The
+        order is not checked again if the batch passed an earlier check and the preceding readings of its devices have
+        not changed. Signatures and times are always checked.
         """
         (committed,) = self._connection.execute("SELECT max(height) FROM reading_batches").fetchone()
         related = tuple(root for root in below if not copy.devices.isdisjoint(self._needed(root).devices))

@@ -1,7 +1,7 @@
 """Fetches batches of readings from other validators, by root and in windows of `WINDOW_BYTES`.
 
-The validator that requests a batch sets the pace. It gets no more data than it can take, and keeps no more than the
-commitment on the chain allows. The peer sends one window per request. Frames that were not requested are dropped. The
+The peer sends one window per request, so the receiver sets the pace. The batch's commitment states the number of
+readings, and the receiver refuses more bytes than these could need. Frames that were not requested are dropped. The
 caller must check that the bytes match the commitment.
 """
 

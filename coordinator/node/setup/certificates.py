@@ -120,8 +120,8 @@ def request_all(home: Home) -> bytes:
 def certify_all(output: Path, requests: bytes, now: datetime.datetime, days: int) -> tuple[bytes, list[Identity]]:
     """Sign requests, and return the certificates and their identities. Raises ConfigurationError or PeerRefused.
 
-    The authority keeps no list of members and keys. So each request must come with a certificate that is still valid.
-    The request must have the same name, roles and Ed25519 key as that certificate.
+    The authority keeps no list of members and keys. To prove membership, each request must come with the holder's
+    current, valid certificate. The request must have the same name, roles and Ed25519 key as that certificate.
     """
     authority = authority_in(output)
     trusted = certificate_pem(authority.certificate)

@@ -283,7 +283,10 @@ def _followers(consortium: Consortium) -> list[str]:
 
 
 def _regions_to_register(consortium: Consortium, seats: Sequence[ConsortiumChain]) -> list[ConsortiumChain]:
-    """Return the regions that a hub validator does not validate. It needs their genesis files to register them."""
+    """Return the regions whose genesis files a node needs only to register them on the hub.
+
+    For a validator of the hub, these are the regions in which it has no seat. Other nodes register no regions.
+    """
     if not any(chain.role is ChainRole.HUB for chain in seats):
         return []
     return [chain for chain in consortium.chains if chain.role is ChainRole.REGION and chain not in seats]

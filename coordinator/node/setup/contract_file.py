@@ -52,7 +52,7 @@ class ContractTerms(Strict):
     values: dict[str, int] = Field(default_factory=dict)
     """Numbers that the formula uses by name."""
     covers_percent: Annotated[float, Field(ge=0, le=100)] = 0.0
-    """The part of the meter's energy that the contract covers. All contracts together cover at most 100%."""
+    """The part of the meter's energy that the contract covers. A meter's contracts may total at most 100%."""
     payer_collateral: Annotated[int, Field(ge=0)] = 0
     """Micro-units that the payer locks up during the contract. They cover payments if the payer's account is empty."""
     payee_collateral: Annotated[int, Field(ge=0)] = 0
@@ -60,13 +60,13 @@ class ContractTerms(Strict):
     notice_days: Annotated[int, Field(ge=0, le=36_500)] = 0
     """The number of days' notice that a party must give to end the contract early."""
     baseline_days: Annotated[int, Field(ge=0, le=BASELINE_DAYS_MAX)] = 0
-    """For events: `baseline_wh` is the mean of this number of earlier days."""
+    """For demand response events: the number of earlier days that are averaged to get `baseline_wh`."""
     noticed: AwareDatetime | None = None
     """For events: the time at which the customer is notified. Later days do not count for the baseline."""
     bus: str = ""
     """The bus whose price the formula uses as `bus_price`. Default: the bus of the first resource."""
     from_bus: str = ""
-    """The same for `from_bus_price`. A transmission right goes from this bus to `bus`."""
+    """The bus whose price the formula uses as `from_bus_price`. A transmission right goes from this bus to `bus`."""
     payer_region: str = ""
     """The region where the payer keeps its money, if the meter is in a different region."""
     payee_region: str = ""

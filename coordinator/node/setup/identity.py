@@ -6,7 +6,7 @@ identify the holder:
     DNS  <base32 of the Ed25519 key>.gridaccord, node.gridaccord         a dialer asks for one of these two names
     URI  gridaccord:name:<node>, gridaccord:organization:<name>, gridaccord:role:<role> for each role
     URI  gridaccord:key:<hex>          the Ed25519 key, which is the consensus key if the holder is a validator
-    URI  gridaccord:binding:<hex>      that key's signature of the certificate's public key
+    URI  gridaccord:binding:<hex>      the "binding": the certificate's TLS key, signed with the Ed25519 key
 
 Because of the binding, not even the authority can issue a valid certificate for an Ed25519 key without the key holder's
 cooperation.

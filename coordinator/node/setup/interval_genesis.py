@@ -2,7 +2,8 @@
 
 intervals:
   grid: ../rts_gmlc/2020-01-27       # a MATPOWER file or a folder of CSV files, relative to this file
-  regions: area                      # area, a number of regions or a CSV file; name one chain after each region
+  regions: area                      # how to divide the grid: `area`, a number of regions, or a CSV file.
+                                     # Each region needs a chain of the same name
   asset: EUR
   opens: 2020-01-27T00:00:00+00:00   # start of the first interval
   duration_s: 3600
@@ -19,11 +20,11 @@ intervals:
   renewable_kinds: [wind, solar]     # kinds of units that get certificates of origin; default: `RENEWABLE_KINDS`
   contracts: []                      # initial contracts, in the file format of `gridaccord contract propose`
   fallback: zero_exchange            # an excluded region exchanges nothing; `held` keeps its last agreed exchange
-  price_seed: 1f3a...                # for simulations: 32 bytes that determine the choice between equally good prices;
-                                     # by default the block that closes the gate does this, and nobody can predict it
-  tie_meters:                        # settle differences between metered and scheduled exchange; default: do not
+  price_seed: 1f3a...                # for simulations: a fixed seed of 32 bytes for choosing among equally good prices;
+                                     # the default seed is a block's digest, which nobody can predict
+  tie_meters:                        # settle differences between metered and scheduled exchange; off by default
     tolerance_wh: 1000               # if the readings at the two ends differ by at most this, their mean is used
-    disagreement: schedule           # if they differ by more: mean, smaller, larger, from_end, to_end or schedule
+    disagreement: schedule           # the value used otherwise: mean, smaller, larger, from_end, to_end or schedule
     patience_s: 600                  # after the first region's readings, the hub waits this long for the others
     collateral: 100000000000         # additional collateral of each region until the differences are settled
   suspects:                          # meters that show too little, according to feeder meters
@@ -114,7 +115,7 @@ class SuspectSettings(Strict):
     losses_per_mille: Annotated[int, Field(ge=0, le=500)] = 25
     """The part of a feeder meter's energy that the lines behind it may lose."""
     tolerance_per_mille: Annotated[int, Field(ge=1, le=100)] = 5
-    """The accuracy class of the meters of feeders and tie-lines, for the check of each interval."""
+    """The accuracy of feeder and tie-line meters. Validators allow for this error when they compare readings."""
     resistance_per_mille: Annotated[int, Field(ge=0, le=10_000)] = 150
     """The usual ratio of resistance to reactance of the grid's lines. Validators estimate line losses from it."""
     substitute: Literal["feeder", "schedule", "reading"] = "feeder"
@@ -249,7 +250,8 @@ class CutGrid:
     def _debits(self, name: str) -> list[dict[str, object]]:
         """Return a debit permission for each contract party that keeps its money in this region.
 
-        The permission lets the region with the contract's meter debit the party by up to `collateral`.
+        The contract is billed in the region of its meter. The permission lets that region take up to `collateral` from
+        the party's account here.
         """
         region_of = {one["name"]: other for other, own in self.resources.items() for one in own}
         return [

@@ -111,8 +111,8 @@ def percentile(samples: deque[float], share: float) -> float:
 class PageCaller(WSGIRequestHandler):
     """Answers a caller of the metrics page.
 
-    Each connection holds a thread and a file descriptor. Silent callers are therefore disconnected, and so are
-    those that come while too many others are connected.
+    Each connection holds a thread and a file descriptor. The server therefore disconnects silent callers, and refuses
+    new callers while too many are connected.
     """
 
     timeout = 5.0

@@ -79,11 +79,11 @@ def check_roles(chains: Mapping[str, ChainSettlement]) -> None:
 
 
 def windows(validators: int, pace: Pace, slowest: Pace) -> Windows:
-    """Return windows that suit the hub's validators, the hub's pace and the pace of the slowest region.
+    """Return settlement windows that are long enough for the slowest region to vote.
 
-    A busy hub makes about one block per message delay, and `delay_ms` is several times that delay. The window must
-    cover the hub blocks that pass while a region replies, which takes several delays on both chains. In addition, up
-    to f faulty leaders in a row may leave out the reply.
+    A region's vote takes several network delays on both chains. Windows are counted in hub blocks, so this time is
+    divided by the block time of a busy hub. That block time is about one actual network delay, which is taken to be a
+    fifth of `delay_ms`. Further blocks are added because several faulty leaders in a row may leave the vote out.
     """
     block_ms = max(pace.minimum_interval_ms, pace.delay_ms // _DELAYS_PER_TIMEOUT, 1)
     round_trip_ms = _DELAYS_PER_ROUND_TRIP * (pace.delay_ms + slowest.delay_ms) + 2 * slowest.minimum_interval_ms

@@ -1,9 +1,11 @@
 """The queue of transactions that wait for a block.
 
-It admits a transaction only if a block could carry it out. All signers share the room fairly: a full queue drops the
-last transactions of the signer that uses the most room. Transactions after a gap in their signer's sequence cannot be
-carried out yet, so each signer may only have a few of them. Transactions that exceed their signer's allowance of bytes
-wait here, so that they take no room in blocks.
+It admits a transaction only if a block could carry it out. All signers share the space fairly: when the queue is full,
+the signer that uses the most space loses its last transactions.
+
+A signer's transactions run in the order of their sequence numbers. If a number is missing, the later transactions must
+wait, and the queue accepts only a limited number of them. The chain also limits the bytes that each signer may add to
+blocks. A transaction that exceeds this allowance waits here until the allowance has grown again.
 """
 
 from __future__ import annotations
@@ -21,7 +23,7 @@ from coordinator.ledger.machine.state import LedgerState, allowance
 
 BYTES_MAX = 64 * 2**20
 OVERHEAD_BYTES = 3 * 2**10
-"""Room that a transaction uses in addition to its own bytes. It also limits the number of transactions."""
+"""Bytes added to each transaction's size when the queue counts its space, so that tiny ones cannot pile up."""
 SIGNER_MAX = 4_096
 AFTER_GAP_MAX, AFTER_GAP_BYTES = 256, 2**20
 

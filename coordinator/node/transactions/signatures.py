@@ -12,7 +12,7 @@ from coordinator.consensus.signing import Scheme
 _KEPT = 2**15
 """The cache size, which exceeds the number of transactions in a full queue.
 
-Extra room would only fill up with the signatures of votes.
+A larger cache would not help: it would only hold more signatures of old votes.
 """
 
 
