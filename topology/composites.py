@@ -1,11 +1,12 @@
 """Builds complex elements of a case from simpler ones, so that the market needs no special rules for them.
 
 A converter with several operating points runs at any mix of them. It is modelled as a main converter that feeds an
-internal bus. Each operating point is a further converter that draws from this bus. The balance of the bus keeps the
-points within their shared capacity.
+internal bus. Each operating point is a further converter that draws from this bus. Together, the points can draw only
+what the main converter delivers, so they share its capacity.
 
-A link with losses ends at a bus of its own, from which a converter passes on the power that arrives. Each direction
-needs its own link and converter, because running the converter backwards would create energy.
+A link with losses is modelled as a lossless link to an extra bus, followed by a converter. The converter deducts the
+losses and delivers the rest to the real destination. Each direction needs its own link and converter, because running
+the converter backwards would create energy.
 """
 
 from __future__ import annotations
@@ -27,10 +28,10 @@ class Mix(NamedTuple):
 
 
 def mix(unit: Resource, from_bus: str, area: str, points: Sequence[tuple[Output, ...]]) -> Mix:
-    """Return the elements for a converter with these points. `unit` offers the power that the converter draws.
+    """Return the elements for a converter with these points. `unit` is the resource that makes its offers.
 
-    Each point has more capacity than the main converter, so only the main converter's limit binds. Points therefore
-    earn nothing: all profit belongs to `unit`.
+    Each point has more capacity than the main converter, so only the main converter's limit binds. At market prices,
+    only a converter at its limit makes a profit, so all profit goes to `unit`.
     """
     if len(points) == 1:
         return Mix((Converter(unit.id, from_bus, points[0]),), (unit,))
@@ -46,7 +47,8 @@ def mix(unit: Resource, from_bus: str, area: str, points: Sequence[tuple[Output,
 def lossy_link(link: ControllableLink, efficiency: float, tail: Bus, head: Bus) -> Iterator[Mix]:
     """Yield the elements for each direction of a link from `tail` to `head`. Limits apply at the sending end.
 
-    The converter has more capacity than the link. Only the link's limit binds, so its owner gets the congestion rent.
+    The converter has more capacity than the link. Only the link's limit binds, so the link's owner gets the congestion
+    rent.
     """
     back = replace(link, id=f"{link.id}:back", from_bus=link.to_bus, min_mw=-link.max_mw, max_mw=-link.min_mw)
     for one, fed in ((link, head), (back, tail)):

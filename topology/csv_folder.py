@@ -507,8 +507,9 @@ def _unread_files(path: Path) -> Iterator[str]:
 def write_csv_folder(case: Case, path: Path) -> None:
     """Write `case` to the folder at `path`. Reading the folder back gives the same grid, costs and series again.
 
-    Branches between areas go to tie_lines.csv, so they come after the others. All files are written, some with only a
-    header, so that no file of an earlier case remains. Warnings are not written, because the reader regenerates them.
+    Branches between areas go to tie_lines.csv, so they come last when the folder is read back. All files are written,
+    some with only a header, so that no file of an earlier case remains. Warnings are not written, because the reader
+    regenerates them.
     """
     grid = case.grid
     validate(grid)

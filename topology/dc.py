@@ -77,7 +77,8 @@ class DcNetwork:
     `from_bus`, `to_bus`, `link_from` and `link_to` are positions in `bus_ids`. Flow limits and link limits are in W; a
     limit of +-UNLIMITED_W never binds. `branch_labels` name the branches in errors.
 
-    Offers are at sites. The buses are the first sites, and the converters follow. See `coordinator.market.sites`.
+    A site is a place where offers can be made: a bus or a converter. Sites are numbered with the buses first. See
+    `coordinator.market.sites`.
     """
 
     name: str

@@ -1,8 +1,9 @@
 """The grid as its owner describes it: buses, branches, controllable links, converters and resources.
 
-Values are in MW, in per unit on `base_mva`, and in degrees. Generation is positive, and so is demand. Ids are strings,
-exactly as in the input. Parallel circuits stay separate branches. `topology.matpower` and `topology.csv_folder` read a
-`Grid` from files, `topology.validation` checks it, and `topology.dc` turns it into integers.
+Values are in MW, in per unit on `base_mva`, and in degrees. Both generation and demand are written as positive numbers.
+Ids are strings, exactly as in the input. Parallel circuits stay separate branches. `topology.matpower` and
+`topology.csv_folder` read a `Grid` from files, `topology.validation` checks it, and `topology.dc` turns it into
+integers.
 """
 
 from __future__ import annotations
@@ -31,7 +32,7 @@ ELECTRICITY = "electricity"
 INSIDE = "inside a converter"
 """The carrier of buses inside converters (see `topology.composites`). Results omit these buses."""
 LINK_LOSSES = "link losses"
-"""The kind of the converter that models a link's losses. Only this kind may output the same carrier that it draws."""
+"""The `kind` of a converter that models a link's losses. All other converters must change the carrier."""
 
 
 class Measure(NamedTuple):
@@ -131,8 +132,9 @@ class Output(NamedTuple):
 class Converter:
     """Turns one carrier into others: heat pump, boiler, combined heat and power, chiller, electrolyser.
 
-    It draws power at `from_bus` and feeds its `outputs`. Its limits and costs belong to resources whose `bus` is the
-    converter: one MW from such a resource is one MW that the converter draws.
+    It draws power at `from_bus` and feeds its `outputs`. The converter itself has no limits or costs. They are given by
+    a `Resource` that has the converter's id as its `bus`. The power of that resource is the power that the converter
+    draws.
     """
 
     id: str
@@ -177,7 +179,7 @@ class Grid:
 
     @cached_property
     def site_position(self) -> Mapping[str, int]:
-        """Position of each site. Resources are at sites: first come the buses, then the converters."""
+        """Position of each site (bus or converter). The buses come first, then the converters."""
         sites = (*(bus.id for bus in self.buses), *(converter.id for converter in self.converters))
         return {site: position for position, site in enumerate(sites)}
 
@@ -195,7 +197,7 @@ class Grid:
 
     @cached_property
     def link_ends(self) -> Mapping[str, str]:
-        """For each bus at the end of a link with losses, the bus that the link feeds."""
+        """Maps the extra bus of each link with losses to the link's real destination (see `topology.composites`)."""
         lossy = {unit.bus for unit in self.resources if unit.kind == LINK_LOSSES}
         return {one.from_bus: one.outputs[0].bus for one in self.converters if one.id in lossy}
 
@@ -271,6 +273,6 @@ class Case:
 
     @property
     def load_buses(self) -> tuple[str, ...]:
-        """Buses with demand or a shunt in the grid, or with a time series of demand."""
+        """The buses that have a constant demand, a shunt, or a time series of demand."""
         in_series = {row.id for row in self.series if row.element == "demand"}
         return tuple(bus.id for bus in self.grid.buses if bus.demand_mw or bus.shunt_mw or bus.id in in_series)

@@ -1,11 +1,14 @@
 """Kron reduction: replaces a region's network by an equivalent at its boundary, and computes the inner angles.
 
-With boundary buses B and interior buses I, and L the region's Laplacian (W/rad), X = L_II^-1 L_IB:
+B stands for the boundary buses and I for the interior buses. L is the region's Laplacian in W/rad, q are the
+injections, and theta are the angles. With X = L_II^-1 L_IB:
 
     reduced Laplacian      L_BB - L_BI X                 (boundary x boundary, published)
-    boundary injection     u = q_B - X^T q_I             (has the same effect outside as all injections q, published)
+    boundary injection     u = q_B - X^T q_I             (published; affects other regions exactly as q does)
     interior angles        theta_I = L_II^-1 q_I - X theta_B
     flow of an inner line  = row . theta_B + private . q  (row is published when the line becomes a flowgate)
+
+The vectors `row` and `private` come from the methods `boundary_rows` and `private_rows`.
 
 Source: Doerfler, Bullo, "Kron reduction of graphs with applications to electrical networks", IEEE TCAS-I 60(1), 2013.
 The only dense matrices are X (interior x boundary) and those between boundary buses.
@@ -86,8 +89,9 @@ class KronReduction:
 class BoundaryImpedance:
     """The impedance Z = (L_ties + blockdiag(L_k))^-1 between all boundary buses, in rad/W.
 
-    The first boundary bus of each component is its reference. Every region computes the same Z from the published
-    boundary Laplacians, once per topology.
+    L_ties is the Laplacian of the tie-lines, and L_k is the reduced Laplacian of region k. In each component, the first
+    boundary bus is the reference, with angle 0. Every region computes the same Z from the published boundary
+    Laplacians, once per topology.
     """
 
     def __init__(self, public: Interconnection, laplacians: list[FloatArray], internal: list[IntArray]) -> None:

@@ -189,7 +189,8 @@ def _table(source: str, name: str, value: str) -> _Table:
     # This import loads pandas, which takes time. It is needed only to read a .m file.
     from matpowercaseframes.reader import parse_file
 
-    # CaseFrames would join rows that share a line, take a comma for a decimal point, and find tables in comments.
+    # Given the whole file, the library would merge rows that share a line, read commas as decimal points, and read
+    # tables that are commented out.
     # Its parser therefore gets only the bare table, with one row per line.
     body = value[1:-1].replace(",", " ").replace(";", "\n")
     rows: list[list[float | str]] = parse_file(name, f"mpc.{name} = [\n{body}\n];")

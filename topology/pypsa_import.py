@@ -1,7 +1,7 @@
 """Reads PyPSA networks: folders of CSV files, and netCDF files. PyPSA parses them, so it has to be installed.
 
-A dispatch with given capacities needs only some of PyPSA's attributes. The reader warns about each ignored attribute
-that has a non-default value, and about each element that a case cannot represent.
+GridAccord dispatches existing capacities and plans no investments, so it ignores many of PyPSA's attributes. The reader
+warns if an ignored attribute has a non-default value. It also warns about elements that it cannot import.
 """
 
 from __future__ import annotations
@@ -238,8 +238,8 @@ class _Reader:
     def _add_unit(self, kind: str, name: str, unit: str, bus: str, label: str) -> None:
         """Add the unit of a generator or converter, with its costs and series.
 
-        A unit that must run at `p_min_pu` gets the series `must_take`, because the market relaxes `min_mw` if a case
-        has time series.
+        In a case with time series, the market lets units run below `min_mw`. If a unit must never fall below
+        `p_min_pu`, that minimum is therefore stored as the series `must_take`.
         """
         elements = self._kinds[kind]
         most_mw, least_mw = (elements.limits_mw(name, limit) for limit in ("p_max_pu", "p_min_pu"))
@@ -262,7 +262,7 @@ class _Reader:
             self._costs.append(CostRow(unit, (0.0, linear, quadratic) if quadratic else (0.0, linear)))
 
     def _outputs(self, name: str, row: Mapping[str, Any]) -> Iterator[Output]:
-        """Return the buses that a link feeds. Further buses count only if their efficiency is not zero."""
+        """Return the buses that a link feeds. From `bus2` on, a bus with an efficiency of zero is skipped."""
         links = self._kinds["links"]
         yield Output(row["bus1"], links.number(name, "efficiency"))
         for port in range(2, len(row)):

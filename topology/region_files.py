@@ -3,9 +3,9 @@
 Each document is one JSON object with its format, its version, and columns of names and whole numbers. Key suffixes give
 the units of measure. A document has no floating-point numbers, and no angles, prices or offers.
 
-Reading is strict. Unknown, repeated and missing keys, fractions, wrong lengths and values out of range are errors. The
-content that is read is therefore exactly the content that was written. Organizations can compare digests to confirm
-that they have the same public document.
+Reading is strict. Unknown, repeated and missing keys, fractions, wrong lengths and values out of range are errors.
+Nothing in a file is ignored or guessed. Organizations can compare digests to confirm that they have the same public
+document.
 """
 
 from __future__ import annotations

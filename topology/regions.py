@@ -3,8 +3,8 @@
 A cut gives one public `Interconnection` (tie-lines, links, boundary buses) and one private `RegionGrid` per region. A
 `RegionGrid` holds only what its owner may know: its buses, its inner lines, and which of its buses are boundary buses.
 
-A region may be a single bus, or have several parts that no inner line connects. A part without a tie-line is an island.
-The first bus of an island becomes its reference (angle 0), and is published like a boundary bus.
+A region may be a single bus, or consist of several disconnected parts. A part without a tie-line is an island. The
+first bus of an island becomes its reference (angle 0), and is published like a boundary bus.
 """
 
 from __future__ import annotations
@@ -35,9 +35,9 @@ def tie_name(branch_id: str) -> str:
 class Interconnection:
     """The public part of a cut: the boundary buses of each region, the tie-lines, and the controllable links.
 
-    Boundary positions are numbered consecutively across all regions: region k has those from `offsets[k]` up to
-    `offsets[k + 1]`. `tie_from` and `tie_to` are boundary positions; flow is positive from `tie_from`. The buses at
-    which a link ends are not public: each region knows only its own.
+    A boundary position is an index into `boundary_ids`, which lists the boundary buses region by region. Region k has
+    the positions from `offsets[k]` up to `offsets[k + 1]`. `tie_from` and `tie_to` are boundary positions; flow is
+    positive from `tie_from`. The buses at which a link ends are not public: each region knows only its own.
     """
 
     region_names: tuple[str, ...]
@@ -68,7 +68,7 @@ class Interconnection:
         return tuple(map(tie_name, self.tie_ids))
 
     def without_ties(self, names: Collection[str]) -> Interconnection:
-        """Return the interconnection with these tie-lines open.
+        """Return the interconnection with these tie-lines out of service.
 
         Boundary buses keep their positions, even if they are islands now. Raise GridError for a name that is not in
         `tie_names`.

@@ -1,6 +1,6 @@
 """Checks a grid before anything is computed from it. Validation stops at the first error, but not at warnings.
 
-The functions that read a grid from files call `validate_source` at the end, so such a grid has passed these checks.
+Every reader of grid files runs these checks, so its callers need not repeat them.
 """
 
 from __future__ import annotations

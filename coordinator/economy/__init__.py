@@ -4,9 +4,9 @@ formula      integer formulas, in a subset of the Common Expression Language
 prices       the prices and the congestion rent of an interval
 terms        the terms of a contract, and the facts that its formula can use
 templates    formulas for common contracts
-baseline     the energy that a customer would have used without an event
+baseline     the energy that a customer would have used without a demand response event
 volumes      the energy of a meter since the start of the month
-remittances  the money of parties from other regions
+remittances  payments to and from parties that keep their money in another region
 pseudonyms   a participant's change to another pseudonym
 matching     the share of an owner's consumption that certificates of origin cover
 sites        the carriers at the buses and converters of a region

@@ -1,13 +1,15 @@
-"""The baseline of an event: the energy that a customer would have used if nobody had called the event.
+"""The baseline of a demand response event: the energy that a customer would have used without the event.
 
 The baseline is the mean energy that the resource withdrew at the same time of day on `Terms.baseline_days` earlier
-days. A day qualifies if the resource took part in the market and had no event called by the same payer. The baseline
-uses the last qualifying days before the event was announced, so the customer cannot raise it afterwards. Nor can the
-customer exclude days of low consumption by having a friend call events on those days. Energy without a reading counts
-as 0, because nobody measured it.
+days. These are the last qualifying days before the event was announced, so the customer cannot raise the baseline after
+hearing of the event. Energy without a reading counts as 0.
 
-Late readings can correct an earlier day. By then, the chain may have deleted the schedules of the baseline's other
-days. It therefore keeps a sample of each day that the baseline uses.
+A day qualifies if the resource took part in the market, unless the same payer called an event on that day. Events of
+other payers are ignored. Otherwise a friend could call events on days of low consumption, to remove those days from the
+customer's baseline.
+
+If late readings correct one of the days, the mean must be computed again. By then, the chain may have deleted the bills
+of the other days. The chain therefore keeps a copy of each day's energy, called a sample.
 
 Key                                entry
 sample/<earlier interval><id>      Sample, for the contract with this id
@@ -76,7 +78,7 @@ def correct_samples(
 
 
 def is_final(key: bytes, now_s: int, late_limit_s: int) -> bool:
-    """Return whether no bill can change the baselines that use a sample."""
+    """Return whether a sample can be deleted, because all baselines that use it are final."""
     return Interval.of_key(key[len(SAMPLE) :]).end_s + (SEARCHED_DAYS + 1) * DAY_S + late_limit_s < now_s
 
 

@@ -2,27 +2,30 @@
 
 Agreement     contracts      `Contracts`, in force as soon as all parties have accepted
 Transactions  end_contract   one side ends a contract after the notice period
-              pay_debt       pays what a contract could not transfer
-Event         contracts_paid the contracts of an interval have been paid; repeated for each corrected bill
+              pay_debt       pays the debt that arose when a side had too little money
+Event         contracts_paid all contracts have been paid for an interval; emitted again after a corrected bill
 
 Key                       entry
 rules                     Rules
 contract/<id>             Contract
-of/<resource> 0x00 <id>   Cover, for each contract that lists this resource first
+of/<resource> 0x00 <id>   Cover; `resource` is the first one that the contract lists
 paid/<interval><id>       what the contract has paid for the interval, in 8 bytes; absent if nothing
-due/<late><interval>      Due: the contracts of the interval are being paid; first bills come before corrections
-closing/<time_s><id>      set for each contract: its payments are final after the gate closure for `time_s`
-prices/<interval>         Prices; if a bus name is appended to the key, the price at that bus in 8 bytes
-mark                      Mark of the last interval with a schedule
-bus/<bus> 0x00 <id>       set for each bus that a contract names
-right/<id>                set for each transmission right
+due/<late><interval>      Due: progress in paying an interval. `late` is 1 for corrections, so they are paid last
+closing/<time_s><id>      an index of the contracts by `Contract.closes_s`, the time when their payments become final
+prices/<interval>         Prices
+prices/<interval><bus>    the price at a bus, in 8 bytes
+mark                      Mark: the latest price at which forward contracts are valued
+bus/<bus> 0x00 <id>       an index of the contracts by the buses that they name
+right/<id>                an index of the contracts that are transmission rights
 abroad/, allowed/         see `remittances`
 sample/...                see `baseline`
-volume/, again/, turn      see `volumes`
+volume/, again/, turn     see `volumes`
 
 When a bill is corrected, a contract pays only the difference. The balances end up as if the readings had been right
-from the start. Each block pays a limited number of contracts, which bounds its execution time. All times refer to
-market intervals. A contract ends if the first resource that it lists changes owner.
+from the start. Each block pays a limited number of contracts, which bounds its execution time. Time is measured by
+market intervals, not by the timestamps of blocks.
+
+A contract lists one or more resources. If the first of them gets a new owner, the contract ends.
 """
 
 from __future__ import annotations
@@ -69,12 +72,15 @@ END, PAY_DEBT, PAID_EVENT = "end_contract", "pay_debt", "contracts_paid"
 _RULES, _CONTRACT, _OF, _PAID, _DUE, _CLOSING = b"rules", b"contract/", b"of/", b"paid/", b"due/", b"closing/"
 _PRICES, _MARK, _BUS, _RIGHT = b"prices/", b"mark", b"bus/", b"right/"
 _RIGHTS_MAX = 256
-"""Maximum number of transmission rights in a region. Each new schedule evaluates all of them in a single block."""
+"""Maximum number of transmission rights in a region.
+
+The number is limited because the block that stores a new schedule must evaluate every right.
+"""
 _INTERVALS_PER_BLOCK = 64
 _METERS_PER_PAYMENT, _PAYMENTS_WITH_HISTORY = 16, 4
-"""Paying a contract takes as long as reading the bills of 16 further resources.
+"""Weights for estimating the work of a block. Paying a simple contract is one unit of work.
 
-A contract takes four times as long if its formula depends on earlier intervals.
+A contract whose formula depends on earlier intervals costs 4 units. Every 16 resources in a contract add one unit.
 """
 _ID_BYTES = 32
 RESOURCE_CONTRACTS_MAX = 64
@@ -94,8 +100,10 @@ class Contract(Record):
     """A contract, which applies to intervals that start before `until_s`.
 
     `owed` is the payer's unpaid debt, which dates from the interval at `since_s`. A negative amount is a debt of the
-    payee. After `closes_s`, no bill can change the contract's payments. `problem` says why the chain ended the contract
-    early: `formula`, `price`, `unpaid` or `owner`.
+    payee. After `closes_s`, no bill can change the contract's payments.
+
+    If the chain ended the contract early, `problem` gives the reason: the formula failed (`formula`), a bus had no
+    price (`price`), a debt was overdue (`unpaid`), or the resource changed hands (`owner`).
     """
 
     terms: Terms
@@ -112,7 +120,10 @@ class Contract(Record):
 
 @dataclass(frozen=True, slots=True)
 class Cover(Record):
-    """When a contract applies, and the part of the meter that it covers. For an event, `caller` is the payer."""
+    """The period of a contract, and the share of the meter's energy for which the contract sets the price.
+
+    If the contract is a demand response event, `caller` is its payer. Otherwise `caller` is empty.
+    """
 
     from_s: Height
     until_s: Height
@@ -177,7 +188,7 @@ class RegionContracts:
         return self.records.find(_CONTRACT + contract, Contract)
 
     def covering(self, resource: str) -> dict[bytes, Cover]:
-        """Return the contracts that list this resource first, by id."""
+        """Return the contracts whose first resource is `resource`, by id."""
         prefix = _of(resource, b"")
         return {key[len(prefix) :]: Cover.decode(value) for key, value in self.records.items(prefix)}
 
@@ -226,7 +237,7 @@ def _begin(context: Context, content: bytes) -> None:
         if terms.from_s < books.first_open_s:
             raise Rejected("too_late", f"{terms.name}: the contract must begin with an interval whose gate is open")
         if terms.noticed_s > books.first_open_s:
-            raise Rejected("too_late", f"{terms.name}: `noticed_s` is in the future, but the parties have notice now")
+            raise Rejected("too_late", f"{terms.name}: `noticed_s` is in the future; give the time of the announcement")
         _add(context, books, terms)
 
 
@@ -415,7 +426,10 @@ def _electric(context: Context, positions: Mapping[str, Position]) -> list[Posit
 
 
 def _on_billed(context: Context, payload: bytes) -> None:
-    """Mark the contracts of a billed interval as due, along with any events whose baseline the bill changes."""
+    """Mark the contracts of a billed interval as due.
+
+    If the bill changes the baseline of a later demand response event, the interval of that event becomes due again.
+    """
     billed, books = Billed.decode(payload), RegionIntervals(context)
     if not any(context.records.items(_CONTRACT)):
         return
@@ -569,7 +583,7 @@ def _gate_s(context: Context) -> int:
 
 
 def _move(context: Context, contract: bytes, found: Contract, amount: int) -> Contract:
-    """Transfer an amount and earlier debts from the payer to the payee: from the account, then from collateral."""
+    """Pay `amount` plus any earlier debt. The money comes from the debtor's account first, then from collateral."""
     terms, asset, due = found.terms, RegionIntervals(context).parameters.asset, found.owed + amount
     debtor, creditor = (terms.payer, terms.payee) if due > 0 else (terms.payee, terms.payer)
     missing = _transfer(context.view, asset, debtor, creditor, abs(due), _collateral(contract, debtor))
@@ -612,7 +626,7 @@ def _transfer_part(view: View, asset: str, debtor: str, creditor: str, amount: i
 
 
 def _close(context: Context, most: int) -> None:
-    """Delete payments that are final, and then the contracts whose payments are all final."""
+    """Delete the records of payments that can no longer change. Then delete the contracts that have closed."""
     now_s, late_limit_s = _gate_s(context), reading_rules(context.view).late_limit_s
 
     def is_final(key: bytes) -> bool:

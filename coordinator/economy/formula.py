@@ -25,7 +25,10 @@ from coordinator.ledger.formats.codec import INT64_MAX, INT64_MIN
 LENGTH_MAX = 1_000
 _DEPTH_MAX = 32
 _OPERATIONS_MAX = 100
-"""Maximum number of levels of operations; `1 + 2 + 3` has two. Python itself allows 200 nested parentheses."""
+"""Maximum nesting depth of operations. For example, `1 + 2 + 3` becomes `((1 + 2) + 3)`, which has depth 2.
+
+The limit is needed because Python cannot compile more than 200 nested parentheses.
+"""
 _TOKEN = re.compile(r"\s*(?:(\d+)|([A-Za-z_]\w*)|(\|\||&&|[<>=!]=|[-+*/%<>!?:()]))", re.ASCII)
 _NAME = re.compile(r"[a-z][a-z0-9_]{0,31}", re.ASCII)
 _COMPARED = ("<", "<=", ">", ">=", "==", "!=")

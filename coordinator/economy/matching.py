@@ -3,7 +3,7 @@
 Each score is stored in a single entry, so `gridaccord prove` can prove the score without revealing any meter data.
 
 Key                         entry
-matched/<interval><owner>   Matched, as long as the interval's certificates exist
+matched/<interval><owner>   Matched: one interval, kept until its certificates expire
 month/<month><owner>        Matched: the sums of a month in UTC, kept for two years
 """
 
@@ -30,7 +30,7 @@ class Matched(Record):
 
     @property
     def matched_wh(self) -> int:
-        """The claims that count. A corrected meter can show less than was claimed."""
+        """The claimed energy, capped at the consumption, which a corrected reading may have lowered."""
         return min(self.used_wh, self.claimed_wh)
 
 
@@ -45,7 +45,7 @@ def in_month(records: Records, owner: str, at_s: int) -> Matched:
 
 
 def count(records: Records, owner: str, interval: Interval, *, used_wh: int | None = None, more_wh: int = 0) -> None:
-    """Replace an owner's consumption in an interval, or add to the owner's claims."""
+    """Update an owner's totals for an interval: `used_wh` replaces the consumption; `more_wh` adds to the claims."""
     before = in_interval(records, owner, interval)
     after = Matched(before.used_wh if used_wh is None else used_wh, before.claimed_wh + more_wh)
     if after == before:

@@ -1,31 +1,33 @@
 """The ledger module for certificates of origin, which match consumption to renewable generation in the same interval.
 
-Each bill of a renewable unit issues certificates for the watt-hours that its meter counted. The owner can sell all or
-some of them. The holder can claim them once, for energy that its own meter withdrew in the same interval.
+When a renewable unit is billed, it gets certificates for the watt-hours that its meter counted. These certificates form
+a lot. The owner can sell all or some of them. A holder uses certificates up by claiming them for energy that the
+holder's own meter withdrew in the same interval.
 
 Transactions  transfer_origin  gives certificates to somebody else
-              claim_origin     uses them for the withdrawal of a meter, in this region or in another one
-              reissue_origin   issues certificates for a store that claimed certificates while charging
+              claim_origin     claims certificates for a meter, which may be in another region
+              reissue_origin   gives a store new certificates when it discharges, if it claimed some while charging
 
 Key                                       entry
 rules                                     Rules
-totals/<interval>                         Totals, until a day after the certificates have expired
+totals/<interval>                         Totals, kept until a day after the certificates have expired
 lot/<interval><resource>                  Lot: the certificates of a unit for an interval
 held/<interval><owner> 0x00 <resource>    what an owner holds of a lot, in 8 bytes
-used/<interval><resource>                 the withdrawal of a meter that is covered by claims, in 8 bytes
-spent/<interval><resource>                the part of a store's claims that it has reissued or lost, in 8 bytes
+used/<interval><resource>                 the energy that has been claimed for a meter, in 8 bytes
+spent/<interval><resource>                how much of a store's claimed energy is used up by reissues, in 8 bytes
 escrow/<interval><digest>                 certificates that wait for the reply of another region, in 8 bytes
 import/<interval><carrier>                the scheduled net import of a carrier, in 8 bytes
 imported/<interval><carrier>              the claims from other regions for that carrier, in 8 bytes
 site/<name>                               see `sites`
 matched/, month/                          see `matching`
 
-A claim for a meter in another region puts the certificates into escrow. That region accepts claims up to its scheduled
-import in the interval. Only that region's reply ends the escrow, so no certificate counts in both regions.
+A claim for a meter in another region puts the certificates into escrow. The meter's region accepts such claims until
+they add up to its scheduled import for the interval. The certificates stay in escrow until that region replies, so they
+cannot be used in both regions.
 
-Late readings can correct a bill. A part of each lot therefore stays in reserve until the deadline for late readings.
-A correction takes any excess certificates from the reserve first, and then from the unit's owner. Certificates that
-nobody has claimed by the deadline expire.
+Late readings can show that a unit produced less than its first bill said. A part of each lot is therefore held back
+from the owner as a reserve. Excess certificates are taken from the reserve first, and then from the unit's owner. At
+the deadline for late readings, all unclaimed certificates expire, including the reserve.
 """
 
 from __future__ import annotations
@@ -63,7 +65,7 @@ _SPENT, _ESCROW = b"spent/", b"escrow/"
 _IMPORT, _IMPORTED = b"import/", b"imported/"
 _DAY_S = 86_400
 _WAITING_MAX = 1024
-"""Claims for other regions are refused while this many shipments are queued.
+"""Claims for other regions are refused while this many messages to other regions (shipments) are queued.
 
 The limit keeps claims from holding up contract payments, which use the same queue.
 """
@@ -83,7 +85,10 @@ class Rules(Record):
 
 @dataclass(frozen=True, slots=True)
 class Totals(Record):
-    """The certificates of an interval. issued = in reserve + held + escrowed + claimed + withdrawn + expired.
+    """The totals of an interval's certificates.
+
+    Every issued certificate is in one of six states: in reserve, held, in escrow, claimed, withdrawn or expired. Here,
+    "withdrawn" means taken back after a corrected bill.
 
     `imported_wh` counts certificates from other regions that were claimed for meters in this region. `import_wh` is the
     scheduled net import.
@@ -99,7 +104,11 @@ class Totals(Record):
 
 @dataclass(frozen=True, slots=True)
 class Lot(Record):
-    """The certificates of a unit for an interval. `short_wh` was sold or claimed, but was never produced."""
+    """The certificates of a unit for an interval.
+
+    `short_wh` counts excess certificates that a correction could not take back, because the owner had already sold or
+    claimed them.
+    """
 
     owner: str
     kind: str
@@ -234,7 +243,7 @@ def _site(context: Context, resource: str) -> Site:
 
 
 def _measured_wh(position: Position) -> int:
-    """Return the injection that readings show. An estimate earns no certificates, and cannot use any."""
+    """Return the measured injection, or 0 for an estimate. Certificates apply only to measured energy."""
     return 0 if position.substituted else position.metered_wh
 
 
@@ -269,7 +278,10 @@ def _on_billed(context: Context, payload: bytes) -> None:
 
 
 def _set_import(records: Records, interval: Interval, import_w: Mapping[str, int]) -> None:
-    """Store the scheduled net import of each carrier only once, because resources can move to other buses later."""
+    """Store the scheduled net import of each carrier, unless it is already stored.
+
+    A later computation could be wrong, because resources may have moved to other buses by then.
+    """
     if Certificates(records).totals(interval).import_wh:
         return
     for carrier, power_w in import_w.items():
@@ -300,7 +312,7 @@ def _correct(records: Records, key: bytes, lot: Lot, energy_wh: int, rules: Rule
 
 
 def _unclaimed_wh(prefix: bytes, value: bytes) -> int:
-    """Return the certificates that an entry has in reserve, for a holder, or in escrow."""
+    """Return the unclaimed certificates in a state entry, in Wh. They may be in reserve, held, or in escrow."""
     return Lot.decode(value).reserve_wh if prefix == _LOT else _number(value) if prefix in (_HELD, _ESCROW) else 0
 
 
@@ -398,7 +410,11 @@ def _take(context: Context, lot: bytes, energy_wh: int) -> None:
 
 
 def _escrow(shipment: Shipment) -> bytes:
-    """Return the key of an escrow. A claim and its reply share the key; a third region cannot produce it."""
+    """Return the key of an escrow.
+
+    A claim and its reply have the same key. The key depends on the meter's region, so only a reply from that region can
+    end the escrow.
+    """
     claim = replace(shipment, cargo=Cargo.CLAIM)
     return _ESCROW + claim.interval.encode() + hashlib.sha256(claim.encode()).digest()
 

@@ -19,9 +19,10 @@ _DAY_S = 86_400
 class Mark(Record):
     """The price at which forwards are valued in the interval at `start_s`, in micro-units per MWh.
 
-    `price` is the region's mean price, averaged over the most recent earlier day (UTC) that had schedules. On the first
-    day, it is the mean price of the first interval. `total` adds up the mean prices of the `count` intervals of the
-    present day.
+    `price` is the average of the region's mean prices on the previous day (UTC). Days without schedules are skipped.
+    The first day has no previous day, so it uses the mean price of its first interval.
+
+    `total` and `count` are the sum and the number of today's mean prices so far. They give tomorrow's `price`.
     """
 
     start_s: Height = 0
@@ -69,6 +70,9 @@ def bus_prices(books: RegionIntervals, positions: Mapping[str, Position]) -> dic
 
 
 def congestion_rent(interval: Interval, rows: Collection[Position], transfer: int) -> int:
-    """Return the surplus of a schedule in micro-units. The region receives `transfer` from the other regions."""
+    """Return the money that is left after all scheduled energy is paid for, in micro-units.
+
+    `transfer` is the amount that the region receives from the other regions.
+    """
     worth = sum(row.power_w * row.price for row in rows) * interval.duration_s
     return max(0, transfer + -worth // (WATT_SECONDS_PER_MWH << PRICE_BITS))

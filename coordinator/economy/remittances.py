@@ -1,10 +1,13 @@
-"""Moves the money of contracts between the region of the meter and the region where a party keeps its money.
+"""Moves contract payments between regions, for parties whose home region is not the region of the meter.
 
-A contract always pays on the chain of its meter. The chain adds up the payments of each party from another region.
-After the interval, the chain sends a net gain to the party's home region, or asks that region to cover a net loss. The
-party must have allowed such debits in its home region. Shipped money passes through the neutral accounts, which the hub
-nets once per interval. Each message between regions (a shipment) uses the party's name as written in the terms, because
-a new pseudonym applies only in one region.
+A party's home region is where it keeps its money. A contract, however, is always paid on the chain of its meter. That
+chain adds up what each party from another region gains and loses in an interval. If the party has gained, the chain
+sends the money to the home region. If the party has lost, the chain asks the home region to debit the party's account.
+The party must have allowed such debits beforehand.
+
+A message between regions is called a shipment. Shipped money passes through the regions' neutral accounts, which the
+hub nets once per interval. A shipment names the party as the contract does, even if the party has changed its pseudonym
+since. The other region would not know the new pseudonym.
 
 Transaction   allow_debits   lets another region take money from the signer's account, up to a sum
 Event         remitted       the sum that the neutral account received for shipments

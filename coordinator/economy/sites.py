@@ -1,4 +1,7 @@
-"""The carriers at the sites of a region. Certificates of origin count only for the carrier that a unit has injected.
+"""The carriers at the sites of a region. A site is a bus or a converter.
+
+A certificate of origin is valid for one carrier only. For example, a certificate for heat cannot be claimed for
+electricity.
 
 Genesis lists all converters, and all buses whose carrier is not electricity.
 """
@@ -24,7 +27,7 @@ _SITE, _ONE = b"site/", 1 << RATIO_BITS
 
 @dataclass(frozen=True, slots=True)
 class Share(Record):
-    """The energy that a carrier gets for each Wh at a site, in units of 2**-24."""
+    """A converter's injection into one carrier for each Wh that the converter draws, in units of 2**-24."""
 
     carrier: str
     ratio: Int64
@@ -42,7 +45,10 @@ class Site(Record):
         return {one.carrier: amount * one.ratio // _ONE for one in self.converts} or {self.carrier: amount}
 
     def injected(self, amount: int) -> int:
-        """Return the injection into the site's own carrier. A converter only withdraws, whatever its meter shows."""
+        """Return the injection into the site's own carrier.
+
+        A converter's own carrier is its input, so the result for a converter is never positive.
+        """
         if not self.converts:
             return amount
         return 0 if self.carrier == INSIDE else min(0, self.by_carrier(amount).get(self.carrier, 0))

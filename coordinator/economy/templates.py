@@ -74,15 +74,15 @@ TEMPLATES: Mapping[str, Template] = {
         covers_ppm=1_000_000,
     ),
     "purchase_baseload": Template(
-        "A buyer takes the same power in every interval at a fixed price: power purchase agreement, baseload.",
+        "A buyer takes constant power in every interval at a fixed price: power purchase agreement, baseload.",
         "the buyer",
         "the seller",
         "power_w * duration_s / 3600 * (strike - bus_price) / 1000000",
         {"power_w": 1_000_000, "strike": 45_000_000},
     ),
     "forward": Template(
-        "A buyer takes the same power during the last `delivery_s` at a fixed price. Each day, the losing side"
-        " pays the change in value as margin.",
+        "A buyer takes constant power at a fixed price during the last `delivery_s` seconds of the contract. The"
+        " contract is revalued each day, and the side that has lost value pays that loss to the other side.",
         "the buyer",
         "the seller",
         "(remaining_s < delivery_s ? power_w * duration_s * (strike - mean_price) / 3600000000 : 0)"
@@ -110,8 +110,8 @@ TEMPLATES: Mapping[str, Template] = {
         keys={"payer": f"{RENT}  # the account with the congestion rent", "from_bus": '"102"', "bus": '"101"'},
     ),
     "difference": Template(
-        "A two-way contract for difference. It counts available energy, and is suspended at negative prices, so that"
-        " nobody gains by a distorted offer.",
+        "A two-way contract for difference. It pays for available energy, not for produced energy, and pays nothing at"
+        " negative prices. The producer thus has no reason to distort its offers.",
         "the public fund",
         "the producer",
         "mean_price < 0 ? 0 : available_wh * (strike - mean_price) / 1000000",

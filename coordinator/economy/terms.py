@@ -4,28 +4,35 @@ Every contract is a payment from one participant to another, on top of the bills
 what the other loses, and the contract changes neither the dispatch nor the bill of anybody else. A tariff, for example,
 refunds the market price to the customer and charges the tariff price instead.
 
-A formula can use the `values` of the terms by their names, and these facts:
+A formula can use the named constants in `Terms.values`, and the facts below. "The resource" is the first one that the
+contract lists. Prices are in micro-units per MWh.
 
-injected_wh, withdrawn_wh     energy that the first resource injected or withdrew on balance; one of them is 0
-scheduled_wh, available_wh    the resource's scheduled injection (negative: withdrawal), and its largest offered one
+injected_wh, withdrawn_wh     the resource's net injection and net withdrawal; at least one of the two is 0
+scheduled_wh                  the resource's scheduled injection; negative for a withdrawal
+available_wh                  the most energy that the resource offered to inject
 billed                        what the market paid to the resource's owner, in micro-units; negative if the owner paid
-price, mean_price             the resource's price, and the region's demand-weighted mean, in micro-units per MWh
-bus_price, from_bus_price     the prices at the buses that the terms name; `price` if they name none
-mark_price, remaining_s       the region's mean price on the previous day; contract time left after this interval
-earlier_mark_price, earlier_remaining_s   the same two facts for the previous interval; 0 in the first interval
-group_injected_wh, group_withdrawn_wh     the first two facts, added up over all resources of the terms
-month_injected_wh, month_withdrawn_wh     energy of the resource in earlier intervals of the same month
-baseline_wh                   for events: energy that the resource withdrew at this time on earlier days
-duration_s                    length of the interval
+price                         the market price for the resource
+mean_price                    the region's mean price, weighted by demand
+bus_price, from_bus_price     the prices at `Terms.bus` and `Terms.from_bus`; each defaults to `price`
+mark_price                    the region's mean price on the previous day
+remaining_s                   the time from the end of this interval to the end of the contract
+earlier_mark_price            `mark_price` of the previous interval; 0 in the contract's first interval
+earlier_remaining_s           `remaining_s` of the previous interval; 0 in the contract's first interval
+group_injected_wh, group_withdrawn_wh     injection and withdrawal, summed over all resources of the contract
+month_injected_wh, month_withdrawn_wh     the resource's totals for the month, before this interval
+baseline_wh                   the resource's mean withdrawal at this time on earlier days (see below)
+duration_s                    the length of the interval
 year, month, day, weekday, hour, minute   local time at the start of the interval; Monday is 1
 
-If `covers_ppm` is above 0, the contract sets the price for this part of the meter's energy. The market still bills the
-energy, and the payment turns the market's price into the agreed one. The energies of the first resource, and `billed`,
-are then scaled to the covered part. The `group_` energies are never scaled. The `month_` energies exclude intervals
-before the contract began, and use the months of the contract's time zone.
+A contract can set the price for a share of the resource's energy. `covers_ppm` is that share, in parts per million.
+With 250000, for example, the formula sees a quarter of the resource's energies and a quarter of `billed`. With 0,
+nothing is scaled. The `group_` energies are never scaled.
 
-If `baseline_days` is above 0, the contract is an event: somebody asks a customer to use less. `baseline_wh` is 0 if too
-few earlier days qualify, or if the resource has no readings during the event. The module `baseline` chooses the days.
+The `month_` energies exclude intervals before the contract began, and use the months of the contract's time zone.
+
+If `baseline_days` is above 0, the contract is a demand response event: somebody asks a customer to use less.
+`baseline_wh` is 0 if too few earlier days qualify, or if the resource has no readings during the event. The module
+`baseline` chooses the days.
 """
 
 from __future__ import annotations
@@ -88,10 +95,11 @@ class Terms(Record):
     result goes the other way. Either side can end the contract with `notice_s` seconds of notice. Either side can post
     collateral.
 
-    An event has a baseline, the mean of `baseline_days` days before the event was announced at `noticed_s`.
+    A demand response event is announced at `noticed_s`. Its baseline is the mean withdrawal on `baseline_days` days
+    before the announcement.
 
-    A side that keeps its money in another region names this region. If the terms name a `currency`, only a chain with
-    this currency accepts them.
+    If a side keeps its money in another region, `payer_region` or `payee_region` names that region. If the terms name a
+    `currency`, only a chain with this currency accepts them.
     """
 
     name: Annotated[str, Size(1, 400)]
@@ -221,7 +229,7 @@ def facts(
     baseline_wh: int = 0,
     month_wh: tuple[int, int] = (0, 0),
 ) -> dict[str, int]:
-    """Return the facts that a formula can use. Without an offer for the interval, a resource has no energy."""
+    """Return the facts that a formula can use. If the resource made no offer for the interval, its energy is 0."""
     own = positions.get(terms.resources[0], Position(0, prices.mean << PRICE_BITS, ""))
     for bus in terms.buses:
         if bus not in at_buses:
@@ -271,7 +279,7 @@ def month_of(offsets: Sequence[Offset], at_s: int) -> int:
 
 @lru_cache(maxsize=1024)
 def _calendar(local_s: int) -> Mapping[str, int]:
-    """Return the facts about a local time, which all contracts of an interval and a time zone share."""
+    """Return the calendar facts of a local time. They are cached, because many contracts need the same ones."""
     local = datetime.fromtimestamp(max(0, local_s), UTC)
     return {
         "year": local.year,

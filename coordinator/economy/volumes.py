@@ -4,9 +4,9 @@ The chain stores running totals for each interval, and keeps them until no bill 
 an interval, the chain recomputes the payments of all later intervals of the month, one after another.
 
 Key                            entry
-volume/<month><id><interval>   Volume, for the contract with this id. The last interval comes first
-again/<month><id>              the next interval whose payment is repeated
-turn                           the key of the contract whose payment was repeated last
+volume/<month><id><interval>   Volume, for the contract with this id. Later intervals sort first
+again/<month><id>              the next interval for which the contract's payment must be recomputed
+turn                           the `again/` key that was handled last, so that contracts can take turns
 """
 
 from __future__ import annotations
@@ -22,7 +22,10 @@ from coordinator.ledger.machine.view import Records
 VOLUME, AGAIN, _TURN = b"volume/", b"again/", b"turn"
 _MONTH_BYTES = 4
 _TWO_DAYS_S = 2 * 86_400
-"""A margin: local months begin up to a day earlier or later than in UTC, and an interval can end after its month."""
+"""Extra time for which a month's totals are kept.
+
+A local month can end up to a day later than the month in UTC, and its last interval can extend into the next month.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,7 +40,7 @@ class Volume(Record):
 def count(records: Records, contract: bytes, terms: Terms, interval: Interval, energy_wh: int) -> tuple[int, int]:
     """Add the energy of an interval. Return what was injected and withdrawn earlier in the same month.
 
-    If the sums have changed, the payment of the next interval must be repeated.
+    If this changes the totals and a later interval has already been paid, mark that interval for recomputation.
     """
     month, now = month_of(terms.offsets, interval.start_s).to_bytes(_MONTH_BYTES, "big"), interval.encode()
     prefix, again, own = VOLUME + month + contract, AGAIN + month + contract, _reversed(now)
@@ -71,7 +74,7 @@ def _reversed(interval: bytes) -> bytes:
 
 
 def next_repeated(records: Records) -> tuple[bytes, Interval, Volume] | None:
-    """Return a payment that must be repeated: a key that ends with the contract's id, the interval and its volume.
+    """Return the key, interval and volume of the next payment to recompute. The key ends with the contract's id.
 
     The contracts take turns, so that nobody can delay the corrections of others.
     """

@@ -7,8 +7,8 @@ sites              where offers are placed: buses, and converters between buses 
 costs              converts the cost curves of units into offers
 clearing           the clearing problem, and its outcome in integers
 linear_program     calls the solver HiGHS and checks its answer
-component_balance  the balance rows: which step or link injects into which part of the network
-flowgate_program   the clearing problem with one row for each limit that matters
+component_balance  the constraints that balance supply and demand in each AC component
+flowgate_program   the clearing problem with constraints only for the line limits that matter
 certificate        proves that a clearing is feasible and nearly optimal
 central            central clearing with full information, the reference for the coupling
 alone              clearing of a single region without the others

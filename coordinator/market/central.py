@@ -55,8 +55,9 @@ class CentralSolution:
 def solve_central(problem: Problem, algorithm: Algorithm = "simplex") -> CentralSolution:
     """Solve the B-theta linear program.
 
-    Limits are hard at first. If no dispatch respects them, or if a shadow price exceeds the line violation price, the
-    limits become elastic: flows can exceed them at that price. Raises SolverError if no optimum is proven.
+    The first attempt enforces all line limits. It fails if there is no feasible dispatch, or if a shadow price exceeds
+    the line violation price of the market rules. A second attempt then makes the limits elastic: a flow may exceed its
+    limit, and the excess costs the line violation price. Raises SolverError if no optimum is proven.
     """
     started = time.perf_counter()
     hard = _AngleProgram(problem, elastic=False, algorithm=algorithm)
@@ -254,8 +255,8 @@ def _flows(problem: Problem, transfer: PowerTransferFactors, accepted: FloatArra
 def rounded_clearing(problem: Problem, solution: CentralSolution) -> Clearing:
     """Round a central solution to integers: a dispatch that balances to the watt, its angles, and consistent prices.
 
-    Converters are rounded first. This can leave an imbalance of a few watts in a component whose other steps are all at
-    their bounds.
+    The power of converters is rounded first, and partly accepted steps make up for the rounding error. A component
+    without such a step may keep an imbalance of a few watts.
     """
     network, steps = problem.network, problem.steps
     component, components = network.components, int(network.components.max()) + 1

@@ -2,34 +2,36 @@
 
 `verify` does not solve anything. It checks these conditions in integers, with the same result on every machine:
 
-1. range       every accepted quantity lies between 0 and its width, every link within its limits;
+1. range       each step's accepted power is between 0 and the step's width, and each link is within its limits;
 2. balance     accepted injections sum to zero exactly in each AC component, except for a few watts caused by
                rounding at converters (`sites.rounding_w`);
 3. bus         at every bus the injection equals the outgoing flows within `tolerance_w`, and angles are within
                ANGLE_BOX_RAD;
-4. limit       no flow exceeds its limit by more than the violation that the clearing publishes, plus `tolerance_w`;
+4. limit       every flow is within its limit, allowing for `tolerance_w` and for any violation that the clearing
+               declares;
 5. price       every LMP equals the energy price plus the sum of shadow price * sensitivity, within `price_tolerance`;
 6. gap         the welfare gap is within the tolerance of the market rules.
 
 The gap is a sum of terms that are never negative, except for rounding (weak duality; Neumaier and Shcherbina, "Safe
-bounds in linear and mixed-integer linear programming", Math. Program. 99, 2004). Here c, w and p are the price, the
-width and the accepted power of a step, lambda is an LMP, and mu+ and mu- are the positive and the negative part of the
-shadow price mu:
+bounds in linear and mixed-integer linear programming", Math. Program. 99, 2004). Below, lambda is an LMP and mu is a
+shadow price. There are five kinds of terms:
 
-* step   (c - lambda) p - min(0, c - lambda) w   an expensive step was accepted, or a cheap one was not
-* line   mu * flow - mu+ * min - mu- * max       a shadow price on a limit that does not bind, or of the wrong sign
-* link   the rent that the link could still earn
-* bus    |dual residual| * angle box + |lambda| * |power residual|   rounding of angles and prices
-* end    half a watt at |lambda| and half a price unit on the width  rounding at each bus of a converter
+* step       (c - lambda) p - min(0, c - lambda) w, for a step with price c, width w and accepted power p.
+             This term is positive if an expensive step was accepted, or a cheap one was rejected.
+* line       mu * (flow - limit), with the lower limit if mu > 0 and the upper limit otherwise.
+             This term is positive if a line has a shadow price although its flow is not at that limit.
+* link       The additional congestion rent that the link would earn at its most profitable flow.
+* bus        An allowance for rounded angles and prices. It grows with the errors found in checks 3 and 5.
+* converter  An allowance for rounded power and prices at each bus of a converter.
 
 At a converter, lambda is the value of the outputs less the price of the input (see `coordinator.market.sites`).
 
 If the gap is too large, the error names its largest term. If every term is zero, the clearing satisfies the optimality
 conditions of the problem.
 
-A region checks its own part with `certify_region`. The parts and the public terms of the tie-lines add up to the
-certificate of the whole grid (see `coordinator.market.coupling.public`). A network that is not divided into regions
-counts as one region without tie-lines.
+A region checks its own part with `certify_region`. The gap of the whole grid is the sum of the regions' gaps, plus
+terms for tie-lines and links that anyone can compute (see `coordinator.market.coupling.public`). A network that is not
+divided into regions counts as one region without tie-lines.
 """
 
 from __future__ import annotations
@@ -47,7 +49,7 @@ from topology.arrays import IntArray
 from topology.dc import UNLIMITED_W
 
 ANGLE_BOX_RAD = 256
-"""The largest angle that a clearing may have. The gap uses this bound only to scale rounding errors."""
+"""The largest angle that a clearing may have. The bound limits how much rounded prices can add to the gap."""
 _PRICE_TOLERANCE = 1 << (PRICE_BITS - 4)
 _PRICE_TOLERANCE_SHIFT = 34
 _RESIDUAL_BITS = 10
@@ -168,8 +170,11 @@ def highest_price_micro_per_mwh(
     """Return the highest of the announced prices and the prices of the steps in use.
 
     A step with a positive price is in use if any of it is accepted. A step with a negative price is in use unless it is
-    fully accepted. The announced prices come from a problem that differs by a few watts (see `flowgate_program`). A
-    step with only a few accepted watts can therefore cost more than every announced price.
+    fully accepted.
+
+    The announced prices alone are not enough, because they come from a problem that is shifted by a few watts (see
+    `flowgate_program`). If only a few watts of an expensive step are accepted, the shifted problem may not need that
+    step. The step then costs more than every announced price.
     """
     in_use = np.where(price_micro_per_mwh > 0, accepted_w > 0, accepted_w < width_w)
     return max(-(-largest(*announced) >> PRICE_BITS), largest(price_micro_per_mwh[in_use]))

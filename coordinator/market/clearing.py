@@ -32,10 +32,10 @@ class Clearing:
     * shadow_price   per branch, on the same scale (d cost / d limit): positive if the lower flow limit
                      binds, negative if the upper one does
     * link_w         per controllable link, positive from its from-end to its to-end
-    * violation_w    per branch: how far the flow exceeds its limit, because respecting the limit would be impossible or
-                     cost more than the line violation price
+    * violation_w    per branch: how far the flow exceeds its limit (`MarketRules` says when this is allowed)
 
-    LMP = energy price of the bus's component + sum over branches of shadow price * sensitivity.
+    LMP = energy price of the bus's component + sum over branches of shadow price * sensitivity. The sensitivity is the
+    flow on the branch per W injected at the bus.
     """
 
     accepted_w: IntArray
@@ -64,8 +64,8 @@ def rounded_balanced(
     """Round quantities to whole watts within their bounds so that each group sums to its target exactly.
 
     `target_w[g]` is the sum of group g. Watts that are left after rounding go first to the quantities that are farthest
-    from their bounds; ties are broken by position. Group g may miss its target by up to `slack_w[g]` watts if this
-    avoids moving a quantity off its bound. Raises RoundingError if the bounds leave too little room.
+    from their bounds; ties are broken by position. A quantity that is exactly at a bound is changed only if its group
+    would otherwise miss the target by more than `slack_w[g]`. Raises RoundingError if the bounds leave too little room.
     """
     rounded = np.clip(np.rint(quantity_w).astype(np.int64), low_w, high_w)
     slacks = np.zeros_like(target_w) if slack_w is None else slack_w

@@ -1,7 +1,8 @@
 """The balance rows of the clearing problem, one for each AC-connected component of the network.
 
-A step injects into the component of its bus. A controllable link moves power from one component to another. A step at a
-converter takes power from one component and injects it into others, at the converter's ratios.
+A balance row is the constraint that supply equals demand in a component. A step injects into the component of its bus.
+A controllable link moves power from one component to another. A step at a converter takes power from one component and
+injects it into others, at the converter's ratios.
 """
 
 from __future__ import annotations
@@ -89,7 +90,7 @@ class ComponentBalance:
 
     @property
     def linked(self) -> BoolArray:
-        """True for components that a link or converter joins to another component, which can help them balance."""
+        """True for each component that can exchange power with another one, through a link or a converter."""
         joins = np.zeros(self.columns, dtype=np.bool_)
         joins[self.column[self.ratio < 0]] = True
         linked = np.zeros(self.components, dtype=np.bool_)

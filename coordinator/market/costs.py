@@ -32,9 +32,11 @@ def offer_from_cost(
     """Return the offer of a unit at its published cost, from its minimum to its available power.
 
     With `relax_minimum`, the offer starts at zero, as if the unit could run below its minimum and start for free. The
-    offered cost is then the lower convex envelope of (0, 0) and the published cost between the unit's minimum and
-    maximum. A unit without a cost offers at a price of zero. Raises OfferError, which names the unit, if the available
-    power is below the minimum or the cost cannot be expressed as an offer.
+    point (0 MW, no cost) is added to the published cost curve, and the offer follows the lower convex envelope of the
+    result.
+
+    A unit without a cost offers at a price of zero. Raises OfferError, which names the unit, if the available power is
+    below the minimum or the cost cannot be expressed as an offer.
     """
     low, high = resource.min_mw, resource.max_mw if available_mw is None else min(resource.max_mw, available_mw)
     if relax_minimum and low > 0:

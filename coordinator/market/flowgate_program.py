@@ -10,16 +10,17 @@ far; the central reference solves it over all steps.
 
 Flowgate rows are elastic: they can be violated at the line violation price. A balance row is elastic only while
 unpublished steps could restore the balance. An imbalance costs ten times the line violation price, or less if there are
-converters. Such an extreme price forces regions to publish the steps that restore the balance.
+converters. This penalty then sets the component's energy price. The regions see that their unpublished steps would be
+used at such a price, and publish them in the next round.
 
-The optimal duals of a problem with step curves are often not unique. The price rule selects one solution that anyone
-can check: the duals of the same problem with displaced right-hand sides. `displacements_w` derives the displacements
-from a hash. On a chain nobody can predict this hash when offers are made. `Optimum.witness_w` is the solution of the
-displaced problem. This witness proves that the duals are correct (see `coordinator.market.coupling.price_rule`).
+The prices are the duals of this problem, but they are often not unique. To select one set of prices, the problem is
+solved again with each right-hand side shifted ("displaced") by a few watts. `displacements_w` derives these shifts from
+a hash. On a chain, nobody can predict this hash when offers are made. The module `coupling.price_rule` explains the
+rule and checks it.
 
-Limits are displaced outwards, so that a feasible dispatch stays feasible. Balances are displaced up or down. If a
-component has no room for its displacement, the direction is reversed. If there is no room in either direction, the
-component is not displaced. `balance_sign` records this choice, which anyone can check.
+A displacement always widens a line limit, so that a feasible dispatch stays feasible. In a balance row, it acts as a
+little more or a little less demand. If the component's steps cannot follow this change, the direction is reversed. If
+they cannot follow in either direction, the row is not displaced. `balance_sign` records this choice.
 """
 
 from __future__ import annotations
@@ -57,14 +58,15 @@ GATE_EXTRA_W = 48
 def imbalance_price_factor(balance: ComponentBalance) -> float:
     """Return the price of an imbalance relative to the line violation price.
 
-    A heat pump can raise the price of electricity to several times that of heat. The factor is therefore divided by the
-    largest conversion ratio, so that the highest price still fits the integer format.
+    Converters can multiply this price. If heat is short and a heat pump has a ratio of 3, electricity can be worth
+    three times the penalty for heat. The factor is therefore divided by the largest conversion ratio, so that all
+    prices fit the integer format.
     """
     return BALANCE_PRICE_FACTOR / max(1.0, float(balance.coefficient.max(initial=1.0)))
 
 
 def displacements_w(seed: bytes, row_names: Sequence[str], balances: int) -> IntArray:
-    """Return the displacement of each row: balances by 16 to 63 W either way, limits outwards by 64 to 111 W.
+    """Return each row's displacement. A balance moves up or down by 16 to 63 W; a limit widens by 64 to 111 W.
 
     Every limit moves further than any balance. Even a full line thus has room for the flow that a displaced balance
     adds.
@@ -159,9 +161,11 @@ def _solve_displaced(
 ) -> tuple[_LazySolution, IntArray]:
     """Return the optimum of the displaced problem, and the sign of each component's displacement.
 
-    A component that cannot balance when displaced is displaced the other way, and if that fails too, not at all.
-    Components with links depend on each other, so they change together. `short` marks components that do not balance
-    even without a displacement: 1 for too little power, -1 for too much. Their displacement makes the imbalance larger.
+    If a displacement keeps a component from balancing, its sign is reversed. If that fails too, the displacement is
+    dropped. Linked components depend on each other, so their signs change together.
+
+    `short` marks components that do not balance even without a displacement: 1 for too little power, -1 for too much.
+    Their displacement makes the imbalance larger.
     """
     linked = program.balance.linked
     while True:
@@ -283,9 +287,9 @@ class _LazyProgram:
     def _solve_accurately(self, shift: FloatArray) -> tuple[Solution, FloatArray, FloatArray]:
         """Return an optimum that satisfies its rows, with its quantities and gate flows (W).
 
-        The tolerances of HiGHS apply to its scaled problem, and its row activities drift from the matrix when rows are
-        added to a basis. A solution is therefore checked against the program itself, and recomputed more accurately if
-        it violates a row.
+        HiGHS can report a solution as feasible although it violates a row. The solver applies its tolerances to a
+        rescaled copy of the problem, and loses accuracy when rows are added between solves. A solution is therefore
+        checked against the program itself, and recomputed more accurately if it violates a row.
         """
         for solve in (self._model.solve, self._model.solve_unscaled, self._model.solve_from_scratch):
             solution = solve()

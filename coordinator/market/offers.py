@@ -32,9 +32,9 @@ class MarketRules:
     """The market rules that a consortium sets in its genesis. Prices in micro-units per MWh, tolerances in W.
 
     Offer prices must lie between floor and cap. Unserved demand and curtailed fixed injections cost the value of lost
-    load. A flow may exceed a limit if respecting it would be impossible, or cost more than the line violation price.
-    The excess then costs this price, and the clearing names the line. `tolerance_w` is the accepted error of a bus
-    balance or a limit.
+    load. A flow may exceed its limit, but the excess costs the line violation price. The market therefore overloads a
+    line only if there is no cheaper solution, and the clearing then reports the overload. `tolerance_w` is the accepted
+    error of a bus balance or a limit.
 
     The welfare gap, which is the possible distance of a clearing from the optimum, may be as large as the sum of
 
@@ -133,9 +133,9 @@ class OfferBook:
     `offer`, `bus`, `width_w` and `price_micro_per_mwh` have an entry for each step. `offer` is the position of the
     step's offer in `offer_ids`, and `bus` the position of its bus in the network.
 
-    `injection_w`, `withdrawal_w` and `sheddable_w` have an entry for each bus, and are never negative. Fixed injections
-    can be curtailed. `sheddable_w` is the part of the fixed withdrawal that no step offers to give up at a price. That
-    part is shed only if it cannot be served.
+    `injection_w`, `withdrawal_w` and `sheddable_w` have an entry for each bus, and are never negative. The first two
+    are the fixed quantities. `sheddable_w` is the withdrawal that remains even if all steps are accepted. This demand
+    has no price limit, so it is shed only if it cannot be served.
     """
 
     offer_ids: tuple[str, ...]
@@ -249,11 +249,12 @@ class StepKind(IntEnum):
 class StepTable:
     """The decision variables of the clearing problem: each step injects between 0 and `width_w` at a bus, at a price.
 
-    Equal offers (same bus, same price) form one step and share it pro rata. Two more kinds of steps make every demand
-    and every fixed injection flexible, so that each bus can have a net injection of zero:
+    Offers with the same bus and price are merged into one step, and share its accepted power pro rata. Two more kinds
+    of steps let every bus reach a net injection of zero, so that the market can always balance:
 
-    * Demand that offers no price can be shed at the value of lost load.
-    * A fixed injection is a step at minus the value of lost load. The part that is not accepted is curtailed.
+    * Demand without a price limit gets a step priced at the value of lost load. Accepting this step sheds the demand.
+    * A fixed injection becomes a step priced at minus the value of lost load, so it is normally accepted in full. The
+      part that is not accepted is curtailed.
 
     LMPs normally stay between these two prices. Where a line is full, LMPs can fall outside this range.
     """

@@ -1,8 +1,9 @@
 """Converts between sites and buses. An offer is at a site: a bus, or a converter between buses.
 
-One W of an offer at a converter is one W that the converter draws at its input bus. Each output bus receives this power
-times a ratio. The price at a converter is therefore the value of its outputs less the price of its input. With these
-two rules, a converter clears like any other unit.
+An offer at a converter is measured by the power that the converter draws at its input bus. Each output bus receives
+this power times a ratio. The price at a converter is therefore the value of its outputs less the price of its input.
+For example, take a heat pump with a ratio of 3. If heat costs 20 and electricity 50, the price at the heat pump is 3 *
+20 - 50 = 10. With power and price defined this way, a converter clears like any other unit.
 
 Sites are numbered consecutively: first the buses of the network, then its converters. In a network without converters,
 the sites are just the buses, and the conversion functions return their arguments.
@@ -53,7 +54,8 @@ def values_at_sites(network: DcNetwork, per_bus: FloatArray) -> FloatArray:
 def electric_shares(network: DcNetwork) -> dict[str, float]:
     """Return the electricity that each site injects for each W of its resources.
 
-    This is 1 at buses with electricity and 0 at others. A heat pump has -1, and a gas turbine its efficiency.
+    This is 1 at buses with electricity and 0 at others. For a heat pump it is -1. For a gas turbine it is the turbine's
+    efficiency.
     """
     electric = np.array([float(carrier == ELECTRICITY) for carrier in network.carriers])
     return dict(zip(network.site_ids, values_at_sites(network, electric).tolist(), strict=True))
@@ -103,9 +105,10 @@ def joined_conversions(parts: Sequence[ConvertedSteps]) -> ConvertedSteps:
 
 
 def rounding_w(components: int, converted: ConvertedSteps) -> IntArray:
-    """Return by how much each component can miss its balance because powers at converters are whole watts.
+    """Return the imbalance in W that each component may have because of rounding at converters.
 
-    Each watt at a converter shifts the balance by the conversion ratio. Components without converters balance exactly.
+    A converter draws whole watts. With a ratio of 3, for example, its output can only change by 3 W at a time.
+    Components without converters balance exactly.
     """
     missed = np.zeros(components, dtype=np.int64)
     np.add.at(missed, converted.component, (np.abs(converted.ratio) >> RATIO_BITS) + 1)

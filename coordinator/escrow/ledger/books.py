@@ -2,20 +2,24 @@
 
 Hub                                       entry
 parameters                                HubParameters
-region/<name>                             chain id, active, frozen, openers; the epoch is in the region's light client
-record/<sid>                              HubRecord, in the order of height
-position, limit, account, claim /<name> 0x00 <asset>    int64 micro-units
-reserved/<nonce><region> 0x00 <asset>     int64 micro-units
-last, watermark                           ids of settlements
+region/<name>                             the region's chain id, its status, and the submitters that it trusts
+record/<sid>                              HubRecord; `sid` is the settlement's id
+position/<region> 0x00 <asset>            the net amount that the region has received, int64 micro-units
+limit/<region> 0x00 <asset>               how far the position may fall below zero, int64 micro-units
+account/<name> 0x00 <asset>               the balance of one of the hub's own accounts, int64 micro-units
+claim/<region> 0x00 <asset>               the region's debt to the hub, int64 micro-units
+reserved/<nonce><region> 0x00 <asset>     the collateral reserved for a netting, int64 micro-units
+last                                      the id of the latest settlement
+watermark                                 the id up to which all settlements are closed
 due, close, when, member                  see `hub_index`
 
 Region                                    entry
 name                                      the region's name, and the hub's chain id
 record/<sid>                              RegionRecord
 mandate/<nonce><account> 0x00 <asset>     the amount that the region computed for a netting, int64 micro-units
-pending/<account> 0x00 <asset>            the most that undecided settlements can still add, in 16 bytes
-suspense/<account> 0x00 <asset>           money that the account could not hold, in 16 bytes
-watermark                                 id of a settlement
+pending/<account> 0x00 <asset>            the most that undecided settlements can add to the balance, in 16 bytes
+suspense/<account> 0x00 <asset>           money set aside because the balance would overflow, in 16 bytes
+watermark                                 the latest watermark received from the hub
 
 A region's balances and escrows are in its ledger (`coordinator.ledger.machine.accounts`). After a COMMIT, the region
 that pays burns the money in escrow, and the receiving region mints the same amount. Account names are the

@@ -1,8 +1,9 @@
-"""Light clients of other chains, stored in a chain's own state (P4).
+"""Light clients of other chains, stored in a chain's own state (rule P4 in `coordinator.escrow`).
 
 A light client advances one epoch boundary at a time. A boundary is the last block of an epoch, together with the
-validators of the next epoch. A light client keeps the validators of the current and the previous epoch. An older block
-is proved by the certificate of a later block, whose `history_root` covers all blocks before it.
+validators of the next epoch. A light client keeps the validators of the current and the previous epoch. It therefore
+cannot check certificates from earlier epochs. A block from such an epoch is proved through a recent block, whose
+`history_root` covers all blocks before it.
 
 Key                        entry
 chain/<chain id>           blocks per epoch, current epoch

@@ -3,15 +3,16 @@
 Hub transactions                                   Region transactions
 escrow_open      a proposed payment (OPEN)         escrow_event     proof of a hub event
 escrow_receipt   proof of a region's receipt       escrow_boundary  the hub's next epoch boundary
-escrow_boundary  a region's next epoch boundary    escrow_suspense  account and asset: pay out money in suspense
+escrow_boundary  a region's next epoch boundary    escrow_suspense  a request to pay out money in suspense
 escrow_fork      two different final blocks of a region at one height
 escrow_region    a validator's signal to register a region
 
-An epoch boundary proves the validators of the next epoch. Money is in suspense if an account could not hold it when a
-settlement was applied.
+An epoch boundary proves the validators of the next epoch. Money in suspense was set aside during a settlement, because
+it would have overflowed an account's balance.
 
-A chain id is the hash of a genesis document. A region's genesis contains the hub's chain id, so the hub's genesis
-cannot contain the chain ids of the regions. A quorum of the hub's validators registers regions instead.
+Regions are registered after genesis, by a quorum of the hub's validators. The hub's genesis cannot list their chain
+ids, because a chain id is the hash of a genesis document. Each region's genesis already contains the hub's chain id, so
+the two hashes would depend on each other.
 """
 
 from __future__ import annotations
@@ -121,7 +122,7 @@ def _subject(content: bytes) -> bytes:
 
 
 def has_signalled(books: HubLedger, content: bytes, validator: str) -> bool:
-    """Return whether the validator has signalled this exact `escrow_region` content, and a quorum is still lacking."""
+    """Return whether the validator has signalled this exact registration, which must still be awaiting its quorum."""
     return books.records.get(_subject(content) + validator.encode()) is not None
 
 

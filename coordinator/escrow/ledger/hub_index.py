@@ -3,11 +3,12 @@
 Key                          meaning
 due/<height><sid>            the settlement is aborted at the end of this block, unless it is decided first
 close/<height><sid>          the settlement is decided, and is closed at the end of this block
-when/<sid>                   the entry is the `due` or `close` key of the settlement
-member/<region> 0x00 <sid>   the region takes part in the settlement, which is not closed
+when/<sid>                   points to the settlement's current `due` or `close` key
+member/<region> 0x00 <sid>   the region takes part in this unclosed settlement
 
-A frozen region is one whose chain has contradicted itself. An undecided settlement with a frozen participant is due at
-height 0, so it is aborted at the end of the current block. Closing does not wait for frozen participants.
+A frozen region is one whose chain has contradicted itself. An undecided settlement with a frozen participant is filed
+under height 0. That height has always passed, so the settlement is aborted at the end of the current block. Closing
+does not wait for frozen participants.
 """
 
 from __future__ import annotations
@@ -27,7 +28,8 @@ _HEIGHT_SIZE = 8
 class HubIndex:
     """The index, stored in `records`.
 
-    After its deadline, a COMMIT waits at most `grace_blocks` for participants that have not applied it.
+    The hub keeps a committed settlement until its participants have applied the decision, but for at most
+    `grace_blocks` after the deadline.
     """
 
     records: Records

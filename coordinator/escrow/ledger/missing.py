@@ -42,7 +42,8 @@ _CONTRADICTING = {
 class Item:
     """An event that one of the two chains must still receive.
 
-    `epoch` is the epoch that a boundary ends. `sid` is the settlement, or the watermark if `kind` is CLOSED.
+    For a BOUNDARY, `epoch` is the epoch that ends there. For CLOSED, `sid` is the hub's watermark. For all other kinds,
+    `sid` identifies the settlement.
     """
 
     region: str
@@ -73,7 +74,7 @@ def missing(hub: HubLedger, region: RegionLedger) -> tuple[Item, ...]:
 
 
 def check_agreement(hub: HubLedger, region: RegionLedger) -> None:
-    """Raise RegionHalted if the final states of the two chains contradict each other. One of them may lag."""
+    """Raise RegionHalted if the final states of the two chains contradict each other. Mere lag is no error."""
     for sid in hub.index.unclosed_of(region.region):
         settled, here = hub.record(sid), region.record(sid)
         if settled is None or here is None or settled.outcome is None:

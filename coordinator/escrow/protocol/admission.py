@@ -4,7 +4,8 @@ In each asset, the collateral of a region limits what the region may owe:
 
     net debit so far + debits of undecided settlements + collateral reserved for couplings  <=  limit
 
-Collateral that was reserved for a netting is subtracted from the debit of that netting.
+Before a coupling, the hub reserves collateral for the netting that will follow. To avoid counting this amount twice,
+the sum includes only the part of the netting's debit that exceeds the reservation.
 """
 
 from __future__ import annotations
@@ -128,7 +129,7 @@ def _check_collateral(books: HubBooks, content: Open, region: str, asset: str, u
 
 
 def exposure(books: HubBooks, region: str, asset: str) -> int:
-    """Return how much a region will owe if all pending debits and no pending credits are settled, in micro-units."""
+    """Return a region's worst-case debt in micro-units: all pending debits commit, and all pending credits abort."""
     return _exposure(books, region, asset, [record for record in _records(books) if record.outcome is None])
 
 

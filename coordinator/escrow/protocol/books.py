@@ -20,9 +20,11 @@ from coordinator.ledger.formats.receipt import EVENTS_MAX
 class HubParameters(Record):
     """Parameters from the hub's genesis. A window is the number of hub blocks from an OPEN to its deadline.
 
-    `payments_max` and `nettings_max` limit the settlements that are not closed, and `signer_max` limits the unclosed
-    payments of each submitter. This keeps any one submitter from crowding out the others. A netting that replaces an
-    aborted one may exceed `nettings_max`, but the number of undecided nettings never does.
+    `payments_max` and `nettings_max` limit the number of unclosed payments and nettings. `signer_max` limits the
+    unclosed payments of each submitter, so that no submitter can crowd out the others.
+
+    The hub always replaces an aborted netting, even if `nettings_max` is reached. A replacement does not increase the
+    number of undecided nettings.
     """
 
     window_min_blocks: Height
@@ -35,8 +37,8 @@ class HubParameters(Record):
     def __post_init__(self) -> None:
         """Check that one block can hold all events, even if every settlement ends in that block.
 
-        In the worst case, a netting emits three events: it aborts, is reopened, and commits immediately. One more event
-        closes all settlements.
+        In the worst case, a netting emits three events: it aborts, is reopened, and commits immediately. Closing takes
+        just one further event, however many settlements close.
         """
         fits = 3 * (self.payments_max + self.nettings_max) < EVENTS_MAX
         assert fits, "one block cannot end all open settlements; lower payments_max or nettings_max"
@@ -93,10 +95,10 @@ class HubBooks(Protocol):
         """Return the ids of the settlements that are not closed, ascending."""
 
     def due(self, height: int) -> Iterable[SettlementId]:
-        """Return undecided settlements, including all that must be decided at the end of this block."""
+        """Return the settlements to decide at the end of this block. The result may include other undecided ones."""
 
     def closing(self, height: int) -> Iterable[SettlementId]:
-        """Return decided settlements, including all that must be closed at the end of this block."""
+        """Return the settlements to close at the end of this block. The result may include other decided ones."""
 
     def position(self, region: str, asset: str) -> int:
         """Return the net amount that a region has received by committed settlements."""

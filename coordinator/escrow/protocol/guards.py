@@ -73,8 +73,8 @@ def contradicts(earlier: Verdict, later: Verdict) -> bool:
 def closable(record: HubRecord, height: int, frozen: Sequence[str] = (), grace_blocks: int = HEIGHT_MAX) -> bool:
     """H5: the settlement is decided, and its deadline has passed, so the same OPEN cannot be opened again.
 
-    A COMMIT also waits until all participants that are not frozen have applied it, but at most `grace_blocks` after the
-    deadline.
+    After a COMMIT, all participants except frozen ones must also have applied the decision. This condition is dropped
+    `grace_blocks` after the deadline.
     """
     if record.outcome is None or not expired(height, record.deadline_height):
         return False
@@ -101,7 +101,7 @@ def is_known(record: RegionRecord | None) -> bool:
 def takes_part(region: str, participants: Sequence[str]) -> bool:
     """P1, P2: the region takes part in the settlement.
 
-    Anyone can relay other settlements to the region. Those settlements must neither halt the region nor fill its state.
+    Without this check, anyone could halt the region or fill its state by relaying the settlements of other regions.
     """
     return region in participants
 
@@ -122,5 +122,5 @@ def may_commit(record: RegionRecord | None) -> bool:
 
 
 def prunable(record: RegionRecord, watermark: SettlementId) -> bool:
-    """The hub has closed the settlement, and the region has no YES vote that still awaits the decision."""
+    """The hub has closed the settlement, and the region is not waiting for the decision after a YES."""
     return record.sid <= watermark and record.state is not RegionState.YES

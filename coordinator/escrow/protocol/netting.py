@@ -3,7 +3,7 @@
 Contributions (coupling transfers, metered exchange) are integers in micro-units. They are added without rounding.
 Each was rounded when it was computed, so they may not sum to zero; the hub's rounding account takes the remainder.
 
-Metered exchange over a tie-line is settled between the regions at its ends:
+If a tie-line carries more or less energy than scheduled, the regions at its ends settle the difference:
 
     amount = (metered - scheduled) * price of a deviation,   received by the exporter, paid by the importer
 
@@ -42,7 +42,8 @@ class Contribution:
 def interval_nonce(start_s: int, duration_s: int, market_run: int, topology_id: bytes, asset: str) -> bytes:
     """Return the nonce that identifies an interval's netting on all chains.
 
-    The nonce also serves as a key: for the reserved collateral on the hub, and for each region's own computed amount.
+    The hub stores the reserved collateral under this nonce. Each region stores the amount that it expects to pay or
+    receive under the same nonce.
     """
     times = struct.pack(">qII", start_s, duration_s, market_run)
     return hashlib.sha256(_NETTING_DOMAIN + times + topology_id + asset.encode()).digest()
@@ -129,9 +130,9 @@ def exchange_settlement(reading: TieReading, rules: MeterRules, price: int) -> t
 
 
 def recovery_shares(residue: int, weights: Sequence[int]) -> tuple[tuple[int, ...], int]:
-    """Divide a residue in proportion to non-negative weights, such as energy. Return the shares and the remainder.
+    """Divide the amount `residue` in proportion to non-negative weights, such as energy.
 
-    Each share is rounded once. The remainder is the difference between the residue and the sum of the shares.
+    Return the rounded shares, and the amount that is left over because of rounding.
     """
     total = sum(weights)
     if total <= 0 or min(weights) < 0:

@@ -1,8 +1,9 @@
 """Events in finalized blocks of other chains, with proofs. A chain learns about other chains in no other way.
 
-A verifier must know the validators of the certificate's epoch. It checks their signatures first. It then checks that
-the event is in its block, and that this block is in the history of the certified block. A proof with surplus data is
-refused. `Verifier` is an interface, so that the protocol does not depend on the format of blocks.
+A proof contains the certificate of a block. The event is in that block or in an earlier one. The verifier first checks
+the certificate's signatures, so it must know the validators of that epoch. It then checks that the event belongs to its
+block, and that this block belongs to the certified history. A proof with surplus data is refused. `Verifier` is an
+interface, so that the protocol does not depend on the format of blocks.
 """
 
 from __future__ import annotations
@@ -35,7 +36,10 @@ class ProvenFork:
 
 
 class Verifier(Protocol):
-    """Checks proofs against light clients whose state is part of the verifying chain's own state (P4)."""
+    """Checks proofs from other chains with light clients.
+
+    The verifying chain keeps these clients in its own state (rule P4 in `coordinator.escrow`).
+    """
 
     def event(self, proof: bytes) -> ProvenEvent:
         """Return the proven event. Raises an error that names the failed check."""

@@ -78,8 +78,8 @@ class RegionState(IntEnum):
 class RegionRecord(Record):
     """A settlement in a region. Its receipts follow from this record alone, so they can be emitted again at any time.
 
-    The region voted (`verdict`) in `epoch` and applied the decision in `applied_epoch`. `legs` are the credits and
-    debits of the region's own accounts while the state is YES, and empty in other states. `in_doubt_since` is the
+    The region voted (`verdict`) in `epoch` and applied the decision in `applied_epoch`. While the state is YES, `legs`
+    holds the credits and debits of the region's own accounts. In other states, `legs` is empty. `in_doubt_since` is the
     height of the block in which the region voted YES.
     """
 
@@ -168,7 +168,7 @@ class HubTransition:
     """The changes that the hub writes; none by default.
 
     `positions` change the net amounts that regions have received, and `accounts` change the hub's own accounts
-    (collateral, rounding). `released` are the nonces of nettings that need no reserved collateral any more.
+    (collateral, rounding). `released` has the nonces of the nettings whose reserved collateral is freed.
     """
 
     records: tuple[HubRecord, ...] = ()

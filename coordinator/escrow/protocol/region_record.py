@@ -208,7 +208,7 @@ def receipts(books: RegionBooks, record: RegionRecord) -> tuple[Receipt, ...]:
 def advance_watermark(books: RegionBooks, watermark: SettlementId) -> RegionTransition:
     """Remove the settlements that the hub has closed.
 
-    Keep those on which this region voted YES and whose decision has not arrived here yet.
+    If this region voted YES on a settlement, keep the record until the decision arrives.
     """
     if guards.below(watermark, books.watermark):
         return NOTHING

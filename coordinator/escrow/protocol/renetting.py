@@ -1,9 +1,9 @@
 """Repeats a netting without the regions that voted NO or did not answer, so that no region can block all payments.
 
-A netting consists of legs, each of which credits or debits one account. The legs of the other regions do not change.
-The leg of an excluded region moves to that region's collateral account at the hub. If the region should have paid, its
-collateral pays, and the region owes this amount to the hub. If the region should have received money, its collateral
-account is credited, and the hub owes this amount to the region. Such a debt is called a claim.
+A netting consists of legs, each of which credits or debits one account. The leg of an excluded region moves to that
+region's collateral account at the hub. All other legs stay as they are. If the region should have paid, its collateral
+pays, and the region owes this amount to the hub. If the region should have received money, its collateral account is
+credited, and the hub owes this amount to the region. Such a debt is called a claim.
 """
 
 from __future__ import annotations

@@ -1,20 +1,26 @@
 """Flow-based market coupling between regions, with nodal prices: the exact optimum of the whole grid in a few rounds.
 
-Each region publishes the Kron-reduced Laplacian of its boundary once per topology. From these matrices, everybody
-computes the same boundary impedance. A flowgate is a line whose limit matters. The region that owns the line publishes
-how the flow on the line depends on the angles at the region's boundary. From this, every region privately computes its
-factors: the flow on the line per W injected at each of the region's own buses.
+Once per topology, each region publishes its boundary equivalent as a matrix (see `topology.kron`). From these matrices,
+everybody computes the boundary impedance, which turns injections at boundary buses into voltage angles.
 
-A round clears the published offers within the limits of the active flowgates. Each region then accepts with a
-certificate, or objects. It objects if one of its lines is overloaded. It also objects if the new prices contradict its
-assumption about an unpublished offer. For example, an offer that was assumed to be accepted may now be too expensive.
+A flowgate is a line whose limit matters. The region that owns the line publishes how the line's flow depends on the
+angles at the region's boundary. Every region can then privately compute its factors. A factor is the flow on a flowgate
+per W injected at one of the region's buses.
+
+A region publishes only the offers that are priced near the expected LMP. It assumes that cheaper offers will be
+accepted and more expensive ones rejected.
+
+In each round, the hub clears the published offers within the limits of the flowgates known so far (the active
+flowgates). Each region then accepts the result with a certificate, or objects. It objects if one of its lines is
+overloaded, or if the new prices contradict its assumption about an unpublished offer. The next round includes that line
+or offer.
 
 wire             conversions between arrays and messages
 public           the boundary impedance and the active flowgates, which everybody knows
 interval_state   the state of a region while an interval is coupled
-region           a region's side: its own grid and offers, and public messages
+region           a region's side: publishes offers and votes on each result
 published        the steps, sums and factors that regions have published
-price_rule       the public choice among optimal prices
+price_rule       checks the choice of prices when several are optimal
 round_problem    the clearing problem of a round
 rounding         rounds the solver's quantities to whole watts that balance
 announcement     the hub's result of a round

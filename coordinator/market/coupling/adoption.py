@@ -5,13 +5,13 @@ announced imbalances must follow from the quantities exactly, except for roundin
 violations must match the flows within a tolerance. Prices must follow the price rule (`price_rule`), and the accepted
 quantities must be optimal at these prices, up to the permitted gap.
 
-A node cannot invent an imbalance, because an unbalanced component must have the penalty price. At that price, every
-published step that reduces the imbalance must be accepted.
+A node cannot falsely claim that a component does not balance. It would have to announce the extreme penalty price for
+that component. At that price, a result is optimal only if it uses every published step that reduces the imbalance.
 
 One input is not exact: the constant flow that phase shifters cause on a flowgate. It comes from a matrix inverse in
-floating point, so it differs slightly between machines. Comparisons of flows with a bound are therefore stricter here
-than in `Hub.tally`, by `VERIFIER_MARGIN_FINE`. Otherwise one node's tally could reject a result that another node has
-adopted.
+floating point, so it differs slightly between machines. `Hub.tally` checks the flows again when it counts the votes.
+The tolerance here is tighter than the one there, by `VERIFIER_MARGIN_FINE`. Otherwise one node's tally could reject a
+result that another node has adopted.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ from coordinator.market.offers import MICRO, MarketRules
 from topology.arrays import IntArray
 
 VERIFIER_MARGIN_FINE = 64
-"""A sixteenth of a watt, in 2**-10 W. The rounding error of a constant flow of 100 GW is a thousand times smaller."""
+"""A sixteenth of a watt, in 2**-10 W. Even at 100 GW, floating-point errors are a thousand times smaller."""
 
 
 def check_announcement(problem: RoundProblem, announced: Announcement, rules: MarketRules) -> None:

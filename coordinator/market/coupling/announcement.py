@@ -1,4 +1,4 @@
-"""The hub's result of a round: written from an optimum, and read by all hub nodes."""
+"""The message with the result of a round. One hub node builds it from the solver's optimum, and all nodes read it."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ class Announcement:
     """A result as arrays.
 
     Energy prices are per component. Shadow prices and violations are per flowgate. Quantities are per published step
-    and per link. The remaining imbalance is per component, without the watts that rounding leaves at converters.
+    and per link. Imbalances are per component, and do not include the few watts caused by rounding at converters.
     """
 
     message: pb.IntervalResult

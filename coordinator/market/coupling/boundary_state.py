@@ -19,7 +19,7 @@ from topology.arrays import FloatArray, IntArray
 ROUNDING_UNITS = 4
 """An announced number may differ by this many units from this node's own, because both nodes round to whole units."""
 ROUNDING_SHARE = 2.0**-34
-"""A further tolerance for announced numbers, as a share of the total magnitude of the terms that were summed.
+"""An additional, relative tolerance. Each announced number is a sum, and this share applies to the size of its terms.
 
 The share is half a million times the rounding error of one floating-point operation, because an ill-conditioned
 impedance can amplify such errors. This does no harm: for 100 GW the allowed difference is 6 W, a tenth of the bus

@@ -5,18 +5,20 @@ this difference in region k. Then every region satisfies
 
     surplus_k + E_k + F_k = rent of its own lines,   E_k = sum_boundary lambda_i * export_i
                                                      F_k = sum_boundary beta_i * theta_i
-    beta = L_k lambda_B - sum_l mu_l * row_l         (L_k and the rows of own flowgates as published)
+    beta = L_k lambda_B - sum_l mu_l * row_l
 
-Here lambda are prices at boundary buses and theta the angles there, mu are shadow prices of limits, and L_k is the
-region's reduced Laplacian (see `topology.kron`).
+Here lambda and theta are the prices and the angles at the boundary buses. L_k is the region's reduced Laplacian (see
+`topology.kron`). For each flowgate l of the region, mu_l is the shadow price, and row_l gives the flow per boundary
+angle.
 
-E_k is the value of the region's exports at boundary prices, and F_k is its compensation for loop flows. A positive
-amount is paid to the region. All regions together pay -sum (E_k + F_k) into the interface fund. This fund equals the
-total rent of the tie-lines. The regions at the two ends of a tie-line share its rent equally. Rents are -mu * flow,
-which is >= 0 if zero flow is within the limits.
+E_k is the value of the region's exports at boundary prices, and F_k is its compensation for loop flows: power that
+enters the region at one boundary bus and leaves at another. A positive amount is paid to the region. All regions
+together pay -sum (E_k + F_k) into a pool called the interface fund. This fund equals the total rent of the tie-lines.
+The regions at the two ends of a tie-line share its rent equally. Rents are -mu * flow, which is >= 0 if zero flow is
+within the limits.
 
-The regions at the ends of a controllable link settle its power at the LMP of their end, and the link's owner keeps the
-difference. A phase shifter is worth -shift_flow * (lambda_from - lambda_to - mu). This value belongs to the interface
+The owner of a controllable link buys power from the sending region and sells it to the receiving region, each at the
+local LMP. A phase shifter is worth -shift_flow * (lambda_from - lambda_to - mu). This value belongs to the interface
 fund if the shifter is in a tie-line, and otherwise to the shifter's region. Every amount is rounded once to
 micro-units, half to even. The rounding account receives the remainder.
 """

@@ -30,8 +30,8 @@ class ExcludedRegion:
     """Creates the messages of region `index`. All nodes create the same bytes.
 
     `fixed_injection_fine` is the region's fixed boundary injection, as in `IntervalInjection`. An empty array means
-    zero exchange. If a component has no boundary bus of another region, the injection there is zero, because no other
-    region could balance it.
+    zero exchange. In an AC component that lies entirely within this region, the injection is set to zero, because no
+    other region could balance it.
     """
 
     index: int
@@ -86,8 +86,9 @@ class ExcludedRegion:
     def vote(self, result: bytes) -> bytes:
         """Accept the result, with zero cost and zero gap.
 
-        Where a link ends in the region, the vote gives the component's energy price. This omits the congestion part,
-        which only the region could compute. The omission is harmless, because these links carry no power.
+        A vote must state the LMP at each link end in the region. Only the region itself could compute the congestion
+        part of that LMP, so this vote omits it and states just the energy price. The omission is harmless, because
+        these links carry no power.
         """
         message = only(parse(pb.CouplingResult, result, HUB).intervals, HUB)
         expect(len(message.energy_price) == self.public.component_count, HUB, "the result lacks an energy price")

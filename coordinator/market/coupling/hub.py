@@ -1,12 +1,12 @@
 """The hub's side of the coupling: it solves the public problem of each round from the data that regions published.
 
-Any node can run the hub, because everything it announces is checked: by the regions' certificates, by the public checks
-of tie-lines and gap, and by the price rule. The only grid data that the hub has is the interconnection.
+The node that runs the hub need not be trusted, because its results are checked. Each region checks its own part, and
+anyone can check the tie-lines, the gap and the prices. The hub knows only the public part of the grid.
 
 If several nodes run the hub together, one of them announces the result (`clear`, `boundary_state`). The others adopt
 the result after checking it (`adopt`, `adopt_state`), so that all nodes have the same state. `tally` then gives the
-same result on all of them, because it uses agreed integers. The one exception is the constant flow that phase shifters
-in tie-lines add to a flowgate; `adoption` leaves a margin for this flow.
+same result on all of them, because it uses agreed integers. Only one input can differ slightly between machines: the
+flow caused by phase shifters in tie-lines. The module `adoption` allows for this difference.
 """
 
 from __future__ import annotations
@@ -87,7 +87,8 @@ class Hub:
         """Close the gate: store the commitments of all regions before any of them submits.
 
         `beacon` is a value that nobody could know when offers were made. On a hub chain it is the digest of the block
-        that closes the gate. The displacements of the price rule derive from the beacon and from the interval.
+        that closes the gate. If several prices are optimal, a hash of the beacon and the interval decides between them
+        (see `price_rule`).
 
         The regions in `silent` do not take part. `excluded_region` creates their messages. Controllable links that end
         in these regions carry nothing in this interval, because nobody publishes the links' effect on flowgates.

@@ -12,15 +12,15 @@ from protos.gridaccord.v1 import coupling_pb2 as pb
 from topology.arrays import BoolArray, FloatArray, IntArray
 
 MARGINAL_MICRO = 1_000.0
-"""Steps this close to the last LMP are always published: without marginal steps, the clearing could not adjust."""
+"""Steps this close to the last LMP are always published: the hub needs some steps with which to balance the market."""
 
 
 @dataclass(frozen=True, slots=True)
 class PublicationWindow:
     """Selects the steps that a region publishes in the first round.
 
-    These are the steps whose price is within the half-width of the last LMP at their bus. If these steps make up more
-    than `largest_share` of the region's offers, the region publishes only those nearest to the LMP.
+    A step is selected if its price differs from the last LMP at its bus by at most `half_width_micro_per_mwh`. If these
+    steps make up more than `largest_share` of the region's offers, the region publishes only those nearest to the LMP.
     """
 
     half_width_micro_per_mwh: int = 3_000_000

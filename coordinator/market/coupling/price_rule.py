@@ -1,13 +1,15 @@
-"""The check of the price rule in public integers: announced prices must be duals of the displaced problem.
+"""Checks that announced prices follow the price rule. The check uses only public data and integers.
 
-With step curves, several prices are often optimal. The rule uses the duals of a problem whose right-hand sides are
-displaced by a few watts. A public hash determines the displacements (`flowgate_program.displacements_w`). The optimum
-of the displaced problem is normally not degenerate. Its duals are then unique, so the node that announces the
-prices cannot choose them.
+Often several prices are optimal. Suppose that demand uses up a step priced at 20, and the next step costs 30. Any price
+from 20 to 30 then clears the market. With a few watts more demand, only 30 does; with a few watts less, only 20.
 
-The proof is the solution of the displaced problem, called the witness. Together with the announced duals, it must
-satisfy the optimality conditions of the displaced problem. If the number of columns strictly between their bounds
-equals the number of binding rows, no other duals satisfy these conditions.
+The price rule therefore shifts ("displaces") each balance and each line limit by a few watts. The announced prices must
+be the duals of this displaced problem, which are normally unique. A public hash determines the displacements
+(`flowgate_program.displacements_w`), so the announcing node cannot choose the prices.
+
+As proof, the node also announces the quantities that solve the displaced problem. These are called the witness.
+Together, the witness and the prices must satisfy the optimality conditions of that problem. The prices are unique if
+there are as many binding constraints as variables strictly between their bounds.
 """
 
 from __future__ import annotations
@@ -27,7 +29,7 @@ from protos.gridaccord.v1 import coupling_pb2 as pb
 from topology.arrays import BoolArray, IntArray
 
 WITNESS_TOLERANCE_FINE = 4 << 10
-"""A witness may miss a row or a bound by 4 W; displacements are at least 16 W."""
+"""A witness may violate a constraint by 4 W. This is well below the smallest displacement, 16 W."""
 
 
 @dataclass(frozen=True)
@@ -68,8 +70,8 @@ def check_price_rule(problem: DisplacedProblem, result: pb.IntervalResult) -> bo
 def check_round_prices(problem: DisplacedProblem, result: pb.IntervalResult, tolerance_fine: int) -> None:
     """Check prices as `check_price_rule` does, but for any round, including one that does not balance yet.
 
-    A component may miss its balance only if its energy price is the penalty price of an imbalance. The witness may then
-    miss the displaced balance, too. Raises CertificateError.
+    A component may be unbalanced only if its energy price equals the penalty for an imbalance. In such a component, the
+    witness need not balance either. Raises CertificateError.
     """
     witness, shadow, energy = (
         witness_fine(problem, result),
@@ -116,8 +118,9 @@ def accepted_w(problem: DisplacedProblem, result: pb.IntervalResult) -> IntArray
 def _signed_displacement(problem: DisplacedProblem, result: pb.IntervalResult) -> IntArray:
     """Return the displacements of the balance rows with their announced signs.
 
-    Raises CertificateError if a component had room for its hash-derived displacement but did not use it.
-    Linked components are not checked, because the room in each depends on the others.
+    The result may reverse or omit a component's displacement only if the component's steps cannot absorb the extra
+    watts. Raises CertificateError if they clearly could. Components joined by links or converters are not checked,
+    because what one of them can absorb depends on the others.
     """
     rows = len(problem.base_w)
     sign = integers(result.balance_sign)

@@ -34,9 +34,11 @@ from topology.kron import BoundaryImpedance
 from topology.regions import Interconnection
 
 WATCH_MARGIN = 0.1
-"""After an agreement, lines within this share of their limit become active flowgates for the next interval. Measured on
-days of five PGLib cases: the share of intervals that need only one round rises from 87.5-93.8 % to 92.7-99.0 %. Traffic
-grows by up to a third."""
+"""A line that ends an interval within 10 % of its limit becomes an active flowgate for the next interval.
+
+This saves rounds. In five PGLib cases, 92.7-99.0 % of the intervals needed only one round, compared with 87.5-93.8 %
+without the margin. The cost is up to a third more traffic.
+"""
 
 LAPLACIAN_LIMIT_FINE = 1 << 56
 TIE = -1
@@ -47,9 +49,10 @@ TIE = -1
 class ActiveFlowgate:
     """A line with an active limit. `row` has the flow on the line per W injected at each boundary bus.
 
-    (`owner`, `branch`) identifies the flowgate. `owner` is a region, or TIE for the tie-line number `line`. `base_fine`
-    is the constant flow that phase shifters in tie-lines add. `published_row_fine` is the row that the owner published:
-    the flow per rad at each of its boundary buses. For a tie-line it is empty.
+    (`owner`, `branch`) identifies the flowgate. `owner` is the number of the region that contains the line. For a
+    tie-line, `owner` is TIE and `line` is the number of the tie-line. `base_fine` is the constant flow that phase
+    shifters in tie-lines add. `published_row_fine` is the row that the owner published: the flow per rad at each of its
+    boundary buses. For a tie-line it is empty.
     """
 
     owner: int
@@ -123,9 +126,9 @@ class PublicNetwork:
         return ends
 
     def component_of(self, region: int, internal: IntArray) -> IntArray:
-        """Return the public component of each internal component of a region.
+        """Return the AC component of the whole grid to which each connected part of a region belongs.
 
-        `internal` has the internal component of each boundary bus.
+        `internal` says in which of these parts each of the region's boundary buses lies.
         """
         _, first = np.unique(internal, return_index=True)
         return self.impedance.component[self.interconnection.boundary_of(region)][first]
@@ -237,8 +240,8 @@ def objection_margin(round_number: int) -> float:
     """Return the margin for objections: a line is reported once its flow comes this close to its limit.
 
     The margin is a share of the limit. It grows with the rounds, because later rounds are closer to the outcome: a line
-    near its limit is then more likely to reach it. On congested grids without flowgates from earlier intervals, this
-    halves the number of rounds.
+    near its limit is then more likely to reach it. The margin halves the number of rounds when a congested grid starts
+    with no active flowgates.
     """
     return float(min(0.05 * 2 ** (round_number - 1), 0.2))
 
@@ -256,7 +259,7 @@ def loaded_lines(
 
 
 def flowgate_content(branch: str, row_fine: IntArray, flow_min_w: int, flow_max_w: int) -> bytes:
-    """Return the committed bytes of a line. A region can later publish only these values."""
+    """Return a line's data for the region's Merkle tree. If the line becomes a flowgate, its data must match."""
     name = branch.encode()
     limits = np.array([flow_min_w, flow_max_w], dtype=">i8").tobytes()
     return len(name).to_bytes(4, "big") + name + limits + row_fine.astype(">i8").tobytes()

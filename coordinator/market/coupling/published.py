@@ -1,4 +1,7 @@
-"""The data that regions have published: steps and sums for one interval, factors for as long as the topology lasts."""
+"""The data that regions have published to the hub.
+
+Steps, and the sums over unpublished steps, are valid for one interval. Factors stay valid until the topology changes.
+"""
 
 from __future__ import annotations
 
@@ -29,7 +32,8 @@ MAXIMUM_BUSES = 1 << 17
 class Published:
     """The data that one region has published for the interval: its steps in order of publication, and its latest sums.
 
-    `root` and `size` are the region's commitment, which every published step must match.
+    At gate closure, the region committed to all its steps in a Merkle tree with this `root` and `size`. Every step that
+    it publishes must be in that tree.
     """
 
     region: int
@@ -68,7 +72,10 @@ class Published:
 
     @property
     def components(self) -> IntArray:
-        """The component of each step's bus. A step at a converter gets the component count as a placeholder."""
+        """The component of each step's bus.
+
+        A converter belongs to no AC component, so its steps get a placeholder: the number of components.
+        """
         return _joined(self.component)
 
     @property

@@ -162,9 +162,9 @@ class RegionAgent:
         self._site_component = component_at_sites(self._component, public.component_count, self._region.network)
 
     def expect_prices(self, price: FloatArray | None) -> None:
-        """Set the prices near which offers are published first, in micro-units per MWh at each of the region's sites.
+        """Set the expected price at each of the region's sites, in micro-units per MWh.
 
-        With None, the region publishes every offer.
+        In the first round, the region publishes the offers near these prices. With None, it publishes every offer.
         """
         self._last_price = price
 
@@ -239,8 +239,9 @@ class RegionAgent:
     def resume(self, openings: Sequence[bytes]) -> None:
         """Activate exactly the flowgates named in these hub announcements.
 
-        Factors are computed announcement by announcement. Two agents with the same announcements therefore have the
-        same factors to the last bit, whatever happened to them before. The region publishes all factors again.
+        Floating-point results can depend on which factors are computed together, so each announcement is processed
+        separately. A restarted node then gets exactly the same factors as a node that kept running. The region's next
+        submission publishes all factors again.
         """
         if self._openings != tuple(openings[: len(self._openings)]):
             self._drop_flowgates()
@@ -275,7 +276,11 @@ class RegionAgent:
         return self._line_position[gate.branch] if gate.owner == self.index else -1
 
     def submit(self) -> bytes:
-        """Return sums over all inframarginal steps, and the steps near the margin that are not published yet."""
+        """Return the region's submission for the next round.
+
+        It publishes the steps in the current price window, unless an earlier round has published them. Cheaper steps
+        are assumed to be accepted, and appear only in sums.
+        """
         state, network = self._current, self._region.network
         steps = state.steps
         state.round += 1
@@ -462,19 +467,23 @@ class RegionAgent:
         return [int(line) for line in np.flatnonzero(loaded & ~self._in_force)]
 
     def _misplaced(self, state: IntervalState, price: FloatArray) -> BoolArray:
-        """Return True for unpublished steps assumed accepted though priced above the LMP, or rejected though below."""
+        """Return True for each unpublished step whose assumed outcome contradicts the LMP.
+
+        Either the step was assumed accepted but costs more than the LMP, or it was assumed rejected but costs less.
+        """
         margin = state.steps.price_micro_per_mwh - price[state.steps.bus]
         taken = self._inframarginal(state)
         wrong = np.where(taken, margin > MISPLACED_TOLERANCE_MICRO, margin < -MISPLACED_TOLERANCE_MICRO)
         return np.asarray(wrong & ~state.published)
 
     def _widen(self, state: IntervalState, price: FloatArray, misplaced: BoolArray) -> None:
-        """Add a window around the new prices, twice as wide as the last one.
+        """Extend the range of prices in which steps are published, so that it surrounds the new LMPs.
 
-        The next submission publishes the steps in the window. A price beyond the cap or floor merely shows that more
-        offers must be published. While any offer is misplaced, such a price is therefore clipped to the cap or floor.
-        As a result, the region publishes offers first, and only later the demand that can be shed and the injections
-        that can be curtailed.
+        The margin around the LMPs doubles with each call.
+
+        An LMP beyond the market's cap or floor may only mean that too few offers are published. Extending the range
+        that far would needlessly reveal the steps for shedding demand and curtailing injections. As long as any offer
+        is misplaced, the LMPs are therefore clipped to the cap and floor.
         """
         state.widenings += 1
         if (state.steps.kind[misplaced] == StepKind.OFFER).any():

@@ -23,7 +23,7 @@ class RoundProblem:
     """The problem in floats (`program`) and in integers (`displaced`).
 
     Columns are published steps, region by region, then links. `component` has the component of each published step. A
-    step at a converter gets the component count as a placeholder.
+    converter belongs to no AC component, so its steps get a placeholder: the number of components.
     """
 
     program: FlowgateProgram
@@ -133,7 +133,10 @@ class PublishedMarket:
         return ComponentBalance.of(public.component_count, component, link_from, link_to, self._converted())
 
     def _converted(self) -> ConvertedSteps:
-        """Return the entries of all published steps at converters, by column."""
+        """Return the conversion ratios of all published steps at converters.
+
+        Each region numbers its steps from 0. The result numbers them by their columns in the whole problem.
+        """
         parts, first = [], 0
         for kept in self.published:
             own = kept.conversions

@@ -21,9 +21,9 @@ def rounded_with_links(
 ) -> tuple[IntArray, IntArray]:
     """Round steps and links to whole watts so that they inject `total_w` into each component.
 
-    The sum may miss `total_w` by up to `slack_w` if this avoids moving a step off its bound. `links` has the flows from
-    the solver, then their lower and upper limits. If steps have no room for the watts that are left after rounding, a
-    link takes them. Raises SolverError if no link can.
+    A fully accepted or rejected step is changed only if the sum would otherwise miss `total_w` by more than `slack_w`.
+    `links` has the flows from the solver, then their lower and upper limits. If steps have no room for the watts that
+    are left after rounding, a link takes them. Raises SolverError if no link can.
     """
     link_w, moved = links[0].copy(), set[int]()
     nothing = np.zeros_like(width_w)

@@ -1,13 +1,13 @@
 """The coupling of one interval, round by round, in one process. All messages are bytes, and every byte is counted.
 
-The coupling always ends. In each round all regions agree, or somebody objects. The reason for an objection is an
-overloaded line that is not active yet, or an unpublished step that the new prices would treat differently. The next
-round includes this line or step. Within an interval, the numbers of published steps and active flowgates only grow.
-Therefore there are at most (limited lines + steps + 1) rounds. Every round has a solution: at every bus demand can be
-shed and fixed injections can be curtailed, and limits can be violated at a price.
+The coupling always ends. In each round all regions agree, or somebody objects. An objection has one of two reasons.
+Either a line is overloaded and is not a flowgate yet, or a region wrongly assumed that an unpublished step would be
+accepted or rejected. The next round includes this line or step. Within an interval, the numbers of published steps and
+active flowgates only grow. Therefore there are at most (limited lines + steps + 1) rounds. Every round has a solution:
+at every bus demand can be shed and fixed injections can be curtailed, and limits can be violated at a price.
 
-An outcome without objection is optimal for the whole grid. All lines are within their limits, the published steps are
-cleared optimally, and the prices confirm the treatment of the unpublished steps. The sum of the certificates proves
+An outcome without objection is optimal for the whole grid. The published steps are cleared optimally, no further line
+is overloaded, and the prices confirm the assumptions about the unpublished steps. The sum of the certificates proves
 that the outcome is optimal.
 """
 
@@ -61,9 +61,10 @@ class Traffic:
 class Outcome:
     """One coupled interval. Money is in micro-units per hour.
 
-    * seconds               the critical path: regions work in parallel, then the hub
+    * seconds               the time that the rounds would take if all regions worked in parallel
     * gate_closure_seconds  time spent on commitments before the first round
-    * disclosed_share       published steps relative to all steps from offers (equal offers are one step)
+    * disclosed_share       the number of published steps divided by the number of offered steps. Offers with the same
+                            bus and price count as one step
     * congested             shadow prices of branches and tie-lines by name, in 2**-20 micro-units per MWh
     """
 
@@ -103,8 +104,8 @@ class _Stopwatch:
 class CouplingSession:
     """The hub and all regions of a grid in one process. They keep their state between intervals.
 
-    `seed` replaces the regions' secrets, which real nodes never share. It affects pseudonyms and salts, but not
-    results.
+    On real nodes, each region has a secret of its own. Here, all secrets derive from `seed`. The seed affects
+    pseudonyms and salts, but not results.
     """
 
     def __init__(self, cut: RegionCut, rules: MarketRules, *, asset: str = "EUR", seed: int = 0) -> None:
