@@ -131,6 +131,7 @@ class Billing:
         if gate is not None and gate not in self._recent:
             self._recent.append(gate)
             self._unsettled[gate] = True
+            self._tie_increases_wh = {at: found for at, found in self._tie_increases_wh.items() if at in self._recent}
 
     def _bill_of(self, interval: Interval, books: RegionIntervals, time_ms: int) -> DueBill | None:
         """Return an interval's next bill if it is due now, or None.

@@ -2,7 +2,7 @@
 
 Most transactions get a block at once. While a market is clearing, two groups wait briefly (linger) for a shared block:
 
-- Bills and proofs of settlements, because the next step of the interval does not depend on them.
+- First bills and proofs of settlements, because the next step of the interval does not depend on them.
 - Statements of regions on the hub, because a step ends only when the last region has made its statement.
 
 The rule affects only the time at which a leader proposes. Every block includes the lingering transactions as well, and
@@ -17,7 +17,7 @@ from collections.abc import Iterable
 from coordinator.consensus.errors import DecodeError
 from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.statements.signed import STATEMENT, Statement
-from coordinator.interval.statements.topics import REGION_STEPS, SETTLEMENT_STEPS, Step
+from coordinator.interval.statements.topics import REGION_STEPS, SETTLEMENT_STEPS, Step, Topic
 from coordinator.ledger.formats.transaction import SignedTransaction, Transaction
 from coordinator.ledger.machine.registry import CURRENT, committee
 from coordinator.ledger.machine.view import View
@@ -30,7 +30,6 @@ _MARGIN_S = 3.0
 """No statement lingers this close to the deadline of its step."""
 _LINGERING_MAX = 128
 _PROOFS = ("escrow_event", "escrow_receipt")
-_BILLING_STEPS = (Step.METERED, *SETTLEMENT_STEPS)
 
 
 class Lingering:
@@ -49,11 +48,12 @@ class Lingering:
             # A node without a seat submits its transactions one by one, so each wait would delay all later ones.
             if len(steps) == _LINGERING_MAX or signed.transaction.signer not in committee(view, CURRENT).names:
                 return 0.0
-            steps.append(step := _step_of(signed.transaction))
-            if step is not None:
+            topic = _topic_of(signed.transaction)
+            if topic is not None:
                 self._statement_s = now_s
-            if not self._can_linger(signed.transaction.kind, step):
+            if not self._can_linger(signed.transaction.kind, topic):
                 return 0.0
+            steps.append(None if topic is None else topic.step)
         if not steps:
             self._since_s = math.inf
             return None
@@ -62,14 +62,19 @@ class Lingering:
             return 0.0
         return max(0.0, self._since_s + LINGER_S - now_s)
 
-    def _can_linger(self, kind: str, step: Step | None) -> bool:
-        return kind in _PROOFS or step in _BILLING_STEPS or (self._is_hub and step in REGION_STEPS)
+    def _can_linger(self, kind: str, topic: Topic | None) -> bool:
+        if topic is None:
+            return kind in _PROOFS
+        if topic.step is Step.METERED:
+            # Late readings can cause hundreds of corrected bills, and each must be final before the next is made.
+            return topic.round == 1
+        return topic.step in SETTLEMENT_STEPS or (self._is_hub and topic.step in REGION_STEPS)
 
 
-def _step_of(transaction: Transaction) -> Step | None:
-    """Return the step of a statement, or None for any other transaction."""
+def _topic_of(transaction: Transaction) -> Topic | None:
+    """Return the topic of a statement, or None for any other transaction."""
     try:
-        return Statement.decode(transaction.content).topic.step if transaction.kind == STATEMENT else None
+        return Statement.decode(transaction.content).topic if transaction.kind == STATEMENT else None
     except DecodeError:
         return None
 

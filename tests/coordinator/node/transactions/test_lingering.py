@@ -28,10 +28,10 @@ class HubStep:
     def wait_s(self, rule: Lingering, waiting: Sequence[SignedTransaction], after_s: float = 0.0) -> float | None:
         return rule.wait_s(self.before.view, waiting, self.before.header.time_ms // 1000 + after_s)
 
-    def other(self, kind: str, signer: str = "v0") -> SignedTransaction:
-        """Return a transaction of this kind without content. The rule does not check signatures."""
+    def other(self, kind: str, signer: str = "v0", content: bytes = b"") -> SignedTransaction:
+        """Return a transaction of this kind. The rule does not check signatures."""
         first = self.statements[0]
-        return replace(first, transaction=replace(first.transaction, kind=kind, signer=signer, content=b""))
+        return replace(first, transaction=replace(first.transaction, kind=kind, signer=signer, content=content))
 
 
 def last_steps(net: IntervalNet) -> dict[Step, HubStep]:
@@ -79,6 +79,14 @@ def test_no_statement_waits_if_the_next_step_depends_on_it_alone(steps: dict[Ste
 def test_any_other_transaction_ends_the_wait(steps: dict[Step, HubStep], kind: str, signer: str) -> None:
     at = steps[Step.VOTE]
     assert at.wait_s(Lingering(is_hub=True), [at.statements[0], at.other(kind, signer)]) == 0
+
+
+@pytest.mark.parametrize(("version", "wait_s"), [(1, LINGER_S), (2, 0)])
+def test_a_first_bill_waits_but_a_correction_does_not(steps: dict[Step, HubStep], version: int, wait_s: float) -> None:
+    at = steps[Step.VOTE]
+    vote = Statement.decode(at.statements[0].transaction.content)
+    bill = replace(vote, topic=replace(vote.topic, step=Step.METERED, round=version))
+    assert at.wait_s(Lingering(is_hub=False), [at.other(STATEMENT, content=bill.encode())]) == wait_s
 
 
 def test_proofs_of_payments_wait_only_while_the_market_clears(steps: dict[Step, HubStep]) -> None:
