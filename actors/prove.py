@@ -81,6 +81,6 @@ def verify(
         raise InvalidProof(f"chain: the proof is of chain {proof.chain.chain_id.hex()}, but another one was expected")
     typer.echo(statement_of(proof, Ed25519Scheme()))
     if expected is None:
-        typer.echo("valid if this is the right chain: its id is from the file; compare it, or give --chain-id")
+        typer.echo("valid for the chain that the file names; use --chain-id to check that it is the right one")
     else:
         typer.echo("valid on the chain with the expected id")

@@ -117,7 +117,7 @@ def status(
 
 
 async def _ready(client: Client, home: Home) -> None:
-    """Wait until a node is ready. Print each reason to wait once, to standard error."""
+    """Wait until a node is ready. Print the reason for waiting to standard error whenever it changes."""
     from coordinator.node.setup.errors import CallFailed
     from protos.gridaccord.v1 import service_pb2 as pb
 
@@ -287,7 +287,7 @@ async def _kept(
 
     data = path.read_bytes()
     if not data.startswith(wanted):
-        raise ConfigurationError(f"{path}: --key has the name of another transaction; choose a new name")
+        raise ConfigurationError(f"{path}: this --key was already used for a different transaction; choose a new one")
     signed = decode_transaction(data[len(wanted) :])
     found = await client.outcome(chain_id, signed.digest(chain_id))
     if found is not None:

@@ -50,7 +50,7 @@ class Bidder:
         return []
 
     def resume(self, state: Sequence[int]) -> None:
-        """Continue from a state that `state` has returned."""
+        """Restore the bidder from the result of an earlier call to `state()`."""
 
 
 class Store(Bidder):

@@ -62,7 +62,7 @@ class Program:
             return RegionIntervals.of(view).resource(name) is not None
 
     def events(self, bus: str, last: int, after_s: float = 0) -> list[Json]:
-        """Return the price events of the `last` latest intervals, oldest first. Skip those that end by `after_s`."""
+        """Return the latest price events, at most `last`, oldest first. Skip those that end by `after_s`."""
         with open_view(self.ledger) as view:
             books = RegionIntervals.of(view)
             parameters, topic = books.parameters, books.scheduled_topic

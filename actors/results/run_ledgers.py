@@ -1,4 +1,4 @@
-"""The ledgers of a run, from its folder, or those of a node from the node's folder.
+"""Finds and reads the ledgers in the folder of a run or of a node.
 
 Everything is read from the folder of one organization. This folder must have the hub's chain and the chain of every
 region, from genesis on. If several organizations have all these chains, the one with the longest chains is read.

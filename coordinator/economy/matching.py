@@ -58,7 +58,10 @@ def count(records: Records, owner: str, interval: Interval, *, used_wh: int | No
 
 
 def forget(records: Records, final_s: int) -> None:
-    """Delete a limited number of old monthly sums. Bills can no longer change intervals before `final_s`."""
+    """Delete a limited number of old monthly sums.
+
+    Bills are final up to `final_s`. A sum is old if its month is more than `_MONTHS_KEPT` months before that time.
+    """
     first, keys = _month(final_s, _MONTHS_KEPT), (key for key, _ in records.items(_MONTH))
     for key in islice(takewhile(lambda key: key < first, keys), _FORGOTTEN_MAX):
         records.delete(key)

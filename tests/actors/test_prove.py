@@ -86,7 +86,7 @@ def test_a_proof_says_what_it_proves(proofs: dict[str, Path], kind: str) -> None
     assert SENTENCES[kind] in content["statement"]
     ran = gridaccord("verify", proofs[kind])
     assert (ran.code, ran.out.splitlines()[0]) == (0, content["statement"])
-    assert "its id is from the file" in ran.out
+    assert "the chain that the file names" in ran.out
     assert len(proofs[kind].read_bytes()) < 8_000
     chain_id = content["statement"].partition("(id ")[2][:64]
     ran = gridaccord("verify", proofs[kind], "--chain-id", chain_id)

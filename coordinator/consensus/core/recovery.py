@@ -16,9 +16,9 @@ from coordinator.consensus.signing import VoteKind
 def replay(state: State, records: tuple[Record, ...]) -> None:
     """Restore votes first, then certificates and blocks. Write and send nothing.
 
-    The application checks valid blocks again, because it may have lost the results of execution (P8). An invalid block
-    stays invalid. Votes and certificates up to the last final view are skipped, because nobody votes in those views any
-    more.
+    Blocks that were found valid before the restart are checked again, because the application may have lost the results
+    of executing them (P8). An invalid block stays invalid. Votes and certificates up to the last final view are
+    skipped, because nobody votes in those views any more.
     """
     votes = [record for record in records if isinstance(record, VoteRecord)]
     state.later_votes = [vote for vote in votes if vote.epoch > state.epoch]

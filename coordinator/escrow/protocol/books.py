@@ -37,8 +37,8 @@ class HubParameters(Record):
     def __post_init__(self) -> None:
         """Check that one block can hold all events, even if every settlement ends in that block.
 
-        In the worst case, a netting emits three events: it aborts, is reopened, and commits immediately. Closing takes
-        just one further event, however many settlements close.
+        In the worst case, a netting emits three events: it aborts, is reopened, and commits immediately. All
+        settlements that close in the block share one further event.
         """
         fits = 3 * (self.payments_max + self.nettings_max) < EVENTS_MAX
         assert fits, "one block cannot end all open settlements; lower payments_max or nettings_max"
@@ -147,7 +147,10 @@ class RegionBooks(Protocol):
         """Return the most that outstanding refunds and commits can add to an account."""
 
     def mandate(self, nonce: bytes, account: bytes, asset: str) -> int | None:
-        """Return the amount that this region itself computed for a netting, or None. A COMMIT deletes the entry."""
+        """Return the amount that this region itself computed for a netting, or None.
+
+        The region stores this amount until the netting commits.
+        """
 
     def authorises(self, account: bytes, message: bytes, signature: bytes) -> bool:
         """Return whether the account's owner signed the message."""

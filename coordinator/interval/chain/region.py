@@ -276,13 +276,14 @@ class RegionIntervals:
     def accepted(self, topic: Topic) -> int | None:
         """Return the amount of a settlement to which the region has agreed, or None if it has not agreed.
 
-        `topic` identifies the region's ACCEPT statement (metered exchange) or REPAY statement (balance of its
-        collateral account at the hub). The amount is deleted when the netting is committed.
+        `topic` identifies the statement in which the region agreed. An ACCEPT statement settles metered exchange. A
+        REPAY statement settles the balance of the region's collateral account at the hub. The amount is deleted when
+        the netting is committed.
         """
         return self.escrow.mandate(self.nonce_of(topic), NEUTRAL, self.parameters.asset)
 
     def nonce_of(self, topic: Topic) -> bytes:
-        """Return the nonce of the netting to which the region agrees with its ACCEPT or REPAY statement."""
+        """Return the nonce of the netting that the region's ACCEPT or REPAY statement approves."""
         return agreed_nonce(topic, self.parameters.topology, self.parameters.asset, self.escrow.region)
 
 

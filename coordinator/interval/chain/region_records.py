@@ -143,8 +143,9 @@ class Position(Record):
         return self.power_w - abs(self.power_w) * self.distrust_per_mille // 1000
 
     def energy_wh(self, duration_s: int) -> tuple[int, int]:
-        """Return the larger of the scheduled and metered energy, and the part that was not delivered as agreed.
+        """Return the total energy, and the part of it that was not delivered as agreed.
 
+        The total is the scheduled or the metered energy, whichever has the larger magnitude.
         Energy that was not measured counts as not delivered.
         """
         agreed_wh = scheduled_wh(self.power_w, duration_s)

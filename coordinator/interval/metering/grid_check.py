@@ -40,8 +40,8 @@ _MOST_LOAD = 10
 _IDLE_RAD = 0.03
 """Reactive power causes losses even in an idle tie-line.
 
-To allow for them, the check adds the uncertainty of a small extra flow. `_IDLE_RAD` is the voltage angle across the
-line at that flow.
+To allow for these losses, the check widens its tolerance as if the line carried a small extra flow. `_IDLE_RAD` is the
+voltage angle across the line at that flow.
 """
 
 
@@ -56,7 +56,7 @@ class Blame(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Misfit:
-    """A feeder meter, a tie-line or the whole `grid`, where more energy disappears than honest meters explain.
+    """A place (feeder, tie-line or whole `grid`) whose readings disagree beyond losses and normal meter errors.
 
     `missing_wh` is negative if the meters show more energy coming out than going in. `significance` is the size of the
     discrepancy in standard deviations. `blame` is None if the check cannot tell which meters are wrong.

@@ -70,7 +70,8 @@ class TieSchedule(Record):
 class Agreed(Record):
     """DECISION: no region objects. The objective and its certified gap are in micro-units per hour.
 
-    `ties` are in the order of genesis. `opening` is the `RoundOpening` that activates further flowgates.
+    `ties` lists the tie-lines in the same order as the hub's genesis. `opening` is the `RoundOpening` that activates
+    further flowgates.
     """
 
     MAGIC: ClassVar[bytes] = b"\x02"

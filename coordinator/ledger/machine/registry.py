@@ -76,7 +76,7 @@ def set_successor(view: View, old: str, new: str) -> None:
     former = [*(view.get(_FORMER + old.encode()) or b"").split(), old.encode()]
     is_used = view.get(_FORMER + new.encode()) or any(present_name(view, name) != name for name in (old, new))
     if old == new or is_used or not (is_pseudonym(old) and is_pseudonym(new)):
-        raise Rejected("bad_name", "name your present pseudonym, and a new one that has replaced no other")
+        raise Rejected("bad_name", "give your current pseudonym, and a new one that you have never used before")
     if len(former) > _FORMER_MAX:
         raise Rejected("too_many", f"{old} has had {_FORMER_MAX} other pseudonyms; keep it, and use rotate_key")
     for name in former:

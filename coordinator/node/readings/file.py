@@ -14,7 +14,7 @@ from coordinator.ledger.storage.database import transaction, translate_errors
 
 
 class BatchFile:
-    """Encoded batches by root. Each thread needs its own object."""
+    """Stores encoded batches, keyed by their Merkle root. Each thread needs its own object."""
 
     def __init__(self, path: Path) -> None:
         """Open or create the file. Raises StoreError."""

@@ -86,7 +86,7 @@ class ChainSettings(Strict):
     name: Name
     pace: Pace = Pace()
     readers: tuple[Name, ...] = ()
-    """For a region: non-validating organizations that may read its blocks (including offers and bills) on this node."""
+    """Organizations that may read a region's blocks (offers and bills) from this node without being validators."""
 
 
 class PeerSettings(Strict):

@@ -53,7 +53,7 @@ class HubChain:
         return self.observed.height + 1
 
     def after(self, transition: HubTransition) -> HubChain:
-        """Return the hub with a transition in the block under construction.
+        """Apply a transition to the block under construction, and return the resulting hub.
 
         Return the same object if the transition is empty.
         """

@@ -217,7 +217,7 @@ def test_a_repeated_payment_with_the_same_key_is_made_once(running: Cluster) -> 
     assert "is not final" in gridaccord("outcome", home, "0" * 64, check=False).stderr
     assert "is not a digest" in gridaccord("outcome", home, "invoice-12", check=False).stderr
     other = gridaccord("submit", home, "transfer", content.replace("7", "8"), "--key", "invoice-12", check=False)
-    assert "--key has the name of another transaction" in other.stderr
+    assert "this --key was already used for a different transaction" in other.stderr
     assert (
         "must not contain a slash"
         in gridaccord("submit", home, "transfer", content, "--key", "a/b", check=False).stderr
