@@ -7,6 +7,7 @@ an interval's income and payments as soon as the interval is billed, even if the
 A deficit above `threshold` is shared among the resources of the interval, in proportion to the energy that they
 injected or withdrew. A surplus stays on the account. The surplus is the congestion rent of the region's lines and
 covers later deficits. Transmission rights are paid from this rent, and the event `rent_paid` reports the sum paid.
+Penalties for unopened offers count only if they are paid at once. Otherwise empty accounts could fake a surplus.
 
 Key                  entry
 threshold            the largest deficit that is not recovered, in micro-units, from genesis
@@ -32,6 +33,7 @@ from coordinator.interval.chain.region import (
     Paid,
     RegionIntervals,
 )
+from coordinator.interval.chain.sealing import COLLECTED_EVENT
 from coordinator.interval.statements.schedules import Dispatch
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.machine import accounts
@@ -95,6 +97,12 @@ RECOVERY = Module(
     name=NAME,
     handlers={},
     genesis=_genesis,
-    listeners={DISPATCH_EVENT: _on_dispatch, EXCHANGED_EVENT: _on_paid, RENT_EVENT: _on_paid, BILLED_EVENT: _on_billed},
+    listeners={
+        DISPATCH_EVENT: _on_dispatch,
+        EXCHANGED_EVENT: _on_paid,
+        RENT_EVENT: _on_paid,
+        COLLECTED_EVENT: _on_paid,
+        BILLED_EVENT: _on_billed,
+    },
 )
 """The ledger module. It needs the module `interval_region`."""

@@ -111,6 +111,8 @@ RULES, RESOURCE, CONNECTION = "interval_rules", "resource", "connection"
 DISPATCH_EVENT, BILLED_EVENT, EXCHANGED_EVENT, NEW_OWNER_EVENT = "dispatch", "billed", "exchanged", "new_owner"
 DELIVERED_EVENT = "delivered"
 HORIZON_MAX = 10_000
+SEALING_NAME, SEALED = "sealing", b"sealed/"
+"""The module for sealed offers, and the prefix of its unopened offers. Mandates and schedules wait for these."""
 _PARAMETERS, _RESOURCE, _GATE, _TARGET = b"parameters", b"resource/", b"gate", b"target"
 _OFFER, _SCHEDULED, _SCHEDULE, _OWED, _STATED = b"offer/", b"scheduled", b"schedule/", b"owed/", b"stated/"
 
@@ -126,7 +128,7 @@ class Billed(Record):
 
 @dataclass(frozen=True, slots=True)
 class Paid(Record):
-    """The content of the events `exchanged`, `recovered`, `rent_paid` and `unopened`.
+    """The content of the events `exchanged`, `recovered`, `rent_paid`, `unopened` and `collected`.
 
     `amount` is what the neutral account receives for the interval, in micro-units.
     """
@@ -295,11 +297,11 @@ def _on_offers(context: Context, content: bytes) -> None:
     check_open(books, offers.interval)
     selling = [books.resource(name) for name, curve in offers.curves if curve.highest_w > 0]
     for owner in sorted({resource.owner for resource in selling if resource is not None}):
-        check_can_sell(books, owner)
+        _check_can_sell(books, owner)
     put_offers(books, context.signer, offers)
 
 
-def check_can_sell(books: RegionIntervals, owner: str) -> None:
+def _check_can_sell(books: RegionIntervals, owner: str) -> None:
     """Raise Rejected if the score of an owner is too low for offers that inject power."""
     score, least = books.scores.score(owner), books.scores.least
     if score < least:
@@ -331,16 +333,20 @@ def _on_target(context: Context, content: bytes) -> None:
     books.records.put(_TARGET, interval.encode())
 
 
+def are_offers_final(view: View, interval: Interval) -> bool:
+    """Return True if an interval has no sealed offers left to open."""
+    return not any(view.items(SEALING_NAME.encode() + b"/" + SEALED + interval.encode()))
+
+
 def _on_mandate(context: Context, content: bytes) -> None:
     books, mandate = RegionIntervals(context), Mandate.decode(content)
     resource = books.resource(mandate.resource)
     if resource is None or resource.owner != context.signer:
         raise Rejected("not_owner", f"{context.signer} owns no resource {mandate.resource[:60]!r} in this region")
-    last = books.scheduled_topic
-    if books.gate != (None if last is None else last.interval):
+    if books.gate is not None and not are_offers_final(context.view, books.gate):
         # Mandates cannot change while sealed offers are being opened. Otherwise an owner could read its competitors'
         # offers, and then cancel its agent's offers by withdrawing the mandate.
-        raise Rejected("gate_closed", "offers are being opened; repeat this after the schedule of the interval")
+        raise Rejected("gate_closed", "offers are being opened; repeat this when the time for opening is over")
     if mandate.agent and participant_of(context.view, mandate.agent) is None:
         raise Rejected("unknown_participant", f"agent {mandate.agent[:60]!r} is not registered")
     _put_resource(books, mandate.resource, replace(resource, agent=mandate.agent))

@@ -6,8 +6,9 @@ Transactions
 sealed_offers  hashes of the signer's offers
 open_offers    the offers themselves
 
-Event
+Events
 unopened       an interval, and the sum of the penalties for offers that were not opened
+collected      an interval, and the sum of those penalties that were paid at once
 
 Key                         entry
 rules                       Rules
@@ -31,7 +32,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, replace
 
 from coordinator.interval.chain.moment import Moment
-from coordinator.interval.chain.region import Paid, RegionIntervals, check_can_sell, check_open, pay, put_offers
+from coordinator.interval.chain.region import SEALED, SEALING_NAME, Paid, RegionIntervals, check_open, pay, put_offers
 from coordinator.interval.conduct.scores import BEST
 from coordinator.interval.statements.sealed import OpenedOffers, SealedOffers
 from coordinator.interval.statements.topics import INTERVAL_BYTES, Interval
@@ -41,11 +42,11 @@ from coordinator.ledger.machine import accounts
 from coordinator.ledger.machine.genesis_section import SMALL, number_of
 from coordinator.ledger.machine.registry import present_name
 from coordinator.ledger.machine.state import Module
-from coordinator.ledger.machine.view import Context, Records, View
+from coordinator.ledger.machine.view import Context
 
-NAME = "sealing"
-SEAL, OPEN, UNOPENED_EVENT = "sealed_offers", "open_offers", "unopened"
-_RULES, _SEALED, _OPENED, _CLOSING = b"rules", b"sealed/", b"opened/", b"closing"
+NAME = SEALING_NAME
+SEAL, OPEN, UNOPENED_EVENT, COLLECTED_EVENT = "sealed_offers", "open_offers", "unopened", "collected"
+_RULES, _OPENED, _CLOSING = b"rules", b"opened/", b"closing"
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,17 +65,11 @@ class Closing(Record):
     since: Moment
 
 
-def are_offers_final(view: View, interval: Interval) -> bool:
-    """Return True if an interval has no sealed offers left to open."""
-    return not any(Records(view, SEALING.prefix).items(_SEALED + interval.encode()))
-
-
 def _on_seal(context: Context, content: bytes) -> None:
     sealed, region = SealedOffers.decode(content), RegionIntervals(context)
     check_open(region, sealed.interval)
     if present_name(context.view, context.signer) != context.signer:
         raise Rejected("bad_name", f"{context.signer} has a new pseudonym, which pays its penalties; sign with that")
-    check_can_sell(region, context.signer)
     rules = context.records.find(_RULES, Rules)
     assert rules is not None, "genesis writes the rules"
     cover = rules.penalty * BEST // max(1, region.scores.score(context.signer))
@@ -101,11 +96,9 @@ def _on_open(context: Context, content: bytes) -> None:
         if context.records.get(key) is not None:
             raise Rejected("opened", f"{name[:60]}: another offer is open already, and only the first one counts")
         context.records.put(key, b"\x01")
-    # The signer's score was checked when the offers were sealed. If the signer is an agent, the hashes did not reveal
-    # which owners it represents, so their scores are checked now.
+    # A hash does not show whether an offer sells, so scores cannot be checked earlier.
     scores = RegionIntervals(context).scores
-    customers = {name: one.owner for name, one in resources.items() if one is not None and one.owner != owner}
-    excluded = {name for name, customer in customers.items() if scores.score(customer) < scores.least}
+    excluded = {name for name, one in resources.items() if one is not None and scores.score(one.owner) < scores.least}
     curves = tuple((name, curve) for name, curve in curves if name not in excluded or curve.highest_w <= 0)
     put_offers(RegionIntervals(context), owner, replace(opened.offers, curves=curves))
     _put_hashes(context, interval, owner, tuple(one for one in hashes if one != opened.hash))
@@ -113,13 +106,13 @@ def _on_open(context: Context, content: bytes) -> None:
 
 def _hashes(context: Context, interval: Interval) -> dict[str, tuple[bytes, ...]]:
     """Return the hashes of unopened offers by owner."""
-    prefix = _SEALED + interval.encode()
+    prefix = SEALED + interval.encode()
     found = context.records.items(prefix)
     return {key[len(prefix) :].decode(): SealedOffers.decode(value).hashes for key, value in found}
 
 
 def _put_hashes(context: Context, interval: Interval, owner: str, hashes: tuple[bytes, ...]) -> None:
-    key = _SEALED + interval.encode() + owner.encode()
+    key = SEALED + interval.encode() + owner.encode()
     if hashes:
         context.records.put(key, SealedOffers(interval, hashes).encode())
     else:
@@ -142,16 +135,17 @@ def _end_of_block(context: Context) -> None:
             pay(RegionIntervals(context), owner, -rules.penalty)
             _put_hashes(context, gate, owner, ())
         if unopened:
-            # Emit one event for all owners together. An event per owner could exceed the receipt's limit, and code at
+            # Emit each event for all owners together. An event per owner could exceed the receipt's limit, and code at
             # the end of a block must not fail.
-            total = min(rules.penalty * len(unopened), INT64_MAX)
-            context.emit(UNOPENED_EVENT, Paid(gate, total).encode())
+            paying = sum(RegionIntervals(context).owed(owner) >= 0 for owner in unopened)
+            for kind, owners in ((UNOPENED_EVENT, len(unopened)), (COLLECTED_EVENT, paying)):
+                context.emit(kind, Paid(gate, min(rules.penalty * owners, INT64_MAX)).encode())
         context.records.delete(_CLOSING)
 
 
 def _forget_before(context: Context, gate: Interval) -> None:
     """Delete the entries of earlier intervals. Hashes can be left over if the chain was stalled at gate closure."""
-    for prefix in (_SEALED, _OPENED):
+    for prefix in (SEALED, _OPENED):
         for key, _ in context.records.items(prefix):
             if key[len(prefix) :][:INTERVAL_BYTES] >= gate.encode():
                 break

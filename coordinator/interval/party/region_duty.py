@@ -10,8 +10,7 @@ from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.chain.hub_claims import amount_to_repay, due_repayment
 from coordinator.interval.chain.hub_exchange import Exchanges
 from coordinator.interval.chain.hub_shipments import channel
-from coordinator.interval.chain.region import RegionIntervals
-from coordinator.interval.chain.sealing import are_offers_final
+from coordinator.interval.chain.region import RegionIntervals, are_offers_final
 from coordinator.interval.party.following import follow_attempt, has_passed
 from coordinator.interval.party.region_party import RegionKnowledge, RegionParty
 from coordinator.interval.party.rounding import is_same

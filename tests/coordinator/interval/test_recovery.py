@@ -20,8 +20,10 @@ from coordinator.interval.statements.topics import Step, Topic
 from coordinator.ledger.machine.accounts import balance
 from coordinator.ledger.machine.handlers import CORE
 from coordinator.ledger.machine.invariants import check_books
-from tests.coordinator.interval.interval_chain import IntervalChain
-from tests.coordinator.interval.test_interval_region import FIRST, PRICE, SECOND, UNIT, region
+from protos.gridaccord.v1 import ledger_pb2 as pb
+from tests.coordinator.interval.interval_chain import CREDIT, IntervalChain
+from tests.coordinator.interval.test_interval_region import FIRST, PRICE, SECOND, UNIT, offer, region, state
+from tests.coordinator.interval.test_sealing import OPENING_S, PENALTY, opened, seal, sealing_region
 from tests.coordinator.ledger.support import MILLION
 
 MWH_EUR = 40 * MILLION
@@ -99,3 +101,21 @@ def test_only_the_first_version_of_a_bill_recovers_a_deficit() -> None:
     later = Bill(2, (Metered("load", -7 * MILLION),)).encode()
     assert chain.block(chain.statement(Topic(FIRST, Step.METERED, 0, 2), later)) == [""]
     assert recovered(chain) == 0
+
+
+@pytest.mark.parametrize(("moved_away", "paid"), [(1, PENALTY), (CREDIT, 0)])
+def test_a_penalty_reduces_the_deficit_only_if_it_is_paid(moved_away: int, paid: int) -> None:
+    plain = sealing_region()
+    sections = {**plain.sections, "recovery": {"threshold": 0}}
+    chain = IntervalChain(modules=(*plain.modules, RECOVERY), name="A", sections=sections)
+    assert offer(chain, "alice", FIRST, unit=UNIT) == seal(chain, "bob", opened(chain, "bob")) == ""
+    transfer = pb.Transfer(to="alice", asset="EUR", amount=moved_away).SerializeToString()
+    assert chain.block(("transfer", transfer), signer="bob") == [""]
+    assert state(chain, Topic(FIRST, Step.GATE), b"") == ""
+    for _ in range(OPENING_S):
+        chain.block()
+    schedule = Schedule(0, (Scheduled("unit", 8 * MILLION, PRICE),))
+    assert state(chain, Topic(FIRST, Step.SCHEDULE, 0, 1), schedule.encode()) == ""
+    assert state(chain, Topic(FIRST, Step.METERED, 0, 1), Bill(1, (Metered("unit", 8 * MILLION),)).encode()) == ""
+    assert recovered(chain) == 8 * MWH_EUR - paid
+    assert balance(chain.state.view, NEUTRAL.decode(), "EUR") == 0

@@ -145,3 +145,14 @@ def test_a_low_score_makes_the_substitute_for_missing_readings_worse() -> None:
     silent = metered({}, meters, FIRST, positions)
     assert silent == [Metered("load", -7 * MW, True, 5 * MW), Metered("unit", 3 * MW, True, 5 * MW)]
     assert metered({"in": MW, "out": MW}, meters, FIRST, positions) == [Metered("load", -MW), Metered("unit", MW)]
+
+
+def test_sealed_offers_of_an_owner_with_a_low_score_can_buy_but_not_sell() -> None:
+    chain = sealing_region(least_score=501)
+    offers = {"alice": opened(chain, "alice", unit=UNIT), "bob": opened(chain, "bob", load=LOAD)}
+    for owner, own in offers.items():
+        convict(chain, owner)
+        assert seal(chain, owner, own) == ""
+    assert state(chain, Topic(FIRST, Step.GATE), b"") == ""
+    assert [submit(chain, owner, own) for owner, own in offers.items()] == ["", ""]
+    assert books(chain).offers(FIRST) == {"load": LOAD}

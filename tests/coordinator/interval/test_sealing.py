@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from coordinator.interval.chain.region import MANDATE, Paid
+from coordinator.interval.chain.region import MANDATE, Paid, are_offers_final
 from coordinator.interval.chain.region_records import Mandate
-from coordinator.interval.chain.sealing import OPEN, SEAL, SEALING, UNOPENED_EVENT, are_offers_final
+from coordinator.interval.chain.sealing import COLLECTED_EVENT, OPEN, SEAL, SEALING, UNOPENED_EVENT
 from coordinator.interval.statements.schedules import Curve, Offers
 from coordinator.interval.statements.sealed import OpenedOffers, SealedOffers, with_salt
 from coordinator.interval.statements.topics import Step, Topic
@@ -113,7 +113,7 @@ def test_an_owner_that_does_not_open_its_offers_pays_and_the_interval_goes_on() 
         assert balance(chain.state.view, "alice", "EUR") == 0
         chain.block()
     assert chain.state.header.time_ms >= closed_ms + 1000 * OPENING_S
-    assert [event.kind for event in chain.blocks[-1].applied.receipts[-1].events] == [UNOPENED_EVENT]
+    assert [event.kind for event in chain.blocks[-1].applied.receipts[-1].events] == [UNOPENED_EVENT, COLLECTED_EVENT]
     assert balance(chain.state.view, "alice", "EUR") == -PENALTY
     assert balance(chain.state.view, "bob", "EUR") == 0
     assert submit(chain, "alice", unit) == "not_sealed", "it is too late"
@@ -177,12 +177,23 @@ def test_an_owner_that_moves_its_money_away_owes_the_penalty() -> None:
 
 def test_many_owners_that_do_not_open_their_offers_do_not_stop_the_chain(monkeypatch: pytest.MonkeyPatch) -> None:
     """Regression: the end of a block emitted an event for each owner, and a receipt has room for 1,024 of them."""
-    monkeypatch.setattr(view, "EVENTS_MAX", 1)
+    monkeypatch.setattr(view, "EVENTS_MAX", 2)
     chain = sealing_region()
     unit, load = opened(chain, "alice", unit=UNIT), opened(chain, "bob", load=LOAD)
     assert seal(chain, "alice", unit) == seal(chain, "bob", load) == ""
     assert state(chain, Topic(FIRST, Step.GATE), b"") == ""
     while not are_offers_final(chain.state.view, FIRST):
         chain.block()
-    (event,) = chain.blocks[-1].applied.receipts[-1].events
-    assert Paid.decode(event.payload) == Paid(FIRST, 2 * PENALTY)
+    events = chain.blocks[-1].applied.receipts[-1].events
+    assert [Paid.decode(event.payload) for event in events] == [Paid(FIRST, 2 * PENALTY)] * 2
+
+
+@pytest.mark.parametrize("curves", [{}, {"load": LOAD}])
+def test_a_mandate_can_change_without_a_schedule_once_all_offers_are_open(curves: dict[str, Curve]) -> None:
+    """Regression: an excluded region without offers gets no schedule, so its owners could never name an agent."""
+    chain = sealing_region()
+    offers = opened(chain, "bob", **curves)
+    assert seal(chain, "bob", offers) == state(chain, Topic(FIRST, Step.GATE), b"") == ""
+    assert submit(chain, "bob", offers) == ""
+    assert chain.block((MANDATE, Mandate("load", "alice").encode()), signer="bob") == [""]
+    assert books(chain).offers(FIRST) == curves
