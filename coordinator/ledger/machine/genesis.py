@@ -117,6 +117,10 @@ class Genesis:
         """The validators of epoch 0. Epoch 1 has the same validators."""
         return ValidatorSet(self.chain_id, 0, self.identity.validators)
 
+    def has_module(self, name: str) -> bool:
+        """Return whether the document has a section for this ledger module."""
+        return name in _section(self.content, "modules")
+
 
 def encode_genesis(content: Section) -> bytes:
     """Encode the content of a genesis document."""

@@ -255,7 +255,11 @@ def check_column(column: Column, index: ReadingIndex, rules: ReadingRules, now_s
     before, after = index.before(column.device, column.start_s), index.after(column.device, column.end_s)
     if before is not None and before.end_s < now_s - rules.late_limit_s:
         before = None  # Some nodes may have deleted this reading, so all must ignore it to reach the same verdict.
-    _check_series([reading for reading in (before, *column.readings(), after) if reading], rules)
+    readings = tuple(column.readings())
+    for reading in readings:
+        check_reading(reading, rules)
+    for earlier, later in pairwise(reading for reading in (before, *readings, after) if reading):
+        check_order(earlier, later)
 
 
 def _check_versions(column: Column, known: Sequence[Reading], where: str) -> None:
@@ -270,14 +274,6 @@ def _check_versions(column: Column, known: Sequence[Reading], where: str) -> Non
     for reading in known:
         if reading.version != column.version - 1:
             raise InvalidReadings(f"{where}: the version is {column.version}; the next one is {reading.version + 1}")
-
-
-def _check_series(readings: Sequence[Reading], rules: ReadingRules) -> None:
-    """Check consecutive readings of one device: registers and clocks do not run backwards, intervals do not overlap."""
-    for reading in readings:
-        check_reading(reading, rules)
-    for earlier, later in pairwise(readings):
-        check_order(earlier, later)
 
 
 def check_reading(reading: Reading, rules: ReadingRules) -> None:

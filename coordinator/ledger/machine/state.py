@@ -63,7 +63,7 @@ SIGNAL = "signal"
 """The kind of transaction with which a validator signals (votes for) a `Change`."""
 
 AGREEMENTS_MAX = 4
-"""The maximum number of agreement transactions that a node puts into a block.
+"""The maximum number of agreement transactions in a valid block.
 
 The limit is low because one large agreement, such as a contract with 64 formulas, can take half a second to execute.
 """
@@ -193,6 +193,8 @@ class Machine:
             transactions = decode_payload(block.payload)
         except DecodeError as error:
             raise InvalidBlock("payload", str(error)) from None
+        if len(tuple(_few_agreements(transactions))) < len(transactions):
+            raise InvalidBlock("payload", f"more than {AGREEMENTS_MAX} transactions propose or accept agreements")
         outcome = self._execute(state, header.time_ms, transactions)
         roots = _roots(state, outcome)
         for name, root in roots.items():

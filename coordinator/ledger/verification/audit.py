@@ -299,7 +299,7 @@ class _Auditor:
         with _named("state", height, "invariants"):
             check_books(state.tree)
         with _named("readings", None, "device"):
-            check_devices(self._connection, state, pruned=self.report.readings_pruned > 0)
+            check_devices(self._connection, pruned=self.report.readings_pruned > 0)
 
     def _compare_table(self, table: str, height: int | None, expected: Iterator[tuple[bytes, bytes]]) -> None:
         for key, value in self._rows(f"SELECT key, value FROM {table} ORDER BY key"):

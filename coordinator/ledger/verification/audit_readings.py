@@ -58,6 +58,8 @@ class BatchAuditor:
         for signed in batch.columns:
             check_times(signed.column, rules, now_s)
             check_signature(signed, key_of(signed.column.device), before.header.chain_id, self._scheme)
+            for reading in signed.column.readings():
+                check_reading(reading, rules)
 
     def finish(self, state: LedgerState) -> None:
         """Raise InvalidReadings if a table has rows that no block commits to, or if a batch was pruned too early."""
@@ -74,17 +76,15 @@ class BatchAuditor:
             raise InvalidReadings(f"a batch of height {self._last_pruned[0]} was pruned, but it is too young to prune")
 
 
-def check_devices(connection: sqlite3.Connection, state: LedgerState, pruned: bool) -> None:
+def check_devices(connection: sqlite3.Connection, pruned: bool) -> None:
     """Raise InvalidReadings if a device's readings contradict each other, or if a version of a reading is missing.
 
     Only the last version of each reading is compared with the readings before and after it. If `pruned` is true, some
     batches were deleted, so the first versions of a reading may be missing.
     """
-    rules = reading_rules(state.view)
     before: Reading | None = None
     current: Reading | None = None
     for height, reading in StoredReadings(connection).by_device():
-        check_reading(reading, rules)
         if current is not None and (current.device, current.start_s) == (reading.device, reading.start_s):
             expected = current.version + 1
         else:

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
-from coordinator.ledger.errors import Rejected
-from coordinator.ledger.machine import accounts
+import pytest
+
+from coordinator.ledger.errors import InvalidBlock, Rejected
+from coordinator.ledger.machine import accounts, state
 from coordinator.ledger.machine.agreements import OPEN_MAX_MS, Accepted, Agreement, drop_expired, proposals
 from coordinator.ledger.machine.handlers import CORE
 from coordinator.ledger.machine.state import ACCEPT, PROPOSE, Module
@@ -101,3 +103,15 @@ def test_a_proposal_expires() -> None:
         chain.add()
     assert codes(chain.add(chain.transaction("bob", ACCEPT, Accepted(wanted.id).encode()))) == ["no_agreement"]
     assert not list(chain.state.tree.items(b"expiry/"))
+
+
+def test_a_leader_cannot_put_too_many_agreements_into_a_block(monkeypatch: pytest.MonkeyPatch) -> None:
+    chain, count = new_chain(), state.AGREEMENTS_MAX + 1
+    many = [chain.transaction("alice", PROPOSE, agreement(b"%d" % n).encode(), ahead=n) for n in range(count)]
+    honest, _ = chain.machine.build(chain.state, many, TIME_MS + 1)
+    assert len(codes(chain.machine.apply(chain.state, honest))) == count - 1
+    with monkeypatch.context() as leader:
+        leader.setattr(state, "AGREEMENTS_MAX", count)
+        slow, _ = chain.machine.build(chain.state, many, TIME_MS + 1)
+    with pytest.raises(InvalidBlock, match="propose or accept agreements"):
+        chain.machine.apply(chain.state, slow)

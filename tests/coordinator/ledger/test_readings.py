@@ -31,9 +31,11 @@ from coordinator.ledger.machine.readings import (
     sign_column,
 )
 from coordinator.ledger.machine.registry import device_of
+from coordinator.ledger.machine.state import SIGNAL
 from coordinator.ledger.storage.store import Store
+from coordinator.ledger.verification.audit import audit
 from protos.gridaccord.v1 import ledger_pb2 as pb
-from tests.coordinator.ledger.support import QUARTER_S, TIME_MS, Chain, codes
+from tests.coordinator.ledger.support import QUARTER_S, TIME_MS, VALIDATORS, Chain, change, codes
 
 NOW_S = TIME_MS // 1000 + 1
 LAST = NOW_S // QUARTER_S * QUARTER_S - QUARTER_S
@@ -345,3 +347,23 @@ def test_after_a_long_silence_a_device_begins_anew(chain: Chain) -> None:
     with pytest.raises(InvalidReadings, match="runs backwards"):
         check(chain, fresh, late_limit_s=86_400)
     check(chain, fresh, late_limit_s=3_600)
+
+
+def test_a_lower_clock_limit_does_not_apply_to_stored_readings(chain: Chain) -> None:
+    commit(chain, at(chain, 5, [100]), at(chain, 3, [300]))
+    column = at(chain, 4, [200]).column
+    check(chain, batch_of(sign(chain, replace(column, clocks_ms=(column.end_s * 1000,)))), clock_limit_ms=1)
+
+
+def test_the_audit_uses_the_clock_limit_of_each_block(chain: Chain) -> None:
+    def set_limit(limit_ms: int) -> None:
+        content = change("limit", pb.Limit(name="clock_limit_ms", value=limit_ms))
+        chain.add(*(chain.transaction(name, SIGNAL, content) for name in VALIDATORS[:3]))
+
+    assert chain.path is not None
+    commit(chain, at(chain, 5, [100]))
+    set_limit(1)
+    assert audit(chain.path, chain.modules, chain.scheme).finding is None
+    commit(chain, at(chain, 4, [200]))
+    set_limit(1000)
+    assert "clock is off by more than 1 ms" in str(audit(chain.path, chain.modules, chain.scheme).finding)
