@@ -17,6 +17,7 @@ from pathlib import Path
 import numpy as np
 import pymetis
 import scipy.sparse as sp
+from scipy.sparse.csgraph import connected_components
 
 from topology.arrays import BoolArray, IntArray
 from topology.dc import DcNetwork
@@ -288,18 +289,18 @@ def _read_mapping(grid: Grid, path: Path, reader: csv.DictReader[str]) -> dict[s
 def regions_automatic(network: DcNetwork, count: int) -> tuple[str, ...]:
     """Return a balanced partition into `count` regions that cuts few strong lines (METIS k-way, fixed seed).
 
-    Edge weights are susceptances relative to their median. Raise GridError if there are fewer buses than regions.
+    Edge weights are susceptances relative to their median. The buses of a converter stay together and count as one
+    bus. Raise GridError if there are fewer buses than regions.
     """
-    if not 1 <= count <= network.bus_count:
-        raise GridError(
-            network.name,
-            "",
-            f"cannot be cut into {count} regions, it has {network.bus_count} buses",
-            f"choose between 1 and {network.bus_count}",
-        )
+    group = _converter_groups(network)
+    most = int(group.max()) + 1
+    if not 1 <= count <= most:
+        joined = "" if most == network.bus_count else " if the buses of a converter count as one"
+        problem = f"cannot be cut into {count} regions, it has {most} buses{joined}"
+        raise GridError(network.name, "", problem, f"choose between 1 and {most}")
     if count == 1:
         return ("R1",) * network.bus_count
-    adjacency = _weighted_adjacency(network)
+    adjacency = _weighted_adjacency(network, group)
     contiguous = int(network.components.max()) == 0
     _, assigned = pymetis.part_graph(
         count,
@@ -309,7 +310,14 @@ def regions_automatic(network: DcNetwork, count: int) -> tuple[str, ...]:
         options=pymetis.Options(contig=int(contiguous), seed=PARTITION_SEED),
     )
     parts = _without_empty(np.array(assigned, dtype=np.int64), count)
-    return tuple(f"R{part + 1}" for part in parts)
+    return tuple(f"R{part + 1}" for part in parts[group])
+
+
+def _converter_groups(network: DcNetwork) -> IntArray:
+    """Return a number for each bus. Buses that converters join have the same number."""
+    ends, sites = network.conversions, len(network.site_ids)
+    joins = sp.csr_matrix((np.ones(len(ends.bus)), (ends.bus, network.bus_count + ends.converter)), (sites, sites))
+    return np.asarray(connected_components(joins, directed=False)[1][: network.bus_count], dtype=np.int64)
 
 
 def _without_empty(parts: IntArray, count: int) -> IntArray:
@@ -324,9 +332,11 @@ def _without_empty(parts: IntArray, count: int) -> IntArray:
     return parts
 
 
-def _weighted_adjacency(network: DcNetwork) -> sp.csr_matrix:
-    """Return METIS edge weights: off-diagonal susceptances in tenths of their median, clipped to 1..1000."""
-    strength = sp.csr_matrix(abs(network.laplacian - sp.diags(network.laplacian.diagonal())))
+def _weighted_adjacency(network: DcNetwork, group: IntArray) -> sp.csr_matrix:
+    """Return METIS edge weights: susceptances between groups of buses in tenths of their median, clipped to 1..1000."""
+    entries = network.laplacian.tocoo()
+    near, far, size = group[entries.row], group[entries.col], int(group.max()) + 1
+    strength = sp.csr_matrix((np.abs(entries.data) * (near != far), (near, far)), (size, size))
     strength.eliminate_zeros()
     typical = float(np.median(strength.data)) if strength.nnz else 1.0
     strength.data = np.clip(np.rint(10 * strength.data / typical), 1, 1000).astype(np.int64)

@@ -9,6 +9,7 @@ import numpy as np
 import pytest
 from hypothesis import given, settings
 
+from tests.support.carriers import carrier_market
 from tests.support.random_grids import Recipe, make_market, recipes
 from tests.topology.test_dc import chain
 from topology.composites import mix
@@ -226,3 +227,11 @@ def test_islands_and_buses_without_lines_can_be_partitioned(count: int) -> None:
 def test_an_impossible_number_of_regions_is_an_error(count: int) -> None:
     with pytest.raises(GridError, match=f"cannot be cut into {count} regions, it has 4 buses; choose between 1 and 4"):
         regions_automatic(chain(4), count)
+
+
+def test_automatic_regions_keep_the_buses_of_a_converter_together() -> None:
+    for seed in range(12):
+        network = carrier_market(seed).network
+        assert len(cut_network(network, regions_automatic(network, 2)).regions) == 2
+        with pytest.raises(GridError, match="choose between 1 and"):
+            regions_automatic(network, network.bus_count)

@@ -12,7 +12,7 @@ import numpy as np
 from coordinator.ledger.errors import OpeningError
 from coordinator.ledger.formats.merkle import leaf_hash, revealed_salts, verify_opening
 from coordinator.market.certificate import largest
-from coordinator.market.coupling.wire import FINE_BITS, expect, from_runs, integers
+from coordinator.market.coupling.wire import FINE_BITS, expect, from_runs, integers, step_contents
 from coordinator.market.errors import ProtocolError
 from coordinator.market.flowgate_program import ROOM_W
 from coordinator.market.sites import ConvertedSteps, joined_conversions
@@ -105,13 +105,14 @@ class Published:
         covered = len(message.gate_loading_fine) == gate_count and all(len(part) == components for part in sums)
         expect(covered, region, "the submission does not cover the active flowgates and components")
         expect(all(c <= components for c in message.component), region, "a published step is in an unknown component")
-        self._check_opening(message)
         converted = self._converted(message, components)
+        component = integers(message.component) if message.component else np.zeros(count, dtype=np.int64)
+        self._check_opening(message, component, converted)
         self.converted.append(converted._replace(step=converted.step + self.count))
         self.bus.append(integers(message.bus))
         self.price.append(integers(message.price_micro_per_mwh))
         self.width.append(integers(message.width_w))
-        self.component.append(integers(message.component) if message.component else np.zeros(count, dtype=np.int64))
+        self.component.append(component)
         self.base_w = integers(message.base_w, region)
         self.loading_fine = integers(message.gate_loading_fine, region)
         expect(largest(self.base_w) < POWER_LIMIT_W, region, "its base is out of range")
@@ -133,13 +134,13 @@ class Published:
         expect(in_range, self.region, "a conversion ratio is out of range")
         return converted
 
-    def _check_opening(self, message: pb.IntervalSubmission) -> None:
+    def _check_opening(self, message: pb.IntervalSubmission, component: IntArray, converted: ConvertedSteps) -> None:
         columns = (message.bus, message.price_micro_per_mwh, message.width_w)
-        contents = np.stack([integers(column, self.region) for column in columns], axis=1).astype(">i8").tobytes()
+        contents = step_contents([*(integers(column, self.region) for column in columns), component], converted)
         try:
             leaves = from_runs(message.leaf, self.size, len(message.bus)).tolist()
             salts = revealed_salts(leaves, self.size, list(message.salt_seed))
-            hashes = {leaf: leaf_hash(salts[leaf] + contents[24 * i : 24 * i + 24]) for i, leaf in enumerate(leaves)}
+            hashes = {leaf: leaf_hash(salts[leaf] + contents[i]) for i, leaf in enumerate(leaves)}
             verify_opening(self.root, self.size, hashes, list(message.proof))
         except (OpeningError, ValueError) as error:
             reason = f"published steps do not match the offers root: {error}"

@@ -38,6 +38,7 @@ from coordinator.market.coupling.wire import (
     parse,
     runs,
     scattered,
+    step_contents,
     to_fine,
 )
 from coordinator.market.errors import ProtocolError
@@ -202,9 +203,11 @@ class RegionAgent:
         return pb.OfferCommitment(scope=self._scope, intervals=[commitment]).SerializeToString(deterministic=True)
 
     def _leaf_hashes(self, steps: StepTable, order: IntArray, salts: SaltTree) -> list[bytes]:
-        columns = (self._pseudonym[steps.bus[order]], steps.price_micro_per_mwh[order], steps.width_w[order])
-        contents = np.stack(columns, axis=1).astype(">i8").tobytes()
-        return [leaf_hash(salt + contents[24 * i : 24 * i + 24]) for i, salt in enumerate(salts.salts)]
+        site = steps.bus[order]
+        columns = (self._pseudonym[site], steps.price_micro_per_mwh[order], steps.width_w[order])
+        converted = converted_steps(self._region.network, site, self._component)
+        contents = step_contents((*columns, self._site_component[site]), converted)
+        return [leaf_hash(salt + content) for salt, content in zip(salts.salts, contents, strict=True)]
 
     @property
     def _current(self) -> IntervalState:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hashlib
+import struct
 from collections.abc import Collection, Iterable, Sequence
 from typing import Protocol, TypeVar
 
@@ -10,6 +11,7 @@ import numpy as np
 from google.protobuf.message import DecodeError, Message
 
 from coordinator.market.errors import ProtocolError
+from coordinator.market.sites import ConvertedSteps
 from topology.arrays import BoolArray, FloatArray, IntArray
 
 HUB = -1
@@ -158,3 +160,15 @@ def topology_without(topology: bytes, names: Collection[str]) -> bytes:
     for name in sorted(name.encode() for name in names):
         digest.update(len(name).to_bytes(4, "big") + name)
     return digest.digest()
+
+
+def step_contents(columns: Sequence[IntArray], converted: ConvertedSteps) -> list[bytes]:
+    """Return the bytes to which a region commits for each step.
+
+    `columns` are bus, price, width and component. A step at a converter also has each of its components and ratios.
+    """
+    rows, size = np.stack(columns, axis=1).astype(">i8").tobytes(), 8 * len(columns)
+    contents = [rows[start : start + size] for start in range(0, len(rows), size)]
+    for step, component, ratio in zip(*converted, strict=True):
+        contents[step] += struct.pack(">qq", component, ratio)
+    return contents

@@ -188,7 +188,8 @@ def test_an_adopting_hub_decides_like_the_announcing_one() -> None:
 @pytest.mark.parametrize(
     ("field", "change", "reason"),
     [
-        ("converted_ratio", 1 << 20, "its boundary injection differs from its base and accepted steps"),
+        ("converted_ratio", 1 << 20, "do not match the offers root"),
+        ("converted_component", -1, "do not match the offers root"),
         ("converted_ratio", 1 << 40, "a conversion ratio is out of range"),
         ("converted_component", 100, "a converter injects into an unknown component"),
         ("converted_step", 100, "steps at converters must have conversion ratios"),
@@ -202,4 +203,15 @@ def test_a_region_cannot_publish_another_conversion_than_it_uses(field: str, cha
         return message.SerializeToString()
 
     with pytest.raises(ProtocolError, match=reason):
+        MessageByMessage(carrier_market(1), Tamper("Submission", 0, falsified)).play()
+
+
+def test_a_region_cannot_move_a_step_to_another_component() -> None:
+    def falsified(data: bytes) -> bytes:
+        message = pb.Submission.FromString(data)
+        components = message.intervals[0].component
+        components[list(components).index(0)] = 1
+        return message.SerializeToString()
+
+    with pytest.raises(ProtocolError, match="do not match the offers root"):
         MessageByMessage(carrier_market(1), Tamper("Submission", 0, falsified)).play()
