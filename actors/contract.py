@@ -304,9 +304,7 @@ def _all_regions(home: Home) -> list[str]:
 
 def _region(home: Home, chain: str) -> str:
     """Return the name of a region's chain on the node. The default is the node's first region."""
-    regions = [
-        one.name for one in home.settings.chains if "interval_region" in str(home.genesis(one.name).content["modules"])
-    ]
+    regions = [one.name for one in home.settings.chains if home.genesis(one.name).has_module("interval_region")]
     if not regions:
         raise ConfigurationError(f"{home.path}: the node validates no region; contracts are on the chain of a region")
     if chain and chain not in regions:

@@ -9,7 +9,7 @@ import typer
 
 from actors.audit import ChainId, read_chain_id
 from actors.provable import KINDS, prove_from, statement_of
-from actors.results.run_ledgers import ChainFile, chain_files
+from actors.results.run_ledgers import chain_files
 from coordinator.consensus.signing import Ed25519Scheme
 from coordinator.ledger.errors import InvalidProof
 from coordinator.ledger.storage.store import Store
@@ -50,7 +50,7 @@ def _prove(home: Path, kind: str, subject: list[str], chain: str) -> ProofFile:
     found: dict[str, ProofFile] = {}
     reasons = []
     for name, file in ledgers.items():
-        if not _has_module(file, KINDS[kind].module):
+        if KINDS[kind].module and not file.genesis.has_module(KINDS[kind].module):
             continue
         try:
             with Store.open(file.path, read_only=True) as store:
@@ -62,11 +62,6 @@ def _prove(home: Path, kind: str, subject: list[str], chain: str) -> ProofFile:
     if not found:
         raise InvalidProof("; ".join(reasons) or f"no chain in {home} has a {kind}")
     return next(iter(found.values()))
-
-
-def _has_module(file: ChainFile, module: str) -> bool:
-    modules = file.genesis.content["modules"]
-    return not module or (isinstance(modules, dict) and module in modules)
 
 
 def verify(

@@ -244,6 +244,7 @@ async def submit_once(
         if done is not None:
             typer.echo(f"transaction {done.digest.hex()}", err=True)
             return done
+    was_sent_before = signed is not None
     if signed is None:
         signer = load_key(home.validator_key if by_validator else home.path / "keys" / "participant.key")
         body = Transaction(name, known.next_sequence, known.height + VALID_BLOCKS, kind, content)
@@ -258,6 +259,8 @@ async def submit_once(
         reply: pb.SubmitReply = await client.call("Submit", request, 60.0)
         return reply
     except CallFailed as error:
+        if error.is_invalid and not was_sent_before:
+            raise
         until = signed.transaction.valid_until_height
         again = f"repeat the command with --key {key}" if key else f"repeat the command only after height {until}"
         raise CallFailed(

@@ -135,7 +135,7 @@ class RegionHistory:
         elif topic.step is Step.SCHEDULE:
             schedule = Schedule.decode(statement.message)
             self.schedules[interval] = ScheduleSet(schedule, topic.attempt, header.height, header.time_ms)
-            # Keep only the offers in the schedule. An agent's offer is not there if the owner revoked the mandate.
+            # Keep only the offers in the schedule. The chain drops an offer if the mandate or the score is lacking.
             own = self.offers.get(interval, {})
             self.offers[interval] = {row.resource: own[row.resource] for row in schedule.rows}
         elif topic.step is Step.SHIPMENTS:

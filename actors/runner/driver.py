@@ -168,6 +168,7 @@ class Driver:
         """Wait, with a timeout, until every region has billed the last interval."""
         last, started = self._run.intervals[-1], time.monotonic()
         longest_s = _BILLS_WITHOUT_READINGS_S if self._lacks_readings else _BILLS_S
+        hint = ", perhaps because readings were refused" if self._lacks_readings else " (see the logs of its nodes)"
         waiting = {name: region.billed(last, heights[name]) for name, region in self._regions.items()}
         tasks = {name: asyncio.ensure_future(one) for name, one in waiting.items()}
         _, late = await asyncio.wait(tasks.values(), timeout=longest_s)
@@ -175,7 +176,7 @@ class Driver:
             task.cancel()
         for name, task in tasks.items():
             if task in late:
-                self._events.add("bills_open", region=name, reason="readings of its meters are missing")
+                self._events.add("bills_open", region=name, reason=f"no bill came within {longest_s:.0f} s{hint}")
             else:
                 task.result()
         self._events.add("bills_made", seconds=round(time.monotonic() - started, 3))

@@ -99,16 +99,15 @@ class MarketChecks:
         exclude it again.
 
         The check needs the run's event log to know which regions were silent. A node's folder has no such log, so the
-        check always passes there.
+        check is skipped there.
         """
-        is_scenario = bool(self._record.events)
+        if not self._record.events:
+            return
         names = self._record.hub.parameters.regions
         for number, name in enumerate(names):
             is_coupled = ended.coupled and number not in ended.excluded
             problem = "it cleared its own market, and no fault of the scenario explains that; see the logs of its nodes"
-            self.coupled.add_condition(
-                is_coupled or name in silent or not is_scenario, ended.interval, name, "", problem
-            )
+            self.coupled.add_condition(is_coupled or name in silent, ended.interval, name, "", problem)
 
     def _part(self, part: Part, outcome: IntervalOutcome) -> None:
         optimum = _central_micro_per_h(part, outcome) / MICRO

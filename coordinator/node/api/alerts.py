@@ -60,8 +60,7 @@ def _of_chain(host: ChainHost, now: datetime.datetime) -> Iterator[str]:
     if state.header.height - since > BLOCKED_BLOCKS:
         remedy = f"ask {signer} to check its sequence numbers, its readings and its allowance of bytes"
         yield f"has not included a transaction that arrived at height {since:,}: {remedy}"
-    modules = host.genesis.content["modules"]
-    if isinstance(modules, dict) and INTERVALS in modules:
+    if host.genesis.has_module(INTERVALS):
         yield from _of_market(RegionIntervals.of(state.view), now)
 
 

@@ -144,7 +144,8 @@ class ChainHost:
         self._reminder: asyncio.TimerHandle | None = None
         self._tasks: set[asyncio.Task[None]] = set()
         self._seated: frozenset[bytes] = frozenset()
-        self._clocks_ahead_s: dict[bytes, float] = {}
+        self._clocks_ahead_s: dict[bytes, tuple[float, float]] = {}
+        """For each peer: the monotonic time of its last proposal, and how far this node's clock was ahead then."""
         self.followers: list[Callable[[Sequence[Finalized]], None]] = []
         """Called with final blocks once they are durable, in order."""
         self.durable_state: LedgerState
@@ -232,8 +233,10 @@ class ChainHost:
 
     @property
     def clock_ahead_s(self) -> float:
-        """Seconds by which this node's clock is ahead of the others, judging by their last proposals."""
-        return median(self._clocks_ahead_s.values()) if self._clocks_ahead_s else 0.0
+        """Seconds by which this node's clock is ahead of the validators, judging by their recent proposals."""
+        since_s = time.monotonic() - len(self._seated) * self.pace.stalled_after_s
+        clocks = self._clocks_ahead_s.items()
+        return median([ahead_s for peer, (at_s, ahead_s) in clocks if self.serves(peer) and at_s >= since_s] or [0.0])
 
     @property
     def may_vote(self) -> bool:
@@ -255,7 +258,7 @@ class ChainHost:
         """Queue a consensus message from a validator; wait while its queue is full. Raises DecodeError."""
         message = decode(data)
         if isinstance(message, Proposal):
-            self._clocks_ahead_s[peer] = time.time() - message.header.time_ms / 1000
+            self._clocks_ahead_s[peer] = time.monotonic(), time.time() - message.header.time_ms / 1000
             self.batches.note_proposer(message.header.digest, peer)
         await self._intake.put(peer, message)
 

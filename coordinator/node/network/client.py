@@ -122,7 +122,8 @@ class Client:
             details = "no node answers there; start it with `gridaccord serve`, or wait until it is ready"
         text = f"{self._address}: {error.code().name.lower()}: {details}"
         is_missing = error.code() == grpc.StatusCode.NOT_FOUND
-        return CallFailed(text, is_transient=error.code() in _TRANSIENT, is_missing=is_missing)
+        is_invalid = error.code() == grpc.StatusCode.FAILED_PRECONDITION
+        return CallFailed(text, is_transient=error.code() in _TRANSIENT, is_missing=is_missing, is_invalid=is_invalid)
 
 
 def run(work: Awaitable[Any]) -> Any:

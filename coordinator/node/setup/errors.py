@@ -19,12 +19,16 @@ class CallFailed(ServiceError):
     """A node refused a call or did not reply. `is_transient`: a retry, or another node, may succeed.
 
     `is_missing`: the node replied that it does not have what the call asks for.
+    `is_invalid`: the node found the request invalid, and did not act on it.
     """
 
-    def __init__(self, message: str, *, is_transient: bool = False, is_missing: bool = False) -> None:
+    def __init__(
+        self, message: str, *, is_transient: bool = False, is_missing: bool = False, is_invalid: bool = False
+    ) -> None:
         super().__init__(message)
         self.is_transient = is_transient
         self.is_missing = is_missing
+        self.is_invalid = is_invalid
 
 
 class Busy(ServiceError):

@@ -198,7 +198,7 @@ def read_identity(certificate: bytes, authority: bytes) -> Identity:
         parsed.verify_directly_issued_by(root)
         names = parsed.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
     except (ValueError, TypeError, InvalidSignature, x509.ExtensionNotFound) as error:
-        raise PeerRefused(f"the consortium did not issue this certificate: {error or 'bad signature'}") from None
+        raise PeerRefused(f"the consortium did not issue this certificate: {str(error) or 'bad signature'}") from None
     found: dict[str, list[str]] = {}
     for uri in names.get_values_for_type(x509.UniformResourceIdentifier):
         kind, _, value = uri.removeprefix(_URI).partition(":")

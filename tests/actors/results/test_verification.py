@@ -279,3 +279,9 @@ def test_regret_equals_the_gain_of_the_best_injection(drawn: tuple[Curve, int], 
     missed = max(gains.values()) - (price_micro * power_w - cost_exact(curve, power_w))
     assert missed >= 0
     assert regret_eur_per_h(curve, power_w, price_micro / MICRO) == pytest.approx(missed / MICRO**2, abs=1e-6, rel=1e-9)
+
+
+def test_without_events_an_excluded_region_does_not_count_as_verified(record: RunRecord) -> None:
+    checks = MarketChecks(replace(record, events=[]))
+    checks.run()
+    assert checks.coupled.checked == 0

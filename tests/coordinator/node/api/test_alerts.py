@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
+import asyncio
 import datetime
+import time
+from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
+from coordinator.consensus.messages import Proposal, encode
 from coordinator.interval.chain.region import OFFERS
 from coordinator.interval.statements.schedules import Curve, Offers, Schedule, Scheduled
 from coordinator.interval.statements.topics import ALONE, Step, Topic
@@ -18,6 +22,7 @@ from coordinator.node.transactions.mempool import Mempool
 from tests.coordinator.economy.economy_support import Region
 from tests.coordinator.interval.test_interval_region import FIRST, region, scheduled_region
 from tests.coordinator.ledger.support import Chain
+from tests.coordinator.node.chain.lone_chain import PARTICIPANT_SIGNER, SIGNER, running
 from tests.coordinator.node.transactions.test_mempool import queue_of
 
 NOW = datetime.datetime(2030, 1, 1, tzinfo=datetime.UTC)
@@ -84,3 +89,22 @@ def test_a_region_that_clears_alone(tmp_path: Path) -> None:
     assert alone.state(Topic(FIRST, Step.SCHEDULE, ALONE), Schedule(0, (Scheduled("load", 0, 0),)).encode()) == ""
     (alert,) = alerts(tmp_path, alone.chain)
     assert "without the other regions" in alert
+
+
+def test_only_recent_proposals_of_validators_show_a_wrong_clock(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def scenario() -> None:
+        async with running(tmp_path) as host:
+            header = replace(host.durable_state.header, height=1, time_ms=int(time.time() - 3600) * 1000)
+            proposal = encode(Proposal(0, 1, 0, header, bytes(64)))
+            await host.receive(PARTICIPANT_SIGNER.public_key, proposal)
+            assert host.clock_ahead_s == 0
+            await host.receive(SIGNER.public_key, proposal)
+            assert host.clock_ahead_s >= 3600
+        later_s = time.monotonic() + 600
+        with monkeypatch.context() as patch:
+            patch.setattr(time, "monotonic", lambda: later_s)
+            assert host.clock_ahead_s == 0
+
+    asyncio.run(scenario())

@@ -17,6 +17,7 @@ from grpc_health.v1 import health_pb2, health_pb2_grpc
 from grpc_reflection.v1alpha.proto_reflection_descriptor_database import ProtoReflectionDescriptorDatabase
 from prometheus_client.parser import text_string_to_metric_families
 
+from actors.serve import submit_once
 from benchmarks.cluster import CHAIN, ORGANIZATIONS, Cluster
 from coordinator.consensus.certificate import decode_certificate
 from coordinator.consensus.header import Header
@@ -213,3 +214,15 @@ def test_the_prometheus_page_shows_the_activity_of_a_node(quartet: Cluster) -> N
     assert {"gridaccord_view", "gridaccord_epoch", "gridaccord_transactions_waiting", "gridaccord_peer_queued"} <= {
         name for name, _ in after
     }
+
+
+def test_a_refused_transaction_may_become_final_only_if_it_was_sent_before(quartet: Cluster) -> None:
+    async def refusal() -> str:
+        home = Home(quartet.home("alpha"))
+        async with quartet.client("alpha", "gateway") as client:
+            with pytest.raises(CallFailed, match="failed_precondition") as caught:
+                await submit_once(client, home, home.genesis(CHAIN), "unknown", b"", "refused")
+        return str(caught.value)
+
+    assert "may still become final" not in asyncio.run(refusal())
+    assert "may still become final" in asyncio.run(refusal())

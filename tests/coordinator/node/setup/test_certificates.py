@@ -103,3 +103,11 @@ def test_the_nodes_do_not_all_stop_on_the_same_day(folder: Path) -> None:
     assert identity(Home(folder / "alpha")).not_after - identity(Home(folder / "beta")).not_after > datetime.timedelta(
         30
     )
+
+
+def test_a_certificate_of_another_authority_with_the_same_name_has_a_bad_signature(folder: Path) -> None:
+    other = folder.with_name("other")
+    create_consortium(read_settings(folder.with_name("consortium.yaml"), Consortium), other, NOW)
+    own, foreign = (Home(one / "beta").credentials("node") for one in (folder, other))
+    with pytest.raises(PeerRefused, match="did not issue this certificate: bad signature"):
+        read_identity(foreign.certificate, own.authority)
