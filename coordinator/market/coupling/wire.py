@@ -11,7 +11,6 @@ import numpy as np
 from google.protobuf.message import DecodeError, Message
 
 from coordinator.market.errors import ProtocolError
-from coordinator.market.sites import ConvertedSteps
 from topology.arrays import BoolArray, FloatArray, IntArray
 
 HUB = -1
@@ -162,10 +161,10 @@ def topology_without(topology: bytes, names: Collection[str]) -> bytes:
     return digest.digest()
 
 
-def step_contents(columns: Sequence[IntArray], converted: ConvertedSteps) -> list[bytes]:
+def step_contents(columns: Sequence[IntArray], converted: tuple[IntArray, IntArray, IntArray]) -> list[bytes]:
     """Return the bytes to which a region commits for each step.
 
-    `columns` are bus, price, width and component. A step at a converter also has each of its components and ratios.
+    `columns` are bus, price, width and component. `converted` has the step, component and ratio of each conversion.
     """
     rows, size = np.stack(columns, axis=1).astype(">i8").tobytes(), 8 * len(columns)
     contents = [rows[start : start + size] for start in range(0, len(rows), size)]
