@@ -25,11 +25,10 @@ from coordinator.interval.chain.hub_books import NAME as HUB
 from coordinator.interval.chain.hub_books import Ended
 from coordinator.interval.chain.region import DISPATCH_EVENT, OFFERS, RegionIntervals
 from coordinator.interval.chain.region_records import Position
-from coordinator.interval.chain.sealing import OPEN
+from coordinator.interval.chain.sealing import OPEN, counted_offers
 from coordinator.interval.metering.energy import devices, meters, parse_register_name
 from coordinator.interval.statements.decisions import Agreed, decode_hub_message
 from coordinator.interval.statements.schedules import Bill, Curve, Dispatch, Offers
-from coordinator.interval.statements.sealed import OpenedOffers
 from coordinator.interval.statements.signed import Statement, statements_in
 from coordinator.interval.statements.topics import ALONE, Interval, Step
 from coordinator.ledger.formats.block import Block, decode_payload
@@ -220,7 +219,7 @@ def _offer(region: _Ledger, height: int, interval: Interval, resource: str) -> L
             if transaction.kind not in (OFFERS, OPEN) or receipt.code != DONE:
                 continue
             is_sealed = transaction.kind == OPEN
-            given = OpenedOffers.decode(transaction.content).offers if is_sealed else Offers.decode(transaction.content)
+            given = counted_offers(transaction.content, receipt) if is_sealed else Offers.decode(transaction.content)
             if given.interval == interval and resource in dict(given.curves):
                 yield transaction.signer, dict(given.curves)[resource]
 

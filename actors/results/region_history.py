@@ -17,10 +17,9 @@ from coordinator.escrow.protocol.types import decode_event as decode_escrow_even
 from coordinator.interval.chain.recovery import RECOVERED_EVENT, RENT_EVENT
 from coordinator.interval.chain.region import BILLED_EVENT, OFFERS, Billed, Paid, RegionIntervals
 from coordinator.interval.chain.region_records import Parameters, Resource
-from coordinator.interval.chain.sealing import OPEN, UNOPENED_EVENT
+from coordinator.interval.chain.sealing import OPEN, UNOPENED_EVENT, counted_offers
 from coordinator.interval.statements.schedules import Bill as MeteredBill
 from coordinator.interval.statements.schedules import Curve, Metered, Offers, Schedule
-from coordinator.interval.statements.sealed import OpenedOffers
 from coordinator.interval.statements.shipments import Batch, Shipment
 from coordinator.interval.statements.signed import STATEMENT, Statement
 from coordinator.interval.statements.topics import ALONE, Interval, Step, Topic
@@ -108,7 +107,7 @@ class RegionHistory:
             if transaction.kind == OFFERS:
                 self._add_offers(Offers.decode(transaction.content))
             elif transaction.kind == OPEN:
-                self._add_offers(OpenedOffers.decode(transaction.content).offers)
+                self._add_offers(counted_offers(transaction.content, receipt))
             elif transaction.kind in _USES:
                 self.certificate_uses.append((transaction.signer, _USES[transaction.kind].decode(transaction.content)))
             elif transaction.kind == STATEMENT:

@@ -9,10 +9,12 @@ open_offers    the offers themselves
 Events
 unopened       an interval, and the sum of the penalties for offers that were not opened
 collected      an interval, and the sum of those penalties that were paid at once
+ignored        one bit for each offer of an `open_offers` transaction; the bit is set if the offer does not count
 
 Key                         entry
 rules                       Rules
 sealed/<interval><owner>    the hashes of offers that the owner has not opened
+barred/<interval><owner>    marks that the owner's score was too low to sell when it sealed its offers
 opened/<interval><name>     marks that an offer for this resource has been opened
 closing                     Closing: the latest gate closure; kept only while offers remain unopened
 
@@ -34,10 +36,12 @@ from dataclasses import dataclass, replace
 from coordinator.interval.chain.moment import Moment
 from coordinator.interval.chain.region import SEALED, SEALING_NAME, Paid, RegionIntervals, check_open, pay, put_offers
 from coordinator.interval.conduct.scores import BEST
+from coordinator.interval.statements.schedules import Offers
 from coordinator.interval.statements.sealed import OpenedOffers, SealedOffers
 from coordinator.interval.statements.topics import INTERVAL_BYTES, Interval
 from coordinator.ledger.errors import Rejected
 from coordinator.ledger.formats.codec import INT64_MAX, Int64, Record, Uint32
+from coordinator.ledger.formats.receipt import Receipt
 from coordinator.ledger.machine import accounts
 from coordinator.ledger.machine.genesis_section import SMALL, number_of
 from coordinator.ledger.machine.registry import present_name
@@ -46,7 +50,8 @@ from coordinator.ledger.machine.view import Context
 
 NAME = SEALING_NAME
 SEAL, OPEN, UNOPENED_EVENT, COLLECTED_EVENT = "sealed_offers", "open_offers", "unopened", "collected"
-_RULES, _OPENED, _CLOSING = b"rules", b"opened/", b"closing"
+_IGNORED_EVENT = "ignored"
+_RULES, _BARRED, _OPENED, _CLOSING = b"rules", b"barred/", b"opened/", b"closing"
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,12 +77,18 @@ def _on_seal(context: Context, content: bytes) -> None:
         raise Rejected("bad_name", f"{context.signer} has a new pseudonym, which pays its penalties; sign with that")
     rules = context.records.find(_RULES, Rules)
     assert rules is not None, "genesis writes the rules"
-    cover = rules.penalty * BEST // max(1, region.scores.score(context.signer))
+    score = region.scores.score(context.signer)
+    cover = rules.penalty * BEST // max(1, score)
     available = accounts.available(context.view, context.signer, region.parameters.asset)
     if available + min(0, region.owed(context.signer)) < cover:
         need = f"its debts and {cover} micro-units, for the penalty if its offers are not opened"
         raise Rejected("no_cover", f"the account of {context.signer} must cover {need}")
     _put_hashes(context, sealed.interval, context.signer, sealed.hashes)
+    key = _BARRED + sealed.interval.encode() + context.signer.encode()
+    if score < region.scores.least:
+        context.records.put(key, b"\x01")
+    else:
+        context.records.delete(key)
 
 
 def _on_open(context: Context, content: bytes) -> None:
@@ -96,12 +107,35 @@ def _on_open(context: Context, content: bytes) -> None:
         if context.records.get(key) is not None:
             raise Rejected("opened", f"{name[:60]}: another offer is open already, and only the first one counts")
         context.records.put(key, b"\x01")
-    # A hash does not show whether an offer sells, so scores cannot be checked earlier.
-    scores = RegionIntervals(context).scores
-    excluded = {name for name, one in resources.items() if one is not None and scores.score(one.owner) < scores.least}
+    owners = {one.owner for one in resources.values() if one is not None}
+    barred = {name for name in owners if _is_barred(context, interval, name)}
+    excluded = {name for name, one in resources.items() if one is not None and one.owner in barred}
     curves = tuple((name, curve) for name, curve in curves if name not in excluded or curve.highest_w <= 0)
     put_offers(RegionIntervals(context), owner, replace(opened.offers, curves=curves))
     _put_hashes(context, interval, owner, tuple(one for one in hashes if one != opened.hash))
+    counted = dict(curves)
+    if len(counted) < len(resources):
+        bits = sum(1 << place for place, name in enumerate(resources) if name not in counted)
+        context.emit(_IGNORED_EVENT, bits.to_bytes(len(resources) // 8 + 1, "little"))
+
+
+def _is_barred(context: Context, interval: Interval, owner: str) -> bool:
+    """Return whether an owner's score is too low to sell.
+
+    If the owner has sealed the offers itself, its score at that time counts. Otherwise the owner could withdraw an
+    offer after gate closure by lowering its score.
+    """
+    if owner == context.signer:
+        return context.records.get(_BARRED + interval.encode() + owner.encode()) is not None
+    scores = RegionIntervals(context).scores
+    return scores.score(owner) < scores.least
+
+
+def counted_offers(content: bytes, receipt: Receipt) -> Offers:
+    """Return the offers of a successful `open_offers` transaction, without those that the chain has ignored."""
+    offers = OpenedOffers.decode(content).offers
+    bits = sum(int.from_bytes(event.payload, "little") for event in receipt.events if event.kind == _IGNORED_EVENT)
+    return replace(offers, curves=tuple(one for place, one in enumerate(offers.curves) if not bits >> place & 1))
 
 
 def _hashes(context: Context, interval: Interval) -> dict[str, tuple[bytes, ...]]:
@@ -145,7 +179,7 @@ def _end_of_block(context: Context) -> None:
 
 def _forget_before(context: Context, gate: Interval) -> None:
     """Delete the entries of earlier intervals. Hashes can be left over if the chain was stalled at gate closure."""
-    for prefix in (SEALED, _OPENED):
+    for prefix in (SEALED, _BARRED, _OPENED):
         for key, _ in context.records.items(prefix):
             if key[len(prefix) :][:INTERVAL_BYTES] >= gate.encode():
                 break

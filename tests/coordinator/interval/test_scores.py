@@ -156,3 +156,12 @@ def test_sealed_offers_of_an_owner_with_a_low_score_can_buy_but_not_sell() -> No
     assert state(chain, Topic(FIRST, Step.GATE), b"") == ""
     assert [submit(chain, owner, own) for owner, own in offers.items()] == ["", ""]
     assert books(chain).offers(FIRST) == {"load": LOAD}
+
+
+def test_an_owner_cannot_withdraw_a_sealed_offer_by_lowering_its_score() -> None:
+    chain = sealing_region(least_score=501)
+    offers = opened(chain, "alice", unit=UNIT)
+    assert seal(chain, "alice", offers) == state(chain, Topic(FIRST, Step.GATE), b"") == ""
+    convict(chain, "alice")
+    assert submit(chain, "alice", offers) == ""
+    assert books(chain).offers(FIRST) == {"unit": UNIT}

@@ -6,7 +6,7 @@ import pytest
 
 from coordinator.interval.chain.region import MANDATE, Paid, are_offers_final
 from coordinator.interval.chain.region_records import Mandate
-from coordinator.interval.chain.sealing import COLLECTED_EVENT, OPEN, SEAL, SEALING, UNOPENED_EVENT
+from coordinator.interval.chain.sealing import COLLECTED_EVENT, OPEN, SEAL, SEALING, UNOPENED_EVENT, counted_offers
 from coordinator.interval.statements.schedules import Curve, Offers
 from coordinator.interval.statements.sealed import OpenedOffers, SealedOffers, with_salt
 from coordinator.interval.statements.topics import Step, Topic
@@ -197,3 +197,11 @@ def test_a_mandate_can_change_without_a_schedule_once_all_offers_are_open(curves
     assert submit(chain, "bob", offers) == ""
     assert chain.block((MANDATE, Mandate("load", "alice").encode()), signer="bob") == [""]
     assert books(chain).offers(FIRST) == curves
+
+
+def test_readers_of_the_chain_ignore_an_offer_for_the_resource_of_another_owner() -> None:
+    chain = sealing_region()
+    both = opened(chain, "bob", load=LOAD, unit=UNIT)
+    assert seal(chain, "bob", both) == state(chain, Topic(FIRST, Step.GATE), b"") == submit(chain, "bob", both) == ""
+    read = counted_offers(both.encode(), chain.blocks[-1].applied.receipts[0])
+    assert dict(read.curves) == books(chain).offers(FIRST) == {"load": LOAD}
