@@ -112,7 +112,9 @@ Three things to try:
 
 gridaccord --help lists all commands."""
 
-app = typer.Typer(add_completion=False, pretty_exceptions_enable=False)
+app = typer.Typer(
+    add_completion=False, pretty_exceptions_enable=False, context_settings={"help_option_names": ["-h", "--help"]}
+)
 
 
 def load(name: str) -> Any:

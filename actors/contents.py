@@ -88,7 +88,8 @@ def _encode(kind: str, form: type[Message] | type[Record], text: str) -> bytes:
             raise ConfigurationError('write an object, such as {"amount": 5}')
         encoded: bytes = ParseDict(content, form()).SerializeToString()
     except (json.JSONDecodeError, ParseError, DecodeError, ConfigurationError) as error:
-        raise ConfigurationError(f"content of {kind}: {error}") from None
+        unit = " Give amounts in whole micro-units: 12.50 is 12500000." if ".amount" in str(error) else ""
+        raise ConfigurationError(f"content of {kind}: {error}{unit}") from None
     return encoded
 
 

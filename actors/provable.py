@@ -224,7 +224,7 @@ def _transaction(shown: Shown, digest: str) -> str:
         raise InvalidProof("subject: the receipt belongs to another transaction")
     about = f"the transaction {digest} of {transaction.signer}, {transaction.kind}"
     if receipt.code:
-        return f"{about}, was refused: {receipt.code}"
+        return f"{about}, was REFUSED and had no effect: {receipt.code}"
     if transaction.kind == "transfer":
         transfer = pb.Transfer.FromString(transaction.content)
         about += f" of {money(transfer.amount, transfer.asset)} to {transfer.to}"

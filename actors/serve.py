@@ -206,7 +206,8 @@ def outcome(
 
 def _show_outcome(reply: pb.SubmitReply, as_json: bool) -> None:
     shown = {"digest": reply.digest.hex(), "height": reply.height, "code": reply.code, "detail": reply.detail}
-    typer.echo(json.dumps(shown) if as_json else f"{reply.digest.hex()}  final at height {reply.height}")
+    result = "refused" if reply.code else "final"
+    typer.echo(json.dumps(shown) if as_json else f"{reply.digest.hex()}  {result} at height {reply.height}")
     if reply.code:
         typer.echo(f"error: not carried out: {reply.code}: {reply.detail}".removesuffix(": "), err=True)
         raise typer.Exit(1)

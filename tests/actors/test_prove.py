@@ -168,7 +168,7 @@ def test_a_refused_payment_is_proven_as_such(paid: tuple[Path, Chain, Receipt]) 
     assert chain.store is not None
     receipt = chain.store.receipts(2)[0]
     ran = gridaccord("prove", home, "transaction", receipt.transaction.hex())
-    assert f"of bob, transfer, was refused: {receipt.code}, on chain north" in ran.out
+    assert f"of bob, transfer, was REFUSED and had no effect: {receipt.code}, on chain north" in ran.out
 
 
 def refused(ran: Ran) -> str:

@@ -62,3 +62,8 @@ def test_an_error_names_the_wrong_part_of_an_outage(text: str, message: str) -> 
 def test_the_content_of_a_payment_is_an_object(text: str) -> None:
     with pytest.raises(ConfigurationError, match="write an object"):
         encode_content("transfer", text)
+
+
+def test_an_amount_with_decimals_gets_a_hint_about_its_unit() -> None:
+    with pytest.raises(ConfigurationError, match="whole micro-units"):
+        encode_content("transfer", '{"to": "beta", "asset": "EUR", "amount": 12.5}')

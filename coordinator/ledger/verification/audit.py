@@ -100,7 +100,7 @@ def audit(
     `chain_id` is the expected chain. Without it, the audit accepts the chain that the file names.
     """
     if not path.is_file():
-        raise StoreError(f"{path}: there is no ledger file; check the path")
+        raise StoreError(f"{path}: there is no ledger file; check the path. A node has its ledgers in chains/NAME")
     auditor = _Auditor(path, modules, scheme, chain_id, progress)
     try:
         auditor.run()
