@@ -59,12 +59,12 @@ Rules
          proposed block must be certified. If the proposal can never be valid, the validator votes to nullify at once.
          If a block or certificate is missing, the validator requests it and waits.
     R4   certify.advance_notarized
-         Once a block is notarized, it is the block of its view, even if the validator received a different proposal. If
-         the application certifies the block, the validator votes to finalize it and enters the next view. A validator
-         that has already voted to nullify the view moves on without a finalize vote. If the application rejects the
-         block, the validator votes to nullify the view, and nobody builds on the block. A later leader may need a
-         notarized block as its parent. The application therefore checks such blocks even after the validator has left
-         their view or voted to nullify it. These checks stop when that view or a later one is final.
+         Once a block is notarized, the validator uses that block, even if it received a different proposal in that
+         view. If the application certifies the block, the validator votes to finalize it and enters the next view. A
+         validator that has already voted to nullify the view moves on without a finalize vote. If the application
+         rejects the block, the validator votes to nullify the view, and nobody builds on the block. A later leader may
+         need a notarized block as its parent. The application therefore checks such blocks even after the validator has
+         left their view or voted to nullify it. A block needs no further check once its view or a later one is final.
     R5   finalize.apply_certificate
          A nullification opens the next view. If the nullified view also has a notarized block, the application still
          checks that block (R4).
@@ -102,9 +102,9 @@ Safety, if at most f validators are faulty
     4. Suppose that a block is notarized in view v with parent view p. Then its parent is final or notarized in p, and
        every view between p and v is nullified. An honest validator in the quorum has checked both conditions (R3).
     5. If block b is final in view v, every block notarized in a later view is b or descends from b. To see this, follow
-       the later block's parents backwards. They skip only nullified views (step 4), and v is not nullified (step 1), so
-       they must reach view v. The only block notarized in v is b (step 2). Any two final blocks are therefore on the
-       same chain. The argument also covers a block that is proposed again (R12): treat its earlier proposal as its
+       the later block's parents backwards. This path skips only nullified views (step 4). View v is not nullified (step
+       1), so the path must reach v. The only block notarized in v is b (step 2). Any two final blocks are therefore on
+       the same chain. The argument also covers a block that is proposed again (R12): treat its earlier proposal as its
        parent. Such a block is still delivered only once.
     By the same argument, an epoch has exactly one last block, and the next epoch builds on that block.
 

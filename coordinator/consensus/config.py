@@ -14,8 +14,8 @@ _SECOND_NS = 1_000_000_000
 class Config:
     """Settings of a chain and of a node. Everything but `delta_ns` and `epoch_length` has a default.
 
-    Timeouts depend on an assumed network delay. This delay is `delta_ns` at first, and grows by the ratio `growth` for
-    each view that ends without a final block, up to `delta_cap_ns`. A leader without transactions waits for
+    Timeouts depend on an assumed network delay. This delay starts at `delta_ns`. While views keep ending without a
+    final block, it grows by the ratio `growth` per view, up to `delta_cap_ns`. A leader without transactions waits for
     `heartbeat_ns`, and two blocks are at least `minimum_interval_ns` apart.
 
     A node does not wait for a leader that has been silent for `skip_timeout_ns`. If nothing becomes final for

@@ -73,7 +73,7 @@ class Send:
 
 @dataclass(frozen=True, slots=True)
 class SendPayload:
-    """Send `recipients` the payload that the application has just built.
+    """Send the application's newly built payload to `recipients`.
 
     Nothing needs to be durable first, because a payload carries no vote.
     """
@@ -84,7 +84,7 @@ class SendPayload:
 
 @dataclass(frozen=True, slots=True)
 class SetTimer:
-    """Give the core TimerFired(timer) at `at_ns` or later."""
+    """Pass TimerFired(timer) to the core at `at_ns` or later."""
 
     at_ns: int
     timer: Timer
@@ -120,8 +120,9 @@ class Certify:
     """Ask the application whether the block is valid. Reply with Certified(digest, ok).
 
     The payload is durable already. The parent is final, or the application has found it valid. The answer must never
-    change, and depends only on the block and its ancestors. False must therefore never mean "not yet". The core may ask
-    again after a restart, because the application may have lost the results of execution.
+    change, and depends only on the block and its ancestors. The application must therefore never answer False just
+    because it cannot decide yet. The core may ask again after a restart, because the application may have lost the
+    results of execution.
     """
 
     header: Header

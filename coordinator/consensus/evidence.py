@@ -2,8 +2,8 @@
 
 A validator votes to notarize a block that it accepts, to nullify a view that it gives up, and to finalize a notarized
 block. In one view, an honest validator never casts two different notarize votes or two different finalize votes. Nor
-does it cast both a nullify vote and a finalize vote. It may vote to nullify after a notarize vote. If a leader makes
-two proposals, the notarize votes in them are the evidence.
+does it cast both a nullify vote and a finalize vote. It may vote to nullify after a notarize vote. Each proposal
+carries the leader's notarize vote, so two different proposals in one view are also evidence.
 
 Only the owner of a key can produce its Ed25519 signatures, so the votes prove the fault. Evidence expires after a
 number of epochs (`expired`).
@@ -134,5 +134,5 @@ def verify_evidence(evidence: Evidence, validators: ValidatorSet, scheme: Scheme
 
 
 def expired(evidence: Evidence, epoch: int, window: int) -> bool:
-    """Return True if the evidence is from more than `window` epochs before `epoch`, or from after `epoch`."""
+    """Return True if the evidence is more than `window` epochs older than `epoch`, or is from a later epoch."""
     return not epoch - window <= evidence.epoch <= epoch

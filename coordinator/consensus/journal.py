@@ -52,7 +52,7 @@ class CertifiedRecord:
 
 @dataclass(frozen=True, slots=True)
 class FloorRecord:
-    """Written after a loss of records: this node must not vote in `epoch` until a view above `view` is final.
+    """A note that this node lost records. It must not vote in `epoch` until the last final view exceeds `view`.
 
     `nonce` is the `rejoin_nonce` with which the node began to rejoin. `next_epoch_too` is True if the node may also
     have lost votes of the next epoch.

@@ -1,7 +1,7 @@
 """Messages between validators and their encoding: one tag byte, then fixed-width fields.
 
-`decode` raises only DecodeError. It rejects an input longer than MAX_MESSAGE_BYTES without reading it. It allocates
-less than 16 KiB plus 8 times the length of its input.
+`decode` raises only DecodeError. It rejects an input longer than MAX_MESSAGE_BYTES without reading it. For an input of
+n bytes, it allocates less than 8 * n bytes + 16 KiB.
 
 Most messages do not name their sender or their chain. The transport authenticates the sender by its key, and sends the
 id of the chain with each message. Votes also sign this id.
@@ -112,7 +112,7 @@ class Payload:
 
 @dataclass(frozen=True, slots=True)
 class Hello:
-    """Greeting with the sender's present epoch and views, and the protocol versions that it supports."""
+    """Greeting with the sender's epoch, current view, last final view and supported protocol versions."""
 
     chain_id: bytes
     epoch: int

@@ -57,7 +57,7 @@ def adopt_proposed(state: State, view: int, digest: bytes) -> None:
 
 
 def finalize_vote(state: State, view: int) -> None:
-    """R4: vote to finalize the valid block, unless this node voted to nullify the view or the view is final.
+    """R4: vote to finalize the valid block, unless the view is already final or this node voted to nullify it.
 
     The vote is always for the notarized block, even if a faulty leader sent this node a different proposal. Source:
     Simplex (Chan, Pass 2023); commonware `construct_finalize`.

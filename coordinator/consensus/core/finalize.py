@@ -89,7 +89,7 @@ def extend_chain(state: State) -> None:
 
 
 def adopt_final_proposal(state: State, digest: bytes) -> None:
-    """Keep the header of the final block, if this node has it as the proposal of the final view."""
+    """Take the header with this digest from the last final view's proposal, if that proposal contains it."""
     current = state.rounds.get(state.final_view)
     if current is not None and current.proposal is not None and current.proposal.header.digest == digest:
         state.add_block(current.proposal.header)

@@ -70,9 +70,9 @@ def is_parent_below(state: State, proposal: Proposal) -> bool:
 
 
 def missing_nullifications(state: State, parent_view: int, view: int) -> list[int]:
-    """R2, R3: return the views that a proposal skips although this node has no nullification for them.
+    """R2, R3: return the views between `parent_view` and `view` for which this node has no nullification.
 
-    Skipping such a view could fork the chain (P2).
+    A proposal that skips such a view could fork the chain (P2).
     """
     rounds = state.rounds
     missing = []
@@ -119,7 +119,7 @@ def fault_of_identity(state: State, header: Header) -> str | None:
 
 
 def is_vote_in_window(state: State, view: int) -> bool:
-    """Return True if votes of a view are kept (P13).
+    """Return True if this node should keep votes for this view (P13).
 
     Votes are kept for the next view and for the latest `tally_views` views, including the current one. They are never
     kept for the last final view or earlier ones.
@@ -128,7 +128,7 @@ def is_vote_in_window(state: State, view: int) -> bool:
 
 
 def is_certificate_in_window(state: State, certificate: Certificate) -> bool:
-    """Return True if a certificate is kept. Its view must be above the last final one.
+    """Return True if this node should keep the certificate. Its view must be above the last final one.
 
     A notarization may be at most `certificate_views` ahead of this node's view. Other certificates have no such limit,
     because they let this node jump ahead at once.

@@ -58,7 +58,7 @@ def keep_proposal(state: State, sender: bytes, proposal: Proposal) -> None:
 
 
 def try_notarize(state: State) -> None:
-    """R3: vote for the current view's proposal once its ancestry is proved and the application finds its block valid.
+    """R3: vote for the current proposal once its ancestry is proved and the application has accepted the block.
 
     If the proposal can never be valid, this node votes to nullify the view at once. If a block or certificate is
     missing, this node requests it from the proposer and waits (P9). Source: Simplex (Chan, Pass 2023); Ava Simplex #281

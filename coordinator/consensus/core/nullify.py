@@ -35,8 +35,8 @@ def on_timeout(state: State, timer: Timer) -> None:
     """R7: vote to nullify the current view when it times out.
 
     A view has two timers. The first is the deadline for the proposal, and is ignored if a proposal has arrived. The
-    second is the deadline for the whole view. A rejoining node cannot vote yet, so it restarts the timer in case it
-    finishes rejoining during this view.
+    second is the deadline for the whole view. A rejoining node cannot vote yet, so it restarts the timer and tries
+    again later.
     """
     if timer.view != state.view:
         return

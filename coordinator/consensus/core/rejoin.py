@@ -1,7 +1,7 @@
 """Lets a validator that may have lost journal records resume voting safely.
 
-The validator follows the chain, but votes only in views in which it cannot have voted before. The floor is the highest
-view in which it may have voted. The validator votes again once a view above the floor is final.
+The validator follows the chain, but does not vote in any view in which it may already have voted. The highest such view
+is called the floor. The validator votes again once a view above the floor is final.
 
 See `coordinator.consensus` for the numbered rules (R) and pitfalls (P), the kinds of votes, and the cited sources.
 """

@@ -36,7 +36,7 @@ _OWN_VIEW_KEY = "settled"
 def ask(
     state: State, key: tuple[str, bytes | int], message: Message, candidates: Sequence[bytes], delay_ns: int = 0
 ) -> None:
-    """R10, P3: send a request to one of the `candidates`, which most likely have the data. Later, ask any peer.
+    """R10, P3: request data from one peer at a time. Try the likely sources (`candidates`) first, then any peer.
 
     The interval between requests grows, and is never less than one network delay. Sources: TON, where the interval
     grows by half each time, up to 30 s; commonware #4625, which shows that asking only the proposer is not enough.
@@ -98,7 +98,7 @@ def ask_payload(state: State, digest: bytes, candidates: Sequence[bytes], delay_
 
 
 def may_answer(state: State, peer: bytes) -> bool:
-    """Return True if a peer may get another answer within this network delay. This bounds outgoing traffic."""
+    """Return True if the peer has not used up its quota (ANSWERS_PER_DELTA). This bounds outgoing traffic."""
     since, count = state.answers.get(peer, (state.now_ns, 0))
     if state.now_ns - since >= state.config.delta_ns:
         since, count = state.now_ns, 0
@@ -141,7 +141,7 @@ def answer_stale(state: State, sender: bytes, current: Round) -> None:
 
 
 def on_vote_outside(state: State, sender: bytes, view: int) -> None:
-    """R9: react to a vote that is too far from this node's view to be kept.
+    """R9: handle a vote that this node does not keep, because its view is too old or too far ahead.
 
     If the sender lags, help it. If this node lags, ask the sender for certificates.
     """
@@ -163,8 +163,8 @@ def nudge_leader(state: State, view: int) -> None:
     """R9: if the leader has not proposed in time, send it the certificate that began the view.
 
     The leader may not know that the view has begun. In the Simplex paper, everybody relays every certificate instead.
-    Some such help is needed, because faulty validators can send their votes to only a few nodes. Those nodes then move
-    on, and the others could stay behind forever. Source: commonware #4332, #1078.
+    The leader may need this help, because faulty validators can send their votes to only a few nodes. Those nodes then
+    move on, and the others could stay behind forever. Source: commonware #4332, #1078.
     """
     if view != state.view or state.is_over or state.validators.leader(view) == state.me:
         return

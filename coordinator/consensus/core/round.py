@@ -133,7 +133,7 @@ class Round:
         return self.certificates.get(VoteKind.FINALIZE)
 
     def own_votes(self) -> list[tuple[VoteKind, Value]]:
-        """Return this node's votes, in the only order in which it can cast them."""
+        """Return this node's votes in this order: notarize, nullify, finalize."""
         votes: list[tuple[VoteKind, Value]] = []
         if self.my_notarize is not None:
             votes.append((VoteKind.NOTARIZE, self.my_notarize))

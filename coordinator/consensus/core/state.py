@@ -96,7 +96,7 @@ class State:
         self.stored_payloads: dict[bytes, None] = {}
         self.rejoin: Rejoin | None = None
         self.rejoin_nonce: int | None = None
-        """The nonce of `rejoin`, kept to ask the peers again in the next epoch. None if lost votes are no concern."""
+        """The nonce of `rejoin`, kept for reuse in the next epoch. None if no lost vote can affect this epoch."""
         self.rejoin_next_epoch_too = False
         self.later_votes: list[VoteRecord] = []
         """Votes that this node cast in later epochs before a crash. They are restored when it reaches those epochs."""
@@ -107,7 +107,7 @@ class State:
         self._take_finalization(anchor)
 
     def open_epoch(self, epoch: int) -> None:
-        """Begin an epoch after the last delivered block, without any views, votes or certificates."""
+        """Reset the state for an epoch: clear views, votes and certificates, but keep the last delivered block."""
         known = self.epochs.get(epoch)
         if known is None:
             raise LocalMisuse(f"the validators of epoch {epoch} are not known: give its EpochConfig with the anchor")
@@ -152,7 +152,7 @@ class State:
             self.boundaries[certificate.epoch] = certificate
 
     def set_recipients(self) -> None:
-        """Send broadcasts to the validators of this epoch and of the next one.
+        """Set the recipients of broadcasts: the other validators of this epoch and of the next one.
 
         The next epoch's validators receive broadcasts early, so that they are ready when their epoch begins.
         """
