@@ -1,6 +1,6 @@
-"""The state machine of simulated chains: a registry of validators, and the books.
+"""The state machine of simulated chains: a registry of validators, and the application's data (the books).
 
-Some operations in blocks change the registry. All other operations change the books: the application's data. In escrow
+Some operations in blocks change the registry. All other operations change the books. In escrow
 simulations, the books hold accounts. Otherwise they just count dummy operations, called notes.
 
 Execution is a pure function of the parent's state and the block. Each block is therefore executed only once, and all
@@ -72,7 +72,7 @@ class Notes:
 
 @dataclass(frozen=True, slots=True)
 class Registry:
-    """The validators of three epochs: `current` for the next block, `coming` and `pending` for the epochs after that.
+    """The validators of three consecutive epochs: `current` (the epoch of the next block), `coming` and `pending`.
 
     `generations` holds the latest key generation of each node, whether or not the node is a validator.
     """
@@ -128,7 +128,7 @@ def encode_operations(operations: Operations) -> bytes:
 
 
 def decode_operations(payload: bytes) -> Operations:
-    """Decode a payload. A truncated payload raises no error: its block is invalid because the roots do not match."""
+    """Decode a payload. A truncated payload raises no error here, but its block later fails the hash checks."""
     operations, offset = [], 0
     while offset + 4 <= len(payload):
         end = offset + 4 + int.from_bytes(payload[offset : offset + 4], "big")

@@ -42,7 +42,7 @@ Value = tuple[int, bytes]
 class Cabal:
     """The shared memory of a chain's Byzantine nodes: recent messages, and the values of recent views.
 
-    A value is the subject of a proposal or vote: the parent view, and the digest of the block.
+    A value identifies the block in a proposal or vote. It consists of the parent's view and the block's digest.
     """
 
     def __init__(self) -> None:
@@ -114,7 +114,7 @@ class ByzantineNode(UnwatchedNode):
         return style in self._styles and self.chain.world.rng.random() < 0.5
 
     def receive(self, sender: bytes, message: Message, label: str) -> None:
-        """Pass a message to the core, and possibly attack if it names a block that is new to the Byzantine nodes."""
+        """Pass a message to the core. If the message has a value that is new to the cabal, the node may attack."""
         seen = self._cabal.see(message)
         super().receive(sender, message, label)
         if seen is None or self.core is None or self.frozen:
@@ -173,7 +173,7 @@ class ByzantineNode(UnwatchedNode):
         return self.signer.sign(vote_bytes(kind, self.chain.application.chain_id, epoch, view, *value))
 
     def _vote_for_everything(self, epoch: int, view: int, value: Value) -> None:
-        """Send every kind of vote for every value seen in a view, each vote to some of the peers."""
+        """Cast every kind of vote for every value seen in a view. Send each vote to a random subset of the peers."""
         rng = self.chain.world.rng
         values = list(self._cabal.values.get((epoch, view), {value: None}))
         votes = [
@@ -218,7 +218,7 @@ class ByzantineNode(UnwatchedNode):
         return self._on(parent, proposal, proposal.parent_view, b"rival")
 
     def _on_older_parent(self, proposal: Proposal) -> list[Proposal]:
-        """Return a proposal on a parent of an earlier view, as if the views in between had been skipped."""
+        """Return a proposal that builds on an older block, as if the views after that block had been skipped."""
         core = self.core
         if core is None:
             return []

@@ -56,7 +56,7 @@ class Chain:
         self._until_crash = self._steps_until(options.crash)
         self._until_full = self._steps_until(options.full_disk)
         self.crash_at: tuple[int, int] | None = None
-        """Tests can set this: the number of a node, and the number of the effect before which it crashes."""
+        """Tests can set this to (node, n). That node then crashes just before it carries out effect number n."""
         self.effects_of: dict[int, int] = {}
         self.on_delivered: Callable[[Node, ChainState], None] | None = None
         self.operations: Callable[[Node, ChainState], Operations] | None = None
@@ -179,7 +179,7 @@ class Chain:
         return self.world.rng.randint(1, max(1, int(2 / rate))) if rate else _NEVER
 
     def crash_cut(self, node: Node, effects: int) -> int:
-        """Return the number of the effect before which a node crashes, or a negative number if it does not."""
+        """Return how many effects of this step a node carries out before it crashes. Negative means no crash."""
         if self.crash_at is not None:
             return self._directed_cut(node, effects)
         if self.healed or not node.is_honest:
@@ -297,7 +297,7 @@ class Chain:
         return awake
 
     def seated(self, nodes: list[Node]) -> list[Node]:
-        """Return the given nodes that are validators in the newest epoch that has begun."""
+        """Return those of `nodes` that are validators in the chain's current epoch."""
         registry = self.oracle.states[-1].registry
         seats = [node for node, _ in registry.current]
         return [node for node in nodes if node.seat in seats]

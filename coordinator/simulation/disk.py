@@ -1,7 +1,7 @@
 """A simulated disk with a journal, payloads, and a sign guard, which is a second copy of the votes.
 
-The journal has a frame for each record and block: a length, a checksum, and the content. After some faults the node
-must rejoin: it follows the chain, but does not vote until it is past every view in which it may have voted.
+The journal has a frame for each record and block: a length, a checksum, and the content. Some faults force the node to
+rejoin. The node then follows the chain without voting, until it can no longer contradict its earlier votes.
 
 These faults can happen, and a node must survive each of them:
 
@@ -21,8 +21,8 @@ These faults can happen, and a node must survive each of them:
 After a lost sync, a bit flip or a lost disk, a node counts as damaged until it may vote again and has caught up.
 Byzantine and damaged nodes together are always fewer than a third of the validators, because no protocol survives more.
 
-Damaged payloads are not simulated. Neither is an operator who restores an old copy of the disk without telling the
-node. A node cannot detect such a restore, because the journal and the guard then lack the same votes.
+The simulator never damages payloads. It also assumes that no operator restores an old copy of the disk without telling
+the node. A node cannot detect such a restore, because the journal and the guard then lack the same votes.
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ _RECORD, _BLOCK = b"R", b"B"
 
 @dataclass(frozen=True, slots=True)
 class StoredBlock:
-    """A delivered block: its header, and the certificate that finalizes it, if it has one of its own."""
+    """A delivered block. `certificate` is None if the block became final through a later block's certificate."""
 
     header: Header
     certificate: Certificate | None
@@ -104,7 +104,7 @@ class Disk:
         return fresh
 
     def compact(self, checkpoint: tuple[Record, ...], final: tuple[int, int]) -> None:
-        """Replace the journal with a shorter one, atomically. `final` is the last final epoch and view."""
+        """Replace the journal with a shorter one, atomically. `final` is the latest finalized (epoch, view)."""
         self.blocks += [entry for entry in self.entries if isinstance(entry, StoredBlock)]
         self.entries = list(checkpoint)
         self.synced = len(self.entries)
@@ -133,7 +133,7 @@ class Disk:
 
     @staticmethod
     def _certified_blocks(entries: list[Entry]) -> list[StoredBlock]:
-        """Return the blocks that the ledger has: all up to the last one with a certificate of its own."""
+        """Return the blocks that the ledger has stored. The list ends at the last block that has a certificate."""
         blocks = [entry for entry in entries if isinstance(entry, StoredBlock)]
         while blocks and blocks[-1].certificate is None:
             blocks.pop()

@@ -178,7 +178,7 @@ class Node:
         self.executed = {state.header.digest: state}
 
     def _signer_in(self, epochs: tuple[EpochConfig, EpochConfig]) -> Any:
-        """Return the signer of the key with which this node validates.
+        """Return the signer for this node's validator key.
 
         `epochs` are the epoch of the next block and the one after it. If the node is a validator in the first epoch,
         use its key for that epoch. Otherwise try the second epoch. If the node is a validator in neither, use its
@@ -396,7 +396,7 @@ class Node:
         self.chain.oracle.on_fault(self, effect)
 
     def _later(self, handler: Callable[..., None], *arguments: object) -> None:
-        """Call the handler after the time that the disk or the application takes."""
+        """Call the handler after a delay that simulates the work of the disk or the application."""
         delay_ns = self.chain.application_delay_ns()
         self.chain.world.after(delay_ns, handler, self.incarnation, *arguments)
 

@@ -1,8 +1,9 @@
 """The settings of a simulated chain. They are drawn from the seed and logged with it.
 
-Some bugs appear only under a few severe faults, and a run with many mild faults would miss them. Each seed therefore
-turns most faults off. The behaviour of Byzantine nodes also varies between seeds. If these nodes were always silent,
-the simulator would miss safety bugs. If they always helped the honest nodes make progress, it would miss liveness bugs.
+Some bugs appear only when a run has few kinds of fault, but severe ones. A mix of many mild faults would miss these
+bugs. Each seed therefore turns most faults off. The behaviour of Byzantine nodes also varies between seeds. If these
+nodes were always silent, the simulator would miss safety bugs. If they always helped the honest nodes make progress, it
+would miss liveness bugs.
 """
 
 from __future__ import annotations
@@ -111,7 +112,7 @@ class Options:
         return -(-self.validators // 3) - 1
 
     def line(self) -> str:
-        """Return the settings that differ from those of a chain without faults, in one line."""
+        """Return one line with the number of validators and all settings that differ from their defaults."""
         plain = asdict(Options(self.validators))
         parts = [f"validators={self.validators}"]
         for name, value in asdict(self).items():

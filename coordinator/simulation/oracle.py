@@ -1,16 +1,16 @@
 """The oracle of one chain: rules that must hold after every event, written independently of the production code.
 
-Validators vote to notarize a block that they accept, to nullify a view that they give up, and to finalize a notarized
-block. The votes of a quorum form a certificate.
+There are three kinds of vote. A notarize vote accepts a block, a nullify vote abandons a view, and a finalize vote
+confirms a notarized block. The votes of a quorum form a certificate.
 
 The oracle records the votes of honest nodes across restarts. It sees each vote when the vote is written, and again when
-the vote becomes durable or is sent. From these votes the oracle works out which certificates could exist, and checks
-each node against that:
+the vote becomes durable or is sent. From these votes the oracle works out which certificates could exist. It applies
+these rules:
 
 - A certificate could exist if its honest voters, together with all Byzantine nodes, make a quorum.
 - A node may vote to notarize a block only if the parent could have been notarized, and every skipped view could have
   been nullified.
-- A delivered block needs a certificate that finalizes it or a higher block.
+- A node may deliver a block only if a certificate finalizes that block or a later one.
 """
 
 from __future__ import annotations
@@ -92,7 +92,7 @@ class NodeVotes:
 
 @dataclass(slots=True)
 class Ballots:
-    """The honest nodes (by node number) that wrote each vote in one view."""
+    """The votes of one view. Each vote has a list of the honest nodes that wrote it to their journals."""
 
     notarize: dict[Value, list[int]] = field(default_factory=dict)
     nullify: list[int] = field(default_factory=list)
@@ -165,7 +165,7 @@ class Oracle:
         self._members[epoch] = Members(epoch, keys, nodes, byzantine_nodes, config.validators.root)
 
     def members(self, epoch: int) -> Members:
-        """Return an epoch's validators, as the final blocks announced them."""
+        """Return an epoch's validators according to the final blocks."""
         found = self._members.get(epoch)
         require(found is not None, f"epoch {epoch} is in use, but its validators were never announced")
         assert found is not None, "required above"
@@ -174,7 +174,7 @@ class Oracle:
     # Votes.
 
     def on_record(self, node: Watched, record: Record) -> None:
-        """Record a vote or certificate that a node wrote and that is not durable yet."""
+        """Record a vote or certificate that a node wrote to its journal. The entry may not be durable yet."""
         if isinstance(record, VoteRecord):
             ballots = self._ballots.setdefault((record.epoch, record.view), Ballots())
             voters = ballots.of(record.kind, (record.parent_view, record.digest))
@@ -420,7 +420,7 @@ class Oracle:
             self._check_memory(node, epoch)
 
     def _check_memory(self, node: Watched, epoch: int) -> None:
-        """Check the limits of a node's memory: views above the last final one, requests and blocks."""
+        """Check that a node does not keep too many requests, blocks or unfinalized views in memory."""
         assert node.core is not None, "only a running node has memory"
         state = node.core.state
         most = self.highest_view.get(epoch, 0) - state.final_view + 4

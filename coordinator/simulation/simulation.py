@@ -5,15 +5,15 @@ The unit of time is DELTA_NS, the assumed network delay.
 Safety phase: the faults selected in the options occur for SAFETY_DELTAS time units or SAFETY_EVENTS events, whichever
 comes first.
 
-Liveness phase: the network heals, which ends the random faults. With `core_only`, f nodes stop for good, where f is the
-largest number of faulty nodes that the chain tolerates. Byzantine nodes and nodes with a damaged disk are the first to
-be chosen. All other nodes keep running, and messages between them arrive within one DELTA_NS. Without `core_only`,
-every honest node runs and Byzantine nodes keep attacking. Let h be the greatest height of any honest node when this
-phase begins. Every running honest validator must reach height h + HEIGHTS_AFTER within `bound_ns`. The run then
-continues until it has lasted RUN_DELTAS time units or RUN_EVENTS events.
+Liveness phase: the network heals, which ends the random faults. Let f be the largest number of faulty nodes that the
+chain tolerates. If the option `core_only` is set, f nodes stop for good. Byzantine nodes and nodes with a damaged disk
+are the first to be chosen. All other nodes keep running, and messages between them arrive within one DELTA_NS. Without
+`core_only`, every honest node runs and Byzantine nodes keep attacking. Let h be the greatest height of any honest node
+when this phase begins. Every running honest validator must reach height h + HEIGHTS_AFTER within `bound_ns`. The run
+then continues until it has lasted RUN_DELTAS time units or RUN_EVENTS events.
 
-`bound_ns` is the sum of three parts. Here, pause is the longest time that a leader waits before it proposes, delta is
-DELTA_NS, and cap is the upper limit on the assumed network delay (`delta_cap_ns`).
+`bound_ns` is the sum of three parts. Here, `pause` is the longest time that a leader waits before it proposes. The
+assumed network delay starts at `delta` (DELTA_NS) and can grow to `cap` (`delta_cap_ns`).
 
 - (f + 3) * (pause + 7 * cap) to recover. When the network heals, the assumed delay may have grown to cap. A failed view
   then takes pause + 3 * cap to time out, and 4 * cap more to repeat a lost vote. Up to f + 1 leaders in a row may be
@@ -55,7 +55,7 @@ class Outcome:
     crashes: int
     epochs: int
     healed_deltas: float
-    """Time that all nodes needed for the required progress in the liveness phase, in units of DELTA_NS."""
+    """The time from healing until the run met the goal of the liveness phase, in units of DELTA_NS."""
     trace_hash: str
     options: str
     failure_kind: str | None = None
@@ -90,7 +90,7 @@ def options_of(seed: int, faults: tuple[Fault, ...], validators: int | None) -> 
 
 
 def node_maker(options: Options, byzantine_nodes: tuple[int, ...]) -> Callable[[Chain, int], Node]:
-    """Return a function that creates honest nodes, and Byzantine nodes that share what they see."""
+    """Return a function that creates a chain's nodes. The Byzantine nodes share the messages that they receive."""
     cabal = Cabal()
 
     def make(chain: Chain, number: int) -> Node:
@@ -190,7 +190,7 @@ def describe_stuck(behind: list[Node], target: int) -> str:
 
 
 def replay(chain: Chain) -> None:
-    """Check that executing the final blocks again, from genesis and their bytes alone, gives the same states.
+    """Execute all final blocks again from genesis, without the cache, and check that the states are the same.
 
     This is invariant I11. `escrow/invariants.py` has the others.
     """

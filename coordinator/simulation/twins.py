@@ -139,7 +139,7 @@ CRASH_VIEWS = 3
 def crash_points() -> list[tuple[int, int]]:
     """Return every point at which a node can crash in a run of three views.
 
-    A point is the number of a node and the number of the effect before which it crashes.
+    A point is a pair (node, n): that node crashes just before it carries out effect number n.
     """
     chain = _crash_run((-1, 0))
     return [(node, at) for node in sorted(chain.effects_of) for at in range(chain.effects_of[node])]

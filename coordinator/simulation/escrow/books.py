@@ -3,7 +3,7 @@
 `coordinator.escrow` explains the protocol and its terms. There are six operations:
 
     PROOF     prove an event of another chain (`EventProof`)
-    BOUNDARY  advance the light client that follows another chain by one epoch (`Boundary`)
+    BOUNDARY  move the light client of another chain to that chain's next epoch (`Boundary`)
     OPEN      open a payment on the hub
     NETTING   open a netting on the hub
     MANDATE   store the amount that a region computed for a netting, so that the region accepts the netting
@@ -55,7 +55,7 @@ def owner_signed(account: bytes, message: bytes, signature: bytes) -> bool:
 
 @dataclass(frozen=True, slots=True)
 class Netting(Record):
-    """A netting: its nonce, and its legs, each of which changes one account."""
+    """The nonce and the legs of a netting. Each leg changes the balance of one account."""
 
     nonce: Hash
     legs: Annotated[tuple[Leg, ...], Size(0, 64)]

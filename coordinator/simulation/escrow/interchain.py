@@ -3,9 +3,9 @@
 The hub has one validator per region, but at least four. Owners pay each other across regions, and nettings settle whole
 intervals. Some regions do not agree to a netting. Some owners spend their money before a payment locks it.
 
-After every final block that changes the state, the newest final states of all chains must satisfy the invariants I1 to
-I9 and the deadlines of I10 (`invariants.py`). Once the network heals (the random faults end), all settlements must
-finish within `settle_bound_ns`. At the end, every chain is replayed from genesis.
+Whenever a final block changes the state, the simulator checks all chains. Their latest final states must satisfy the
+invariants I1 to I9 and the deadlines of I10 (`invariants.py`). Once the network heals (the random faults end), all
+settlements must finish within `settle_bound_ns`. At the end, every chain is replayed from genesis.
 """
 
 from __future__ import annotations

@@ -121,7 +121,7 @@ class RegionObservation:
 
 @dataclass(frozen=True, slots=True)
 class Observation:
-    """All chains at one time. `hubs` are nodes of the hub, the most advanced first.
+    """All chains at one time. `hubs` has the hub's state as different nodes see it. The newest state comes first.
 
     `supply` is the amount of each asset that genesis issued.
     """
@@ -253,7 +253,7 @@ def _check_conservation(observation: Observation) -> None:
 
 
 def _check_escrow(region: RegionObservation) -> None:
-    """I5: no account is below its credit limit, and escrow holds exactly the debits of settlements in state YES."""
+    """I5: no overdraft exceeds its credit limit. Escrow holds exactly the debits of all settlements in state YES."""
     books = region.books
     for (account, asset), amount in books.balances.items():
         enough = amount + books.credit_limit(account, asset) >= 0

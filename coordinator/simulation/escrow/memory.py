@@ -65,7 +65,7 @@ class HubMemory:
         return tuple(sorted(self.records))
 
     def due(self, _height: int) -> tuple[SettlementId, ...]:
-        """Return all undecided settlements, whatever their deadline, because there are only a few."""
+        """Return all undecided settlements. There are so few that filtering them by deadline is unnecessary."""
         return tuple(sid for sid in self.unclosed() if self.records[sid].outcome is None)
 
     def closing(self, _height: int) -> tuple[SettlementId, ...]:

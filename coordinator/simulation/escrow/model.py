@@ -52,9 +52,9 @@ def no_extra(_world: World) -> Iterator[World]:
 class Graph:
     """The result of a search: its worlds, and the steps between them.
 
-    For each world, `steps` has the numbers of the worlds reachable in one step. `helpful` lists only the worlds reached
-    through a step by an honest relay or hub leader. The field `states` counts the combinations of a world and messages
-    in flight.
+    `steps[i]` lists the worlds that are one step away from world i. `helpful[i]` is similar, but covers only the steps
+    that an honest relay or hub leader takes. The field `states` counts the combinations of a world and messages in
+    flight.
     """
 
     scenario: Scenario
@@ -212,7 +212,7 @@ def _censored(scenario: Scenario, hub: HubChain, proven: ProvenEvent) -> bool:
 
 
 def _helpful_moves(scenario: Scenario, world: World) -> Iterator[World]:
-    """Yield the worlds that result from steps that the hub takes without receiving a message.
+    """Yield each world that the hub can reach in one step without receiving a message.
 
     The hub either learns of a region's new epoch or ends a block. It ends a block only if that could change something.
     """

@@ -1,4 +1,4 @@
-"""Mempools and relays. Relays carry proofs of final events and of the next epoch's validators between chains.
+"""Mempools and relays. A relay proves one chain's final events and epoch changes to another chain.
 
 A relay knows the final blocks of its source chain. The relay keeps resending each event until the target chain has
 included the event. Before the network heals, a proof may arrive late, out of order, twice, at only some nodes, or not
@@ -166,7 +166,7 @@ class Relay:
         return isinstance(decoded, Closed) or self.target.name == "hub"
 
     def on_included(self, payload: bytes) -> None:
-        """Stop offering the events that a final block of the target included."""
+        """Stop offering events once the target chain has included them in a final block."""
         for operation in decode_operations(payload):
             key = self._offered.get(operation)
             if key is not None:

@@ -42,7 +42,8 @@ class Scenario:
 
     The fields from `spender` to `censored` are indices of regions, or -1 for none. `spender` may spend its money before
     it learns of the settlement. `mover` may enter its next epoch, once. The chain of `equivocator` has a fork, in which
-    it votes NO. At even heights, the hub's leader leaves out the votes and other receipts of `censored`.
+    it votes NO. At even block heights, the hub's leader ignores all receipts from the region `censored`, including its
+    votes.
 
     If a netting misses its deadline, the hub reopens the netting without the silent regions. `short` makes the search
     smaller in two ways. A reopened netting never misses its deadline, and the search does not wait for the hub to close

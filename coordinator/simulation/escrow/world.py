@@ -93,7 +93,7 @@ class HubChain:
 class RegionChain:
     """A region. Every change is one block, which is final at once.
 
-    `strays` has events of a second history (fork) that the validators of the region signed as well.
+    If the region's validators have also signed a fork, `strays` holds the events of that fork.
     """
 
     observed: RegionObservation
