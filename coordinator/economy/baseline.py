@@ -4,9 +4,9 @@ The baseline is the mean energy that the resource withdrew at the same time of d
 days. These are the last qualifying days before the event was announced, so the customer cannot raise the baseline after
 hearing of the event. Energy without a reading counts as 0.
 
-A day qualifies if the resource took part in the market, unless the same payer called an event on that day. Events of
-other payers are ignored. Otherwise a friend could call events on days of low consumption, to remove those days from the
-customer's baseline.
+A day qualifies if the resource took part in the market and the contract's payer called no event for it that day. Events
+of other payers do not disqualify a day. If they did, a friend of the customer could raise the baseline by calling
+events on days of low consumption.
 
 If late readings correct one of the days, the mean must be computed again. By then, the chain may have deleted the bills
 of the other days. The chain therefore keeps a copy of each day's energy, called a sample.

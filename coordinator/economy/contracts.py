@@ -99,8 +99,8 @@ class Rules(Record):
 class Contract(Record):
     """A contract, which applies to intervals that start before `until_s`.
 
-    `owed` is the payer's unpaid debt, which dates from the interval at `since_s`. A negative amount is a debt of the
-    payee. After `closes_s`, no bill can change the contract's payments.
+    `owed` is the payer's unpaid debt; it is negative if the payee owes money. `since_s` is the time when the debt
+    arose. After `closes_s`, no bill can change the contract's payments.
 
     If the chain ended the contract early, `problem` gives the reason: the formula failed (`formula`), a bus had no
     price (`price`), a debt was overdue (`unpaid`), or the resource changed hands (`owner`).
@@ -193,7 +193,7 @@ class RegionContracts:
         return {key[len(prefix) :]: Cover.decode(value) for key, value in self.records.items(prefix)}
 
     def events(self, terms: Terms) -> list[baseline.Period]:
-        """Return the periods of all events that the same payer has called for the same resource."""
+        """Return the periods of all demand response events with the same payer and first resource as `terms`."""
         covers = self.covering(terms.resources[0]).values()
         return [(one.from_s, one.until_s) for one in covers if one.caller == terms.payer and one.from_s < one.until_s]
 
@@ -418,7 +418,7 @@ def _on_dispatch(context: Context, payload: bytes) -> None:
 
 
 def _electric(context: Context, positions: Mapping[str, Position]) -> list[Position]:
-    """Return the positions at buses with electricity. A mean over the prices of several carriers would mean nothing."""
+    """Return the positions at electricity buses. It makes no sense to average the prices of different carriers."""
     books, sites = RegionIntervals(context), Certificates.of(context.view)
     if not has_sites(sites.records):
         return list(positions.values())

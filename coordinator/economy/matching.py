@@ -30,7 +30,7 @@ class Matched(Record):
 
     @property
     def matched_wh(self) -> int:
-        """The claimed energy, capped at the consumption, which a corrected reading may have lowered."""
+        """The claimed energy, capped at the consumption. Claims can exceed consumption after a reading is corrected."""
         return min(self.used_wh, self.claimed_wh)
 
 

@@ -1,8 +1,8 @@
 """The ledger module for certificates of origin, which match consumption to renewable generation in the same interval.
 
 When a renewable unit is billed, it gets certificates for the watt-hours that its meter counted. These certificates form
-a lot. The owner can sell all or some of them. A holder uses certificates up by claiming them for energy that the
-holder's own meter withdrew in the same interval.
+a lot. The owner can sell all or some of them. Holders can claim certificates to cover their own metered consumption in
+the same interval. A claim uses the certificates up.
 
 Transactions  transfer_origin  gives certificates to somebody else
               claim_origin     claims certificates for a meter, which may be in another region
@@ -14,7 +14,7 @@ totals/<interval>                         Totals, kept until a day after the cer
 lot/<interval><resource>                  Lot: the certificates of a unit for an interval
 held/<interval><owner> 0x00 <resource>    what an owner holds of a lot, in 8 bytes
 used/<interval><resource>                 the energy that has been claimed for a meter, in 8 bytes
-spent/<interval><resource>                how much of a store's claimed energy is used up by reissues, in 8 bytes
+spent/<interval><resource>                the claims that a store has already exchanged for new certificates, in 8 bytes
 escrow/<interval><digest>                 certificates that wait for the reply of another region, in 8 bytes
 import/<interval><carrier>                the scheduled net import of a carrier, in 8 bytes
 imported/<interval><carrier>              the claims from other regions for that carrier, in 8 bytes
@@ -65,7 +65,7 @@ _SPENT, _ESCROW = b"spent/", b"escrow/"
 _IMPORT, _IMPORTED = b"import/", b"imported/"
 _DAY_S = 86_400
 _WAITING_MAX = 1024
-"""Claims for other regions are refused while this many messages to other regions (shipments) are queued.
+"""While this many outgoing shipments are queued, the region refuses claims for meters in other regions.
 
 The limit keeps claims from holding up contract payments, which use the same queue.
 """
@@ -129,7 +129,7 @@ class Transfer(Record):
 
 @dataclass(frozen=True, slots=True)
 class Claim(Record):
-    """The content of `claim_origin`: the signer uses certificates of `resource` for what its `meter` withdrew.
+    """The content of `claim_origin`: the signer covers the consumption of `meter` with certificates from `resource`.
 
     `region` names the meter's region, and is needed only if the meter is in another region.
     """
@@ -450,7 +450,8 @@ def _import(context: Context, claim: Shipment) -> Cargo:
 def _return(records: Records, refused: Shipment) -> None:
     """Give back the certificates of a refused claim.
 
-    If the claimant owns the unit, first deduct any shortfall that a corrected bill has revealed.
+    A corrected bill may have shown that the unit got too many certificates. If the claimant owns the unit, the
+    remaining excess (`short_wh`) is deducted first.
     """
     key = refused.interval.encode() + refused.resource.encode()
     lot = records.find(_LOT + key, Lot)

@@ -19,10 +19,10 @@ _DAY_S = 86_400
 class Mark(Record):
     """The price at which forwards are valued in the interval at `start_s`, in micro-units per MWh.
 
-    `price` is the average of the region's mean prices on the previous day (UTC). Days without schedules are skipped.
-    The first day has no previous day, so it uses the mean price of its first interval.
+    The region has one mean price per interval. `price` averages these over the previous day (UTC). Days without
+    schedules are skipped. On the very first day, `price` is the mean price of the first interval.
 
-    `total` and `count` are the sum and the number of today's mean prices so far. They give tomorrow's `price`.
+    `total` adds up today's mean prices so far, and `count` counts them. Tomorrow's `price` is `total // count`.
     """
 
     start_s: Height = 0
@@ -52,7 +52,7 @@ class Prices(Record):
     wanted: Int128 = 0
 
     def funded(self, amount: int) -> int:
-        """Return the payment of a right. If the rent is too small, all rights lose the same share."""
+        """Return the payout of a transmission right. If the rent is too small, all payouts are cut in proportion."""
         return amount * self.rent // self.wanted if amount > 0 and self.wanted > self.rent else amount
 
 

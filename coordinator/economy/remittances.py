@@ -6,8 +6,8 @@ sends the money to the home region. If the party has lost, the chain asks the ho
 The party must have allowed such debits beforehand.
 
 A message between regions is called a shipment. Shipped money passes through the regions' neutral accounts, which the
-hub nets once per interval. A shipment names the party as the contract does, even if the party has changed its pseudonym
-since. The other region would not know the new pseudonym.
+hub nets once per interval. A shipment always uses the party's name from the contract. The party may have a new
+pseudonym by now, but the other region would not know it.
 
 Transaction   allow_debits   lets another region take money from the signer's account, up to a sum
 Event         remitted       the sum that the neutral account received for shipments
@@ -103,7 +103,7 @@ def on_delivered(context: Context, payload: bytes) -> None:
 
 
 def _send_money(books: RegionIntervals, request: Shipment, most: int) -> int:
-    """Send as much of the request as the party can afford after its unpaid bills. Return the amount sent."""
+    """Send up to the requested amount, without touching money needed for unpaid bills. Return the amount sent."""
     view, asset, neutral = books.context.view, books.parameters.asset, NEUTRAL.decode()
     owner = present_name(view, request.party)
     free = accounts.available(view, owner, asset) + min(0, books.owed(owner))

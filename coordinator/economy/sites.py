@@ -27,7 +27,7 @@ _SITE, _ONE = b"site/", 1 << RATIO_BITS
 
 @dataclass(frozen=True, slots=True)
 class Share(Record):
-    """A converter's injection into one carrier for each Wh that the converter draws, in units of 2**-24."""
+    """The energy that a converter injects into one carrier per Wh of input. `ratio` is in units of 2**-24."""
 
     carrier: str
     ratio: Int64

@@ -1,4 +1,4 @@
-"""The terms of a contract, and the facts of an interval from which its formula computes a payment.
+"""The terms of a contract, and the facts about an interval that the contract's formula can use.
 
 Every contract is a payment from one participant to another, on top of the bills of the market. One side gains exactly
 what the other loses, and the contract changes neither the dispatch nor the bill of anybody else. A tariff, for example,

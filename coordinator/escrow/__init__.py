@@ -46,8 +46,8 @@ events.
                    client is stored in the region's state, so all of the region's validators judge a proof alike.
 
 Reasons for some of the rules:
-  * H5 waits for D, because H1 recognizes a repeated OPEN only while the hub has the record of the first one. Without
-    this record, the same bytes could be opened again before D, and the account owner would pay twice.
+  * H5 keeps the record until D has passed, because H1 needs the record to recognize a repeated OPEN. If it were deleted
+    earlier, someone could submit the same OPEN again, and the account owner would pay twice.
   * H5 does not wait for ever for a region that is down. Otherwise the watermark could not advance, and no region could
     delete its old records. The absent region can still catch up: it keeps the record of its YES, and the hub's blocks
     still prove the decision.
@@ -61,8 +61,8 @@ Reasons for some of the rules:
   * When a netting aborts, the hub opens a replacement without the regions at fault, and takes their debits from their
     collateral. If a NO causes the abort before D, some regions may not have voted yet. They stay in the replacement,
     because they have missed no deadline.
-  * A replacement netting names the aborted netting in `replaces`, so the new OPEN also proves the ABORT. A region may
-    receive the new OPEN before the ABORT. The region then releases the old escrow before it checks its funds.
+  * A region may receive the OPEN of a replacement before the ABORT of the old netting. The new OPEN therefore names the
+    old netting in `replaces`, which proves the ABORT. The region refunds the old escrow before it checks its funds.
   * The hub also records a vote that arrives after the decision. If that vote conflicts with the region's earlier vote,
     the hub still freezes the region.
   * A COMMIT must not fail. Money in escrow therefore cannot be spent, and a region votes NO if a credit could overflow

@@ -122,7 +122,7 @@ def _subject(content: bytes) -> bytes:
 
 
 def has_signalled(books: HubLedger, content: bytes, validator: str) -> bool:
-    """Return whether the validator has signalled this exact registration, which must still be awaiting its quorum."""
+    """Return whether the validator's signal for this registration is stored. Reaching a quorum deletes the signals."""
     return books.records.get(_subject(content) + validator.encode()) is not None
 
 

@@ -1,4 +1,4 @@
-"""Finds the events that a relay must still carry between hub and region: final on one chain, unknown to the other.
+"""Lists the events to relay between hub and region. Each is final on one chain but has not reached the other.
 
 The list follows from the finalized states of both chains, so a relay stores nothing and can restart at any time. An
 event disappears from the list once the receiving chain has finalized it.
@@ -54,7 +54,7 @@ class Item:
 
     @property
     def subject(self) -> str:
-        """Key that decides which node relays an item. One node relays consecutive boundaries, to keep their order."""
+        """The key that assigns this item to a relay. Consecutive boundaries share a key, so that they stay in order."""
         return str(self) if self.epoch is None else f"{self.region} {self.to_hub} {self.epoch // BOUNDARIES_MAX}"
 
     def __str__(self) -> str:

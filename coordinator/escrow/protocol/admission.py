@@ -4,8 +4,8 @@ In each asset, the collateral of a region limits what the region may owe:
 
     net debit so far + debits of undecided settlements + collateral reserved for couplings  <=  limit
 
-Before a coupling, the hub reserves collateral for the netting that will follow. To avoid counting this amount twice,
-the sum includes only the part of the netting's debit that exceeds the reservation.
+Before a coupling, the hub reserves collateral for the netting that will follow. That netting must not count twice, so
+the region's reservation is subtracted from its debit. Only the excess, if any, counts as an undecided debit.
 """
 
 from __future__ import annotations

@@ -45,7 +45,7 @@ class HubParameters(Record):
 
 
 def shortest_window_blocks(max_faulty: int, round_trip_blocks: int) -> int:
-    """Return the shortest window that lets a receipt through even if `max_faulty` consecutive leaders censor it."""
+    """Return how many blocks a vote needs to reach the hub if `max_faulty` leaders in a row leave it out."""
     return max_faulty + 2 + round_trip_blocks
 
 
@@ -95,10 +95,10 @@ class HubBooks(Protocol):
         """Return the ids of the settlements that are not closed, ascending."""
 
     def due(self, height: int) -> Iterable[SettlementId]:
-        """Return the settlements to decide at the end of this block. The result may include other undecided ones."""
+        """Return the settlements to abort at the end of this block. Extra undecided ones are harmless."""
 
     def closing(self, height: int) -> Iterable[SettlementId]:
-        """Return the settlements to close at the end of this block. The result may include other decided ones."""
+        """Return the settlements to close at the end of this block. Extra decided ones are harmless."""
 
     def position(self, region: str, asset: str) -> int:
         """Return the net amount that a region has received by committed settlements."""

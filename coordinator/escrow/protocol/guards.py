@@ -122,5 +122,5 @@ def may_commit(record: RegionRecord | None) -> bool:
 
 
 def prunable(record: RegionRecord, watermark: SettlementId) -> bool:
-    """The hub has closed the settlement, and the region is not waiting for the decision after a YES."""
+    """The region may delete the record: the hub has closed the settlement, and the region awaits no decision."""
     return record.sid <= watermark and record.state is not RegionState.YES

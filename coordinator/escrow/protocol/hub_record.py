@@ -1,8 +1,8 @@
 """The hub's side of the escrow protocol: the rules H1 to H5 as pure functions.
 
 Each function reads the hub's state (the books) and returns the changes to write, or raises InvalidSettlement. `height`
-is always the height of the hub block that is being executed. After a block's transactions, the caller calls
-`end_of_block` and applies its result, until the result is None.
+is always the height of the hub block that is being executed. After a block's transactions, call `end_of_block`
+repeatedly and apply each result. Stop when it returns None.
 
 A frozen region is one whose chain has contradicted itself. The hub accepts no more receipts from such a region.
 """
@@ -243,7 +243,7 @@ def _frozen(books: HubBooks, record: HubRecord) -> tuple[str, ...]:
 
 
 def _merged(first: HubTransition, second: HubTransition) -> HubTransition:
-    """Return both changes as one, those of `first` before those of `second`. `first` has only records and events."""
+    """Combine two transitions in the given order. `first` must contain only records and events."""
     return replace(
         second,
         records=(*first.records, *second.records),

@@ -1,9 +1,9 @@
 """Events in finalized blocks of other chains, with proofs. A chain learns about other chains in no other way.
 
 A proof contains the certificate of a block. The event is in that block or in an earlier one. The verifier first checks
-the certificate's signatures, so it must know the validators of that epoch. It then checks that the event belongs to its
-block, and that this block belongs to the certified history. A proof with surplus data is refused. `Verifier` is an
-interface, so that the protocol does not depend on the format of blocks.
+the certificate's signatures, so it must know the validators of that epoch. It then checks that the event really is in
+the certified block or in one of its ancestors. A proof with surplus data is refused. `Verifier` is an interface, so
+that the protocol does not depend on the format of blocks.
 """
 
 from __future__ import annotations

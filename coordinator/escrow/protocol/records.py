@@ -156,7 +156,7 @@ class Change:
 
 @dataclass(frozen=True, slots=True, order=True)
 class Claim:
-    """A region's debt to the hub for a debit paid from collateral; negative if the hub owes the region."""
+    """The amount that a region owes the hub after its collateral was used. Negative if the hub owes the region."""
 
     region: str
     asset: str
