@@ -35,7 +35,7 @@ class EscrowReader(StoreThread[EscrowIndex]):
         return store
 
     def boundary(self, epoch: int) -> bytes | None:
-        """Return the proof that takes a light client from an epoch to the next, or None if the epoch is not over."""
+        """Return the proof of the validators that take over after `epoch`, or None if that epoch is not over."""
         found = self._now().boundary(epoch)
         return None if found is None else found.encode()
 

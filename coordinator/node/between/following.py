@@ -48,7 +48,7 @@ _AHEAD_BLOCKS = 16
 _RUN_BLOCKS, _RUN_BYTES = 4096, 16 * PAYLOAD_MAX
 """Maximum number and total size of the blocks that a source may send before it sends a certificate for them."""
 _IN_VAIN = 10
-"""If no block arrives for `_IN_VAIN * Pace.stalled_after_s` seconds, the node reads from any peer, validator or not.
+"""After this many periods of `Pace.stalled_after_s` without a block, the node also reads from non-validators.
 
 The chain may have new validators that this node does not know yet. Any source is safe, because the node verifies every
 block."""
@@ -96,7 +96,7 @@ class _Withholds(ServiceError):
 
 
 class _Peer:
-    """A peer as a source of blocks. `run` has the blocks that it sent and that no certificate proves final yet."""
+    """A peer as a source of blocks. `run` holds the peer's blocks until a certificate proves them final."""
 
     def __init__(self, peer: PeerSettings) -> None:
         self.name = peer.name
@@ -228,7 +228,7 @@ class FollowedChain:
     def _check_seat(self, peer: _Peer) -> None:
         """Raise CallFailed if the peer is no longer a validator and this node is already reading from a validator.
 
-        The error stops the node from reading from this peer, so call this method only when no write is in progress.
+        The error closes the connection to the peer. Call this method only after the peer's blocks have been written.
         """
         seated = self._seated()
         if peer not in seated and any(one.source is not None for one in seated):

@@ -1,8 +1,8 @@
 """Computes, signs and submits a node's statements about market intervals.
 
-The engine finds the due statements from the final state of each chain, and from the hub's blocks since the end of the
-last interval. A node reads these blocks from its ledger when it starts. All computations run in a separate thread, so
-that consensus votes never wait for an optimization.
+The engine works out which statements are due. It uses each chain's final state, and the blocks that the hub has added
+since the last interval ended. A node reads these blocks from its ledger when it starts. All computations run in a
+separate thread, so that consensus votes never wait for an optimization.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
 """Signs and submits the node's own transactions, and waits until they are final.
 
 Each transaction gets the next free sequence number. A transaction becomes void if it expires or another transaction
-uses its sequence number. The node then signs it again. It does so only after a durable block proves the first copy
-void, so the transaction cannot be carried out twice.
+uses its sequence number. The node then signs it again. Before it signs, it waits for a durable block to prove that the
+first copy is void. The transaction therefore cannot be carried out twice.
 
 This guarantee does not survive a restart: a caller may then submit a transaction that is already in a block. Callers
 must therefore submit only transactions that are safe to repeat.

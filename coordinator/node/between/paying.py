@@ -1,4 +1,4 @@
-"""A payment from one region to another: signs the proposal of the payment for the hub, and reads the outcome.
+"""Signs a proposal that asks the hub to settle a payment between two regions, and reads the outcome.
 
 The escrow protocol calls this proposal an OPEN. The owner of the paying account signs the OPEN.
 """

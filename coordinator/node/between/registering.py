@@ -1,7 +1,7 @@
 """Registers regions on the hub.
 
-Each validator of the hub looks for the genesis files of regions in its folder. It signals each of these regions, that
-is, it requests the registration in a transaction. The hub registers a region that a quorum has signalled.
+Each validator of the hub looks for the genesis files of regions in its folder. For each region, it submits a signal: a
+transaction that requests the registration. The hub registers a region that a quorum has signalled.
 """
 
 from __future__ import annotations
@@ -47,7 +47,7 @@ def _has_to_signal(hub: FinalChain, region: Registration, validator: str) -> boo
 
 
 async def _signal(own: Transactions, region: Registration, log: Log) -> bool:
-    """Signal a region. Return False if the hub refused it for any reason except that it is already registered."""
+    """Signal a region. Return False if the hub refuses it. An already registered name does not count as a refusal."""
     try:
         receipt = (await own.submit("escrow_region", region.content)).receipt
     except (InvalidTransaction, ServiceError) as error:

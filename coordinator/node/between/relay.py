@@ -33,7 +33,7 @@ _ROUND_S, _REST = 0.02, 4
 The pause lasts at least `_ROUND_S` seconds.
 """
 _UNPROVABLE_S = 0.25
-"""Pause before the next attempt to prove an event, if there is no proof yet that the target chain can verify."""
+"""If the relay cannot yet prove an item to the target chain, it tries again after this many seconds."""
 _PATIENCE_DELAYS, _PATIENCE_HEARTBEATS = 10, 3
 
 
@@ -124,7 +124,7 @@ class Relay:
         self._log.info("relayed", item=str(item), height=outcome.height, code=receipt.code, detail=receipt.detail)
 
     async def _prove(self, item: Item, target: Side) -> bytes | None:
-        """Return the proof of an item, or None if the source has no certificate yet that the target can verify."""
+        """Return the proof of an item, or None if the source chain cannot yet prove it to the target chain."""
         source = self._region if item.to_hub else self._hub
         reader = source.reader
         if item.kind is Kind.BOUNDARY:
@@ -145,7 +145,7 @@ _KINDS = {
 
 
 def _has_changed(before: LedgerState, after: LedgerState, escrow: Module) -> bool:
-    """Return False if the blocks between two states neither changed a settlement nor ended an epoch."""
+    """Return True if an epoch ended between the two states, or if a settlement may have changed."""
     length = after.epoch_length
     is_new_epoch = before.header.height // length != after.header.height // length
     return is_new_epoch or not after.tree.shares(before.tree, escrow.prefix)

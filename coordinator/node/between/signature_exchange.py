@@ -53,7 +53,7 @@ class SignatureRequest(Record):
 
 @dataclass(frozen=True, slots=True)
 class SignatureReply(Record):
-    """The signature of a validator of `chain_id` on the message with this digest."""
+    """A validator's signature. `chain_id` names the validator's chain, and `digest` identifies the signed message."""
 
     MAGIC: ClassVar[bytes] = b"\x01"
     target: Hash

@@ -14,7 +14,7 @@ from coordinator.node.between.turns import Moment, Turns
 
 @dataclass(frozen=True, slots=True)
 class Agenda:
-    """The topics on which statements are due, according to the final blocks, and the validators that sign them.
+    """The topics that need a statement now, and the validators that sign those statements.
 
     The validators in `ring` take turns submitting statements. `others` lists a region's validators that have no seat on
     the hub. They submit a statement to the hub only after everyone in `ring` has had a turn.

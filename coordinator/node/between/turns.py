@@ -1,4 +1,4 @@
-"""Decides when a node submits an item that several nodes could submit, so that usually only one of them does.
+"""Makes nodes take turns submitting an item, so that the chain usually gets only one copy.
 
 The nodes take turns in a fixed circular order. The item's hash determines which node goes first. The first node submits
 the item at once. Each further node submits the item only if it is still missing after a delay. The delay ends only when
@@ -90,7 +90,7 @@ class Turns(Generic[_D]):
         return item in self._turns
 
     def submitted(self, item: _D, now: Moment) -> None:
-        """Make a submitted item due again after the turns of all other nodes, in case it is still missing then."""
+        """Schedule a retry of a submitted item. The retry is due after every other node has had its turn."""
         if item in self._turns:
             self._turns[item] = self._after(item, self._size, now)
 

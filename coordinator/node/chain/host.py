@@ -5,9 +5,8 @@ millisecond. Steps collect their writes and messages in a `writer.Batch` (not to
 As soon as the disk is free, this batch is written, and then its messages are sent. The loop continues during a write,
 so under load one sync covers many steps.
 
-The core is told that a block's payload is stored as soon as the payload is in a batch, before it is written. This is
-safe: batches are written in order, so a message that depends on the payload cannot be sent before the payload is on the
-disk.
+The host reports a block's payload to the core as stored while the payload still waits in a batch. This is safe because
+batches are written in order. The payload reaches the disk before any message that depends on it is sent.
 """
 
 from __future__ import annotations
@@ -338,7 +337,7 @@ class ChainHost:
         return is_new
 
     def _report_waiting(self) -> None:
-        """Notify consensus when transactions begin or cease to need a block."""
+        """Tell consensus whether the waiting transactions need a block, if this has changed."""
         state = self.execution.delivered
         wait_s = self._lingering.wait_s(state.view, self.mempool.waiting(state), time.time())
         if self._reminder is not None:

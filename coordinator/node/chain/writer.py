@@ -65,7 +65,10 @@ class Batch:
 
 @dataclass(frozen=True, slots=True)
 class Recovered:
-    """The data that a node finds at start. `is_new`: the node has never run. `must_rejoin`: some votes may be lost."""
+    """The data that a node finds on disk when it starts.
+
+    `is_new` is true if the node has never run this chain. `must_rejoin` is true if it may have lost some of its votes.
+    """
 
     records: tuple[Record, ...]
     certificate: Certificate | None
@@ -163,7 +166,7 @@ class Writer:
         )
 
     def _payloads(self, records: Sequence[Record]) -> dict[bytes, bytes]:
-        """Return the payloads of certified blocks. Drop the others: consensus does not know them after a restart."""
+        """Return the payloads of certified blocks. Drop the others, which consensus forgets in a restart."""
         digests = {record.header.payload_digest for record in records if isinstance(record, CertifiedRecord)}
         found = {digest: self._payload(digest) for digest in digests}
         self.journal.retain(digests)

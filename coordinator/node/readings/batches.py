@@ -2,9 +2,9 @@
 
 A transaction commits to each batch by the Merkle root of its readings. A validator that receives the transaction
 fetches the batch from the node that signed the transaction. The validator proposes the transaction only once it has the
-batch. It votes for a block only once it has stored all batches of the block and has checked them against the readings
-in earlier blocks. Until then it does not vote, and the view may time out. It never declares a block invalid because of
-missing or wrong readings, since other validators may have a correct copy.
+batch. Before it votes for a block, it stores the block's batches and checks them against the readings in earlier
+blocks. Until then it does not vote, and the view may time out. It never declares a block invalid because of missing or
+wrong readings, since other validators may have a correct copy.
 """
 
 from __future__ import annotations
@@ -156,7 +156,7 @@ class Batches:
             self._spawn(self._fetch_ahead(wanted, source, ahead))
 
     async def accept(self, encoded: bytes, under_way: Iterable[bytes]) -> Wanted:
-        """Check a client's batch as if the batches `under_way` came before it, and store it.
+        """Check and store a client's batch. The check assumes that the batches in `under_way` come first.
 
         Raises DecodeError, InvalidReadings.
         """
@@ -229,7 +229,7 @@ class Batches:
         return True
 
     async def fetch_final(self, before: LedgerState, block: Block, applied: Applied) -> Mapping[int, MeterBatch]:
-        """Return the batches of a final block by the place of their transactions, and fetch missing ones.
+        """Return a final block's batches, keyed by their transaction's index in the block. Fetch any missing ones.
 
         Omit a batch if no validator supplies it and the block is old enough for its readings to have been pruned.
         """
@@ -272,7 +272,7 @@ class Batches:
         self._ready.set()
 
     async def _ancestors(self, digest: bytes) -> Sequence[Above]:
-        """Return the batches of this block and of its ancestors that are not in the ledger file yet.
+        """Return the batches of this block and its ancestors. Skip blocks that are already in the ledger file.
 
         Wait until this node has all of them.
         """

@@ -57,7 +57,7 @@ that share a device with this batch.
 
 @dataclass(frozen=True, slots=True)
 class Above:
-    """The batch roots in a block that may not be in the ledger file yet."""
+    """The roots of a recent block's batches. The ledger file may not have this block yet."""
 
     height: int
     roots: tuple[bytes, ...]
@@ -75,7 +75,7 @@ class _Copy:
         self.devices = frozenset(signed.column.device for signed in batch.columns)
         self.holds_after: deque[_Below] = deque(maxlen=_REMEMBERED_CHECKS)
         self.signed_under: object = _UNCHECKED
-        """The device entries of the state tree against which the signatures were verified."""
+        """The state tree's device entries, as they were when the signatures were last verified."""
 
 
 class BatchChecks:
@@ -101,7 +101,7 @@ class BatchChecks:
     # Copies.
 
     def keep(self, encoded: bytes, wanted: Wanted, state: LedgerState) -> None:
-        """Store a copy of a batch if it matches the commitment and the devices of this state have signed it.
+        """Store a copy of a batch if it matches the commitment and is signed by devices registered in `state`.
 
         Raises DecodeError, InvalidReadings.
         """
@@ -115,7 +115,7 @@ class BatchChecks:
         self._decoded[copy.commitment.root] = copy
 
     def copy(self, wanted: Wanted, state: LedgerState) -> MeterBatch | None:
-        """Return a stored batch that the devices of this state have signed, or None."""
+        """Return a stored batch if it is signed by devices registered in `state`. Otherwise return None."""
         copy = self._load(wanted.root)
         if copy is None or copy.commitment != wanted.commitment:
             return None
@@ -137,7 +137,7 @@ class BatchChecks:
         return self._file.sizes()
 
     def _check_signatures(self, copy: _Copy, state: LedgerState) -> None:
-        """Raise InvalidReadings unless the devices of this state have signed the batch.
+        """Verify the batch's signatures with the device keys in `state`. Raises InvalidReadings.
 
         The result is remembered as long as the devices do not change.
         """
@@ -181,7 +181,7 @@ class BatchChecks:
             self._check(copy, self._roots(above), state, now_s)
 
     def check_block(self, above: Sequence[Above], before: LedgerState, block: Block, applied: Applied) -> None:
-        """Raise InvalidReadings unless every batch of a block is stored here and valid after the block's ancestors.
+        """Check a block's batches against earlier readings. Raises InvalidReadings if one is missing or invalid.
 
         This is the check of `block_readings.check_block_readings`, without computing the roots again.
         """

@@ -1,8 +1,8 @@
 """Fetches batches of readings from other validators, by root and in windows of `WINDOW_BYTES`.
 
 The peer sends one window per request, so the receiver sets the pace. The batch's commitment states the number of
-readings, and the receiver refuses more bytes than these could need. Frames that were not requested are dropped. The
-caller must check that the bytes match the commitment.
+readings, and the receiver refuses a batch that is too large for that number. Frames that were not requested are
+dropped. The caller must check that the bytes match the commitment.
 """
 
 from __future__ import annotations

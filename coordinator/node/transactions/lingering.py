@@ -2,7 +2,7 @@
 
 Most transactions get a block at once. While a market is clearing, two groups wait briefly (linger) for a shared block:
 
-- First bills and proofs of settlements, because the next step of the interval does not depend on them.
+- Proofs of settlements, and the first version of each bill. The next step of the interval does not depend on them.
 - Statements of regions on the hub, because a step ends only when the last region has made its statement.
 
 The rule affects only the time at which a leader proposes. Every block includes the lingering transactions as well, and
@@ -25,7 +25,7 @@ from coordinator.ledger.machine.view import View
 LINGER_S = 0.5
 """The longest time for which a transaction waits for others."""
 CLEARING_S = 3.0
-"""The market counts as clearing for this time after a statement. At all other times, no transaction lingers."""
+"""After each statement, the market is assumed to be clearing for this many seconds. Transactions linger only then."""
 _MARGIN_S = 3.0
 """No statement lingers this close to the deadline of its step."""
 _LINGERING_MAX = 128

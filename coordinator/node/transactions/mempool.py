@@ -23,7 +23,7 @@ from coordinator.ledger.machine.state import LedgerState, allowance
 
 BYTES_MAX = 64 * 2**20
 OVERHEAD_BYTES = 3 * 2**10
-"""Bytes added to each transaction's size when the queue counts its space, so that tiny ones cannot pile up."""
+"""The queue counts this many extra bytes for each transaction, so that tiny transactions cannot pile up."""
 SIGNER_MAX = 4_096
 AFTER_GAP_MAX, AFTER_GAP_BYTES = 256, 2**20
 
