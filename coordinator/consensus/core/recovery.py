@@ -42,7 +42,7 @@ def restore_block(state: State, record: CertifiedRecord) -> None:
         return
     block = state.add_block(record.header)
     if block is not None:
-        block.stored = True
+        block.stored, block.was_valid = True, record.ok
         if not record.ok:
             block.verdict = False
 
@@ -104,4 +104,6 @@ def checkpoint(state: State) -> tuple[Record, ...]:
     for block in state.blocks.values():
         if block.verdict is not None:
             records.append(CertifiedRecord(block.header, block.verdict))
+        elif block.was_valid:
+            records.append(CertifiedRecord(block.header, True))
     return tuple(records)

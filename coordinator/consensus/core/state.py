@@ -31,12 +31,14 @@ STORED_PAYLOADS = 1024
 class Block:
     """A header above the last delivered block, and what this node knows about it."""
 
-    __slots__ = ("asked", "header", "own", "stored", "verdict")
+    __slots__ = ("asked", "header", "own", "stored", "verdict", "was_valid")
 
     def __init__(self, header: Header, stored: bool) -> None:
         self.header = header
         self.stored = stored
         self.verdict: bool | None = None
+        self.was_valid = False
+        """True if the application found the block valid before a restart. The block is checked again all the same."""
         self.asked = False
         """True once the application has been asked whether the block is valid."""
         self.own = False

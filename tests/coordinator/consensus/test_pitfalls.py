@@ -11,7 +11,7 @@ from coordinator.consensus.core.state import STORED_PAYLOADS
 from coordinator.consensus.effects import Broadcast, Certify, Persist, Send
 from coordinator.consensus.errors import DecodeError
 from coordinator.consensus.inputs import PayloadStored, Received
-from coordinator.consensus.journal import VoteRecord
+from coordinator.consensus.journal import CertifiedRecord, VoteRecord
 from coordinator.consensus.messages import Vote
 from coordinator.consensus.signing import VoteKind
 from tests.coordinator.consensus.script import Script
@@ -233,6 +233,12 @@ def test_p15_a_replay_drops_votes_of_final_views() -> None:
     assert s.core is not None
     assert s.core.status.final_view == 1
     assert [record for record in s.core.checkpoint() if isinstance(record, VoteRecord) and record.view == 1] == []
+
+
+def test_a_checkpoint_right_after_a_restart_keeps_the_block_for_which_the_node_voted() -> None:
+    """Regression: the block was left out until it was checked again, so a second restart lost it and its payload."""
+    s = script("start\n" + GOOD_PROPOSAL + "valid a\nrestart\ncompact\n")
+    assert [record.ok for record in s.records if isinstance(record, CertifiedRecord)] == [True]
 
 
 def test_the_host_check_refuses_to_send_before_the_sync() -> None:
