@@ -79,7 +79,7 @@ def test_too_few_signers_are_rejected_by_the_decoder_and_by_the_verifier() -> No
 def test_a_small_set_does_not_pass_for_a_large_one() -> None:
     """Three signatures are a quorum of four, but not of seven."""
     seven = ValidatorSet(CHAIN, 3, KEYS + tuple(bytes([i]) * 32 for i in range(3)))
-    with pytest.raises(InvalidCertificate, match="counts 4 validators, the epoch has 7"):
+    with pytest.raises(InvalidCertificate, match="counts 4 validators, but the epoch has 7"):
         verify_certificate(certificate(), seven, SCHEME)
 
 
