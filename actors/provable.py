@@ -117,8 +117,12 @@ def decimal(millionths: int, places: int = 0) -> str:
     return f"{whole:,}" + (f".{digits}" if digits else "")
 
 
+def signed_decimal(millionths: int, places: int = 0) -> str:
+    return ("-" if millionths < 0 else "") + decimal(millionths, places)
+
+
 def money(amount: int, asset: str) -> str:
-    return f"{'-' if amount < 0 else ''}{decimal(amount, 2)} {asset}"
+    return f"{signed_decimal(amount, 2)} {asset}"
 
 
 def _existing(found: _T | None, problem: str) -> _T:
@@ -146,7 +150,7 @@ def _bill(shown: Shown, resource: str, time: str) -> str:
             f"{resource} has no bill for {time}; bills are kept only while late readings can change them"
         )
     paid, verb = "paid" if bill.credited > 0 else "billed", "withdrawing" if bill.metered_wh < 0 else "injecting"
-    estimated = " (estimated from its schedule, because readings are missing)" if bill.substituted else ""
+    estimated = " (estimated, because readings are missing or suspected)" if bill.substituted else ""
     return (
         f"{resource} of {bill.owner} was {paid} {money(abs(bill.credited), books.parameters.asset)}"
         f" for {verb} {decimal(bill.metered_wh)} MWh{estimated} {during(interval)}"

@@ -15,7 +15,7 @@ from typing import Annotated, TypeVar
 
 import typer
 
-from actors.provable import decimal, during, money, seconds_of
+from actors.provable import decimal, during, money, seconds_of, signed_decimal
 from actors.results.errors import RunError
 from actors.results.ledger_blocks import validator_names
 from actors.results.run_ledgers import LEDGER, ChainFile, chain_file, has_module, region_files
@@ -224,10 +224,15 @@ def _offer(region: _Ledger, height: int, interval: Interval, resource: str) -> L
                 yield transaction.signer, dict(given.curves)[resource]
 
     at, (owner, curve) = _existing(region.latest(height, find))
-    steps = [f"{decimal(step.width_w)} MW at {decimal(step.price_micro_per_mwh, 2)}" for step in curve.steps]
+    return region.link("offer", offer_text(curve), at, [owner])
+
+
+def offer_text(curve: Curve) -> str:
+    """Describe the fixed power and the first steps of an offer."""
+    steps = [f"{decimal(step.width_w)} MW at {signed_decimal(step.price_micro_per_mwh, 2)}" for step in curve.steps]
     more = [f"{len(steps) - _STEPS_SHOWN} more steps"] if len(steps) > _STEPS_SHOWN else []
-    fixed = [f"{'-' if curve.fixed_w < 0 else ''}{decimal(curve.fixed_w)} MW at any price"] if curve.fixed_w else []
-    return region.link("offer", "; ".join([*fixed, *steps[:_STEPS_SHOWN], *more]) or "0 MW", at, [owner])
+    fixed = [f"{signed_decimal(curve.fixed_w)} MW at any price"] if curve.fixed_w else []
+    return "; ".join([*fixed, *steps[:_STEPS_SHOWN], *more]) or "0 MW"
 
 
 def _existing(found: _T | None) -> _T:

@@ -11,6 +11,8 @@ from actors.openadr.requests import USAGE, Json
 from actors.results.run_ledgers import open_view
 from actors.study.area_price import scheduled_lmp
 from coordinator.economy.contracts import Contract, RegionContracts
+from coordinator.economy.origin import Certificates
+from coordinator.economy.sites import Site
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.chain.region_records import Parameters
 from coordinator.interval.statements.schedules import Scheduled
@@ -152,8 +154,10 @@ def _price_descriptor(currency: str) -> Json:
 
 
 def _price_per_mwh(books: RegionIntervals, interval: Interval, bus: str) -> float | None:
-    positions = books.positions(interval)
+    """Return the price at a bus or, if `bus` is empty, the region's average price of electricity."""
+    positions, resources = books.positions(interval), books.resources()
     if bus:
-        resources = books.resources()
         positions = {name: row for name, row in positions.items() if name in resources and resources[name].bus == bus}
-    return scheduled_lmp(Scheduled(name, row.power_w, row.price) for name, row in positions.items()).lmp
+    site = Certificates.of(books.context.view).site
+    shares = {} if bus else {name: float(site(one.bus) == Site()) for name, one in resources.items()}
+    return scheduled_lmp((Scheduled(name, row.power_w, row.price) for name, row in positions.items()), shares).lmp

@@ -18,8 +18,10 @@ from actors.report.page import page
 from actors.results.checks.verdict import Verification
 from actors.results.checks.verification import verify_record, write_verification
 from actors.results.collect import MANIFEST, read_run, write_record
+from actors.results.interval_outcome import RULES
 from actors.results.production import production_totals
 from actors.results.tables import FOLDER, read_tables
+from topology.units import W_PER_MW
 
 REPORT = "report.html"
 _FAILURES_SHOWN = 20
@@ -130,9 +132,12 @@ def show(verification: Verification, file: Path) -> None:
     typer.echo(
         f"{'verified':<16} from the ledgers alone, {sum(one.checked for one in verification.checks):,} conditions:"
     )
+    answers = {question: f"yes: {answer}" for question, answer in _ANSWERS.items()}
+    if used := _last_resorts(file.parent):
+        answers["feasible"] = f"only with {' and '.join(used)}, which the market allows as a last resort"
     for question, names in _QUESTIONS.items():
         failed = sum(len(check.failures) for check in verification.checks if check.name in names)
-        typer.echo(f"  {question:<14} {f'NO: {failed:,} conditions fail' if failed else f'yes: {_ANSWERS[question]}'}")
+        typer.echo(f"  {question:<14} {f'NO: {failed:,} conditions fail' if failed else answers[question]}")
     ties = pq.read_table(file.parent / FOLDER / "tie_lines.parquet", columns=["branch", "disputed"]).to_pylist()
     disputed = sorted({row["branch"] for row in ties if row["disputed"]})
     if disputed:
@@ -147,3 +152,12 @@ def show(verification: Verification, file: Path) -> None:
         typer.echo(f"error: and {len(failures) - _FAILURES_SHOWN} more, in {FOLDER}/failures.parquet", err=True)
     typer.echo(f"{'report':<16} {file}  (open it in a browser)")
     typer.echo(f"{'tables':<16} {file.parent / FOLDER}  (Parquet, for pandas and others)")
+
+
+def _last_resorts(run: Path) -> list[str]:
+    """Name the last resorts that the market used. Its rules allow them, so no check fails."""
+    flows = pq.read_table(run / FOLDER / "flows.parquet", columns=["flow_mw", "limit_mw"])
+    excess_mw = abs(flows["flow_mw"].to_numpy()) - flows["limit_mw"].to_numpy()
+    shed_mw = pq.read_table(run / FOLDER / "intervals.parquet", columns=["shed_mw"])["shed_mw"].to_numpy()
+    found = {"shed demand": shed_mw, "overloaded lines": excess_mw}
+    return [name for name, power_mw in found.items() if (power_mw > RULES.tolerance_w / W_PER_MW).any()]

@@ -89,12 +89,17 @@ class ComponentBalance:
         return self._per_component(np.where(gives, more, less)), self._per_component(np.where(gives, less, more))
 
     @property
-    def linked(self) -> BoolArray:
-        """True for each component that can exchange power with another one, through a link or a converter."""
+    def joins(self) -> BoolArray:
+        """True for each column that is a link between components, or a step at a converter."""
         joins = np.zeros(self.columns, dtype=np.bool_)
         joins[self.column[self.ratio < 0]] = True
+        return joins
+
+    @property
+    def linked(self) -> BoolArray:
+        """True for each component that can exchange power with another one, through a link or a converter."""
         linked = np.zeros(self.components, dtype=np.bool_)
-        linked[self.row[joins[self.column]]] = True
+        linked[self.row[self.joins[self.column]]] = True
         return linked
 
     @property

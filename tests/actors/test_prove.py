@@ -15,11 +15,14 @@ from actors.results.run_ledgers import chain_files
 from coordinator.consensus.errors import DecodeError
 from coordinator.consensus.signing import Ed25519Scheme
 from coordinator.economy.contracts import RegionContracts
+from coordinator.interval.statements.schedules import Bill, Metered
+from coordinator.interval.statements.topics import Step, Topic
 from coordinator.ledger.errors import InvalidProof
 from coordinator.ledger.formats.receipt import Receipt
-from coordinator.ledger.verification.proof_file import decode_proof_file
+from coordinator.ledger.verification.proof_file import Shown, decode_proof_file
 from tests.actors.results.run_folders import LOAD, METER
 from tests.actors.support import Ran, gridaccord
+from tests.coordinator.economy.economy_support import Region, hour
 from tests.coordinator.ledger.support import Chain
 
 TIME = "2020-01-27T07:00Z"
@@ -205,3 +208,12 @@ def test_what_cannot_be_proven_is_refused_with_a_reason(
         "has paid nothing for 2019": (node, "payment", "", "2019-01-27T07:00Z"),
     }.items():
         assert reason in refused(gridaccord("prove", *arguments))
+
+
+def test_an_estimated_bill_may_be_that_of_a_suspected_meter() -> None:
+    region, rows = Region(), (Metered("load", -400, substituted=True, estimated_wh=100), Metered("unit", 400))
+    region.clear(hour(1))
+    assert region.state(Topic(hour(1), Step.METERED, 0, 1), Bill(1, rows).encode()) == ""
+    state = region.chain.state
+    shown = Shown(region.chain.genesis.identity, state.header, state.view, None)
+    assert "readings are missing or suspected" in KINDS["bill"].say(shown, "load", "1970-01-01T01:00Z")

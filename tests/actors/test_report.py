@@ -11,10 +11,13 @@ from html.parser import HTMLParser
 from pathlib import Path
 
 import pyarrow as pa
+import pyarrow.parquet as pq
 import pytest
 
+from actors.report.command import show
 from actors.report.figures import figures
 from actors.report.page import page
+from actors.results.checks.verdict import Verification
 from actors.results.tables import FOLDER, read_tables
 from tests.actors.study.coupled_tables import coupled_tables, many_areas
 from tests.actors.support import folder_that_hides_modules, gridaccord
@@ -254,3 +257,21 @@ def test_an_error_on_the_page_would_be_noticed(tmp_path: Path) -> None:
     file.write_text(page({}, "nothing to draw", {}), encoding="utf-8")
     _, complaints = opened(file, tmp_path / "profile")
     assert complaints
+
+
+@pytest.mark.parametrize(
+    ("name", "column", "answer"),
+    [
+        ("intervals", "shed_mw", "only with shed demand"),
+        ("flows", "flow_mw", "only with overloaded lines"),
+        ("flows", "limit_mw", "yes: supply meets demand"),
+    ],
+)
+def test_the_summary_names_shed_demand_and_overloads(
+    run: Path, tmp_path: Path, capsys: pytest.CaptureFixture[str], name: str, column: str, answer: str
+) -> None:
+    file = shutil.copytree(run / FOLDER, tmp_path / FOLDER) / f"{name}.parquet"
+    table = pq.read_table(file)
+    pq.write_table(table.drop_columns(column).append_column(column, pa.array([9999.0] * len(table))), file)
+    show(Verification((), ()), tmp_path / "report.html")
+    assert f"feasible       {answer}" in capsys.readouterr().out

@@ -4,6 +4,9 @@ from __future__ import annotations
 
 from pathlib import Path
 
+from actors.trace import offer_text
+from coordinator.interval.statements.schedules import Curve
+from coordinator.market.offers import Step
 from tests.actors.results.run_folders import LOAD, METER
 from tests.actors.support import gridaccord
 
@@ -42,3 +45,8 @@ def test_a_trace_needs_a_scheduled_device_and_a_time(small_run: Path) -> None:
         ran = gridaccord("trace", small_run, device, time)
         assert ran.code == 1
         assert problem in ran.err
+
+
+def test_an_offer_keeps_the_signs_of_its_prices() -> None:
+    curve = Curve(-500_000, (Step(2_000_000, -5_000_000), Step(1_000_000, 30_000_000)))
+    assert offer_text(curve) == "-0.5 MW at any price; 2 MW at -5.00; 1 MW at 30.00"

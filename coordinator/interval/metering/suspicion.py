@@ -18,6 +18,7 @@ is estimated.
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 
@@ -98,9 +99,11 @@ def estimated(
     found: Suspicion,
 ) -> list[Metered]:
     """Return the rows of a bill like `metered`, with estimates for suspected meters."""
-    believed, added = dict(increase_wh), dict[str, int]()
+    believed, added = dict(increase_wh), Counter[str]()
     for feeder in sorted(areas, key=len, reverse=True):
-        _estimate(believed, added, feeder, areas[feeder], found)
+        added_here = dict[str, int]()
+        _estimate(believed, added_here, feeder, areas[feeder], found)
+        added.update(added_here)
     named = found.suspects.missing_per_mille
     rows = []
     for row in metered(believed, own, interval, positions):

@@ -6,7 +6,7 @@ every certificate against the validators of its epoch, as determined by the earl
 Each batch of meter readings must match its hash on the chain, and its devices must have signed it. The registers and
 clocks of each device must not run backwards. All money on the chain must add up after every block.
 
-Only one block, one batch of readings and the state are in memory at a time, whatever the length of the ledger.
+Only one block, one batch of readings and the state are in memory at a time, plus a number for each block with readings.
 """
 
 from __future__ import annotations
@@ -186,7 +186,7 @@ class _Auditor:
         return state
 
     def _blocks(self, genesis: Genesis, state: LedgerState) -> LedgerState:
-        batches = BatchAuditor(self._connection, self._scheme)
+        batches = self._batches = BatchAuditor(self._connection, self._scheme)
         uncertified: int | None = None
         heights = self._rows("SELECT height FROM blocks WHERE height > ? ORDER BY height", state.header.height)
         for (height,) in heights:
@@ -299,7 +299,7 @@ class _Auditor:
         with _named("state", height, "invariants"):
             check_books(state.tree)
         with _named("readings", None, "device"):
-            check_devices(self._connection, pruned=self.report.readings_pruned > 0)
+            check_devices(self._connection, self._batches.oldest_s, pruned=self.report.readings_pruned > 0)
 
     def _compare_table(self, table: str, height: int | None, expected: Iterator[tuple[bytes, bytes]]) -> None:
         for key, value in self._rows(f"SELECT key, value FROM {table} ORDER BY key"):

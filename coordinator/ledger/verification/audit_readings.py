@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import sqlite3
+from collections.abc import Mapping
 
 from coordinator.consensus.signing import Scheme
 from coordinator.ledger.errors import InvalidReadings
@@ -22,7 +23,7 @@ from coordinator.ledger.storage.reading_store import StoredReadings
 
 
 class BatchAuditor:
-    """Checks the batches of one block after another, and keeps only their counts."""
+    """Checks the batches of one block after another, and keeps only their counts and time limits."""
 
     def __init__(self, connection: sqlite3.Connection, scheme: Scheme) -> None:
         self._connection = connection
@@ -30,6 +31,8 @@ class BatchAuditor:
         self._scheme = scheme
         self._batches = self._columns = self._readings = 0
         self._last_pruned: tuple[int, int] | None = None
+        self.oldest_s: dict[int, int] = {}
+        """A time for each height with readings. Validators ignored readings that ended before this time."""
 
     def check(self, before: LedgerState, block: Block, applied: Applied) -> tuple[int, int]:
         """Verify a block's readings. Return the number of verified readings and the number of pruned ones.
@@ -47,6 +50,7 @@ class BatchAuditor:
             if batch.commitment != commitment:
                 raise InvalidReadings(f"the batch of transaction {place} does not match its hash on the chain")
             self._check_columns(batch, before, block.header.time_ms // 1000)
+            self.oldest_s[height] = block.header.time_ms // 1000 - reading_rules(before.view).late_limit_s
             verified += batch.size
             self._batches += 1
             self._columns += len(batch.columns)
@@ -76,7 +80,7 @@ class BatchAuditor:
             raise InvalidReadings(f"a batch of height {self._last_pruned[0]} was pruned, but it is too young to prune")
 
 
-def check_devices(connection: sqlite3.Connection, pruned: bool) -> None:
+def check_devices(connection: sqlite3.Connection, oldest_s: Mapping[int, int], pruned: bool) -> None:
     """Raise InvalidReadings if a device's readings contradict each other, or if a version of a reading is missing.
 
     Only the last version of each reading is compared with the readings before and after it. If `pruned` is true, some
@@ -93,6 +97,8 @@ def check_devices(connection: sqlite3.Connection, pruned: bool) -> None:
         if reading.version != expected:
             place = f"{reading.device} at {reading.start_s}"
             raise InvalidReadings(f"height {height}: {place} has version {reading.version} instead of {expected}")
+        if before is not None and before.end_s < oldest_s[height]:
+            before = None  # `check_column` has ignored this reading too.
         current = reading
     _check_pair(before, current)
 

@@ -119,8 +119,7 @@ def _signed_displacement(problem: DisplacedProblem, result: pb.IntervalResult) -
     """Return the displacements of the balance rows with their announced signs.
 
     The result may reverse or omit a component's displacement only if the component's steps cannot absorb the extra
-    watts. Raises CertificateError if they clearly could. Components joined by links or converters are not checked,
-    because what one of them can absorb depends on the others.
+    watts. Raises CertificateError if they clearly could. `_interdependent` names the components that are exempt.
     """
     rows = len(problem.base_w)
     sign = integers(result.balance_sign)
@@ -132,13 +131,26 @@ def _signed_displacement(problem: DisplacedProblem, result: pb.IntervalResult) -
     more, less = more + problem.unpublished_more_w, less + problem.unpublished_less_w
     wanted, other = np.where(hashed > 0, more, less), np.where(hashed > 0, less, more)
     roomy = ((sign < 1) & (wanted > 2 * ROOM_W)) | ((sign == 0) & (other > 2 * ROOM_W))
-    unjust = np.flatnonzero(roomy & ~problem.balance.linked)
+    unjust = np.flatnonzero(roomy & ~_interdependent(problem, result) if roomy.any() else roomy)
     if unjust.size:
         name = problem.row_names[int(unjust[0])]
         raise CertificateError(
             "price rule", name, "its displacement differs from the hashed one although there was room"
         )
     return hashed * sign
+
+
+def _interdependent(problem: DisplacedProblem, result: pb.IntervalResult) -> BoolArray:
+    """Return True for components whose room only a solver could tell, because it depends on other components.
+
+    These are all components with links or converters, unless each of them can absorb its displacement with its own
+    published steps.
+    """
+    balance, accepted = problem.balance, accepted_w(problem, result).astype(np.float64)
+    lower, upper = (np.where(balance.joins, accepted, bound) for bound in (problem.lower_w, problem.upper_w))
+    more, less = balance.room(accepted, lower, upper)
+    tight = np.where(problem.displacement_w[: balance.components] > 0, more, less) <= 2 * ROOM_W
+    return balance.linked & (any(result.imbalance_w) or bool(tight[balance.linked].any()))
 
 
 def _check_bounds(problem: DisplacedProblem, witness: IntArray) -> None:

@@ -111,7 +111,9 @@ class Outbox:
     def _take_transactions(self, frame: pb.Frame) -> None:
         chain_id, size = self._transactions[0][0], 0
         entry = frame.messages.add(chain_id=chain_id)
-        while self._transactions and self._transactions[0][0] == chain_id and size < CHUNK_BYTES:
+        while self._transactions and self._transactions[0][0] == chain_id:
+            if size and size + len(self._transactions[0][1]) > CHUNK_BYTES:
+                break
             _, transaction = self._transactions.popleft()
             entry.transactions.append(transaction)
             size += len(transaction)

@@ -182,3 +182,17 @@ def test_names_of_registers_determine_their_resource_and_metering_point() -> Non
         "a.injected": [{"a.injected.injected": 1}],
     }
     assert metering_points(dict.fromkeys(names, "bob"), owners) == {}
+
+
+@pytest.mark.parametrize("outer_wh", [400, 450])
+def test_the_estimates_of_an_inner_and_an_outer_feeder_add_up(outer_wh: int) -> None:
+    rules = SuspectRules(1, 1, 0, Substitute.FEEDER, Bearer.EVERYONE, ())
+    found = estimated(
+        {"house": 300, "town.street.feeder": 400, "town.feeder": outer_wh},
+        {"load": [(Register("house", -1),)]},
+        HOUR,
+        {"load": Position(0, 0, "alice")},
+        {"town.feeder": ["house"], "town.street.feeder": ["house"]},
+        Suspicion(Suspects((Suspect("house", 333),)), rules, frozenset()),
+    )
+    assert found == [Metered("load", -outer_wh, substituted=True, estimated_wh=outer_wh - 300)]

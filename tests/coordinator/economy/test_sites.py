@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import pytest
 
+from actors.openadr.prices import _price_per_mwh
 from actors.results.checks.contract_rules import settled_intervals
 from coordinator.economy.origin import Certificates
 from coordinator.economy.sites import sites_section
+from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.chain.region_records import Resource
 from coordinator.interval.statements.shipments import Batch, Cargo, Shipment
 from tests.coordinator.economy.economy_support import Region, history_of
@@ -59,6 +61,8 @@ def test_the_mean_price_is_that_of_electricity() -> None:
     prices = region.contracts.prices(FIRST)
     assert prices is not None
     assert prices.mean == settled_intervals(history_of(region.chain))[FIRST].mean_price == 40 * MILLION
+    intervals = RegionIntervals.of(region.chain.state.view)
+    assert [_price_per_mwh(intervals, FIRST, bus) for bus in ("", HEAT.id)] == [40, 65]
 
 
 def test_a_resource_that_moves_does_not_change_an_earlier_import() -> None:

@@ -324,6 +324,20 @@ def test_only_old_readings_are_pruned(tmp_path: Path) -> None:
     assert store.prune_readings(3600) == 0
 
 
+@pytest.mark.parametrize(("age_s", "is_valid"), [(3600, False), (3601, True)])
+def test_the_audit_lets_a_device_begin_anew_only_after_the_limit(tmp_path: Path, age_s: int, is_valid: bool) -> None:
+    path = tmp_path / "ledger.sqlite"
+    chain = Chain(path=path, parameters={"late_limit_s": "3600"})
+    commit(chain, at(chain, 1, [500]))
+    batch = batch_of(at(chain, -2, [100]))
+    assert chain.store is not None
+    chain.store.commit([chain.make(chain.readings("alice", batch), batches={0: batch}, time_ms=(LAST + age_s) * 1000)])
+    lower = change("limit", pb.Limit(name="late_limit_s", value=60))
+    chain.add(*(chain.transaction(name, SIGNAL, lower) for name in VALIDATORS[:3]))
+    finding = audit(path, chain.modules, chain.scheme).finding
+    assert finding is None if is_valid else "runs backwards" in str(finding)
+
+
 def test_a_block_without_its_batches_is_refused(chain: Chain) -> None:
     before, good, other = chain.state, batch_of(at(chain, 6, [1, 2])), batch_of(at(chain, 6, [1, 3]))
     malformed = chain.transaction("bob", "readings", b"")

@@ -278,3 +278,20 @@ def test_a_unique_energy_price_is_the_only_one_accepted(recipe: Recipe, size: in
     beyond = size * ONE + 2 * stated
     for change in (beyond, -beyond):
         announced.assert_rejects(energy_higher(change))
+
+
+@pytest.mark.parametrize("number", range(4))
+def test_linked_components_with_room_of_their_own_cannot_omit_the_displacement(number: int) -> None:
+    offers = (*STEPS, generator("h", 2, (50 * MW, 20), (50 * MW, 30)))
+    lines, demand_w = [(0, 1, 0.1), (2, 3, 0.1)], {1: 40 * MW, 3: 60 * MW}
+    announced = Announced(small_market(lines, "AABB", offers, demand_w, links=[(1, 2, -50.0, 50.0)]), number)
+    check_price_rule(announced.problem, announced.result)
+
+    def choose_a_price(result: Any) -> None:
+        result.balance_sign[:], result.energy_price[:] = [0, 0], [25 * MICRO * ONE] * 2
+        result.link_witness_fine[0] = result.link_w[0] << 10
+        for acceptance in result.acceptances:
+            acceptance.ClearField("moved")
+            acceptance.ClearField("witness_fine")
+
+    announced.assert_rejects(choose_a_price)

@@ -7,7 +7,15 @@ import random
 import pytest
 
 from coordinator.consensus.messages import MAX_MESSAGE_BYTES
-from coordinator.node.network.frames import CHUNK_BYTES, SMALL_BYTES, Assembly, Outbox, messages_of
+from coordinator.node.network.frames import (
+    CHUNK_BYTES,
+    SMALL_BYTES,
+    STREAM_MESSAGE_BYTES,
+    TRANSACTIONS_BYTES,
+    Assembly,
+    Outbox,
+    messages_of,
+)
 from coordinator.node.setup.errors import PeerRefused
 from protos.gridaccord.v1 import service_pb2 as pb
 
@@ -75,3 +83,13 @@ def test_wrong_parts_are_refused(chunks: list[pb.Chunk], reason: str) -> None:
     with pytest.raises(PeerRefused, match=reason):
         for chunk in chunks:
             assembly.add(chunk)
+
+
+def test_a_long_transaction_after_a_short_one_leaves_room_for_a_part_of_a_batch() -> None:
+    outbox, transactions = Outbox(), [bytes(60_000), bytes(TRANSACTIONS_BYTES), b"a", b"b"]
+    for transaction in transactions:
+        outbox.put_transaction(CHAIN, transaction)
+    frames = drain(outbox)
+    assert max(frame.ByteSize() for frame in frames) + CHUNK_BYTES < STREAM_MESSAGE_BYTES
+    assert [one for frame in frames for one in frame.messages[0].transactions] == transactions
+    assert len(frames) == 3
