@@ -45,8 +45,8 @@ _BLOCK_REPLY_BYTES = 8 * 2**20
 _READINGS_VALID_BLOCKS = 64
 """Number of blocks after which a commitment to readings expires.
 
-No block can include a batch that conflicts with final readings. Its commitment then holds up all later transactions of
-this node until it expires.
+If a batch conflicts with final readings, no block can include its commitment. All later transactions of this node then
+wait until that commitment expires.
 """
 _CONNECTIONS_MAX = 2_048
 _FILES_MIN = _CONNECTIONS_MAX + 512

@@ -20,7 +20,7 @@ _CLOCK_S = 5.0
 BLOCKED_BLOCKS = 100
 """A transaction that waits for more than this many blocks counts as blocked."""
 _CLEARING_S = 60
-"""Time allowed for clearing after an interval starts, because its gate may close as late as the start."""
+"""A schedule is overdue this long after its interval starts. The gate may stay open until that start."""
 FREE_BYTES = 2 * 2**30
 """With less free space, the node warns that the disk is almost full."""
 
@@ -28,7 +28,7 @@ FREE_BYTES = 2 * 2**30
 def alerts(
     identity: Identity, hosts: Collection[ChainHost], now: datetime.datetime, folder: Path, market_fault: str
 ) -> list[str]:
-    """Return a sentence with the remedy for each condition.
+    """Return the current alerts. Each one describes a problem and its remedy.
 
     `identity` comes from the node's own certificate, and `folder` is the node's folder. `market_fault` says why the
     node cannot sign statements about market intervals, and is empty if there is no such problem.

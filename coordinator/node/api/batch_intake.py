@@ -73,7 +73,7 @@ class BatchIntake:
     def _admit(self, caller: Identity, size: int) -> None:
         """Reserve room for a batch. Raises InvalidReadings, Busy."""
         if not 0 < size <= BATCH_MAX:
-            raise InvalidReadings(f"the first part gives a size of {size} bytes; a batch has from 1 to {BATCH_MAX}")
+            raise InvalidReadings(f"the first part declares {size} bytes; a batch must have 1 to {BATCH_MAX} bytes")
         if caller.name in self._coming:
             raise Busy(f"{caller.name} is already sending a batch; send one after another")
         waiting, coming = self._batches.kept_bytes, sum(self._coming.values())

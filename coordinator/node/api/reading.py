@@ -86,7 +86,7 @@ class Reader(StoreThread[TransactionIndex]):
         )
 
     def history(self, size: int, height: int, inclusion: bool) -> pb.HistoryReply:
-        """Return a proof that the history still begins with the same first `size` headers.
+        """Return a proof that the first `size` headers of the history have not changed.
 
         With `inclusion`, prove instead that the history contains the block at `height`. Raises NotFound.
         """

@@ -51,7 +51,7 @@ class LedgerService:
         alerts: Callable[[], list[str]],
         identify: Callable[[Mapping[str, Any]], Identity],
     ) -> None:
-        """`escrow_readers` has the chains that take part in settlements. `identify` reads a caller's certificate."""
+        """Only chains with settlements have `escrow_readers`. `identify` reads a caller's certificate."""
         self._settings = settings
         self._key = key
         self._hosts = hosts
@@ -237,7 +237,7 @@ class LedgerService:
 
 
 def _has_key(host: ChainHost, caller: Identity) -> bool:
-    """Return whether the caller's key is one that its organization has on the chain.
+    """Return whether the caller's key is registered to its organization on the chain.
 
     Without this check, the certificate authority could issue itself a certificate in any organization's name, and read
     a region's data with it.

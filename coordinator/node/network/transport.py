@@ -88,7 +88,7 @@ class Link:
 
     @property
     def barred_s(self) -> float:
-        """Seconds until the peer may have a stream again, after it broke the protocol on the last one."""
+        """Seconds that the peer must still wait for a new stream because it broke the protocol."""
         return max(0.0, self._barred_until - time.monotonic())
 
     def bar(self) -> None:
@@ -147,7 +147,7 @@ class Transport:
                 del self.links[key]
                 if key in self._dialing:
                     self._dialing.pop(key).cancel()
-                link.end("this node has other settings for the peer now")
+                link.end("this node's settings for the peer have changed")
         for key, link in wanted.items():
             if key not in self.links:
                 self.links[key] = link

@@ -21,7 +21,7 @@ settings of a chain with a `role`.
 
 An organization can create its own keys. The consortium file then lists the path of its `member.yaml` under `members`,
 instead of an entry under `organizations`. For such an organization, `init` writes a folder that contains no keys. The
-organization copies the contents of this folder into the folder that holds its keys.
+organization merges it into its own folder, which has the keys.
 
 An organization may validate a region but not the hub. Its node then follows the hub: it reads and verifies the hub's
 blocks, but does not vote. `init` gives the node the hub's genesis file and the public part of the grid. `init` also
@@ -283,9 +283,9 @@ def _followers(consortium: Consortium) -> list[str]:
 
 
 def _regions_to_register(consortium: Consortium, seats: Sequence[ConsortiumChain]) -> list[ConsortiumChain]:
-    """Return the regions whose genesis files a node needs only to register them on the hub.
+    """Return the regions that a node registers on the hub but does not validate.
 
-    For a validator of the hub, these are the regions in which it has no seat. Other nodes register no regions.
+    The node needs their genesis files for the registration. Only validators of the hub register regions.
     """
     if not any(chain.role is ChainRole.HUB for chain in seats):
         return []

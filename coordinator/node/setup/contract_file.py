@@ -48,7 +48,7 @@ class ContractTerms(Strict):
     zone: str = "UTC"
     """The time zone of the formula's hours and days, such as Europe/Rome."""
     formula: str
-    """What the payer pays for an interval, in micro-units, as the page about formulas explains."""
+    """Computes the payment for each interval, in micro-units. See the page about formulas."""
     values: dict[str, int] = Field(default_factory=dict)
     """Numbers that the formula uses by name."""
     covers_percent: Annotated[float, Field(ge=0, le=100)] = 0.0
@@ -75,7 +75,7 @@ class ContractTerms(Strict):
     """The currency of the values, such as EUR. A region with another currency refuses the contract."""
 
     def check_places(self, buses: Collection[str], regions: Collection[str]) -> None:
-        """Raise ConfigurationError unless the named buses and regions are among these."""
+        """Raise ConfigurationError if the contract names an unknown bus or region."""
         for key, known in (("bus", buses), ("from_bus", buses), ("payer_region", regions), ("payee_region", regions)):
             name = getattr(self, key)
             if name and name not in known:

@@ -108,7 +108,7 @@ class NodeSettings(Strict):
     """HOST:PORT of the Prometheus page, or empty for none. It has no encryption, so use a loopback address."""
     chains: tuple[ChainSettings, ...]
     follows: tuple[ChainSettings, ...] = ()
-    """Chains that the node reads but does not validate, such as the hub for a region's validator."""
+    """Chains that the node reads but does not validate. For example, a region's validator may follow the hub."""
     peers: tuple[PeerSettings, ...] = ()
 
     @model_validator(mode="after")
@@ -133,7 +133,7 @@ class Home:
         return file.stat().st_mtime_ns if file.exists() else 0
 
     def refreshed(self) -> Home:
-        """Return this folder with its present settings. Raises ConfigurationError."""
+        """Return a new `Home` if `node.yaml` has changed, else this one. Raises ConfigurationError."""
         return self if self._changed_at() == self._stamp else Home(self.path)
 
     @property

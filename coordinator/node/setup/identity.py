@@ -8,8 +8,8 @@ identify the holder:
     URI  gridaccord:key:<hex>          the Ed25519 key, which is the consensus key if the holder is a validator
     URI  gridaccord:binding:<hex>      the "binding": the certificate's TLS key, signed with the Ed25519 key
 
-Because of the binding, not even the authority can issue a valid certificate for an Ed25519 key without the key holder's
-cooperation.
+Only the holder of an Ed25519 key can create the binding. Without it, not even the authority can issue a valid
+certificate for that key.
 """
 
 from __future__ import annotations
@@ -85,7 +85,7 @@ class Authority:
 
 
 def server_name(public_key: bytes) -> str:
-    """Return the DNS name that only the holder of this consensus key has in its certificate."""
+    """Return the DNS name for a consensus key. Only the key's holder has this name in its certificate."""
     return base64.b32encode(public_key).decode().rstrip("=").lower() + ".gridaccord"
 
 
@@ -231,7 +231,7 @@ def check_current(identity: Identity, revoked: frozenset[int], now: datetime.dat
 
 
 def answer_challenge(credentials: Credentials, nonce: bytes, dialer: bytes, answerer: bytes) -> tuple[bytes, bytes]:
-    """Return the certificate in DER, and its key's signature over the nonce and the consensus keys of both nodes."""
+    """Sign the nonce and both consensus keys with the TLS key. Return the certificate in DER and the signature."""
     key = load_pem_private_key(credentials.key, None)
     assert isinstance(key, ec.EllipticCurvePrivateKey), "issued keys are on P-256"
     signature = key.sign(_ANSWER_DOMAIN + nonce + dialer + answerer, ec.ECDSA(hashes.SHA256()))

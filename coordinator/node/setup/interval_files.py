@@ -87,5 +87,5 @@ def _secret(path: Path) -> bytes:
     if mode & 0o077:
         raise ConfigurationError(f"{path}: mode {mode:04o} lets other users read the secret; chmod 600 it")
     if len(secret) != SECRET_BYTES:
-        raise ConfigurationError(f"{path}: has {len(secret)} bytes, a secret has {SECRET_BYTES}; copy it again")
+        raise ConfigurationError(f"{path}: has {len(secret)} bytes instead of {SECRET_BYTES}; copy it again")
     return secret

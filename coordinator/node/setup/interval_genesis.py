@@ -19,7 +19,7 @@ intervals:
     - {name: battery-101, bus: "101", kind: battery}
   renewable_kinds: [wind, solar]     # kinds of units that get certificates of origin; default: `RENEWABLE_KINDS`
   contracts: []                      # initial contracts, in the file format of `gridaccord contract propose`
-  fallback: zero_exchange            # an excluded region exchanges nothing; `held` keeps its last agreed exchange
+  fallback: zero_exchange            # an excluded region exchanges nothing; with `held`, its last exchange continues
   price_seed: 1f3a...                # for simulations: a fixed seed of 32 bytes for choosing among equally good prices;
                                      # the default seed is a block's digest, which nobody can predict
   tie_meters:                        # settle differences between metered and scheduled exchange; off by default
@@ -106,14 +106,14 @@ class TieMeters(Strict):
 
 
 class SuspectSettings(Strict):
-    """The consequences for meters that show too little, according to the feeder meters of the grid's operator."""
+    """Rules for finding and billing meters that show too little. The operator's feeder meters reveal them."""
 
     period_s: Seconds = 86_400
     """The time between two searches for such meters."""
     window_s: Annotated[int, Field(ge=1, le=3_888_000)] = 7 * 86_400
     """Each search uses the readings of the last `window_s` seconds."""
     losses_per_mille: Annotated[int, Field(ge=0, le=500)] = 25
-    """The part of a feeder meter's energy that the lines behind it may lose."""
+    """The allowed line losses behind a feeder meter, in thousandths of the energy that it measures."""
     tolerance_per_mille: Annotated[int, Field(ge=1, le=100)] = 5
     """The accuracy of feeder and tie-line meters. Validators allow for this error when they compare readings."""
     resistance_per_mille: Annotated[int, Field(ge=0, le=10_000)] = 150
@@ -149,7 +149,7 @@ class IntervalSettings(Strict):
     renewable_kinds: tuple[str, ...] = RENEWABLE_KINDS
     """Kinds of units that get certificates of origin for their energy."""
     storage_loss_percent: Annotated[int, Field(ge=0, le=100)] = 15
-    """The share of its certificates of origin that storage loses between charging and discharging."""
+    """A store loses this share of its certificates of origin between charging and discharging."""
     contracts: tuple[ContractTerms, ...] = ()
     """Contracts that are in force from the beginning."""
     fallback: Literal["zero_exchange", "held"] = "zero_exchange"
@@ -306,7 +306,7 @@ def cut_grid(settings: IntervalSettings, base: Path, regions: Sequence[str], fir
     cut = cut_network(network, region_of_bus)
     if sorted(cut.interconnection.region_names) != sorted(regions):
         found = ", ".join(cut.interconnection.region_names)
-        raise ConfigurationError(f"intervals: the grid has regions {found}; name one chain of role region for each")
+        raise ConfigurationError(f"intervals: the grid has regions {found}; each needs a chain with the same name")
     steppers = settings.stepper if isinstance(settings.stepper, dict) else {}
     for key, names in (("owners", settings.owners), ("stepper", steppers)):
         unknown = [name for name in names if name not in regions]

@@ -1,6 +1,6 @@
-"""Members of a consortium: their own keys, and the public file by which the others know them.
+"""Creates the keys of a consortium's member, and the public file that identifies it to the other members.
 
-An organization makes its keys itself. `member.yaml` in its folder has the public part, and contains no secrets:
+An organization makes its keys itself. The file `member.yaml` in its folder contains only public data:
 
     name: epsilon
     address: "10.0.0.5:7100"

@@ -75,15 +75,15 @@ def check_roles(chains: Mapping[str, ChainSettlement]) -> None:
         if chain.role is not ChainRole.REGION and (chain.limits or chain.openers):
             raise ConfigurationError(f"chain {name}: only regions have limits and openers; set role: region")
         if chain.role is ChainRole.REGION and not hubs:
-            raise ConfigurationError(f"chain {name} is a region and there is no hub; give a chain role: hub")
+            raise ConfigurationError(f"chain {name} is a region and there is no hub; set `role: hub` on one chain")
 
 
 def windows(validators: int, pace: Pace, slowest: Pace) -> Windows:
     """Return settlement windows that are long enough for the slowest region to vote.
 
     A region's vote takes several network delays on both chains. Windows are counted in hub blocks, so this time is
-    divided by the block time of a busy hub. That block time is about one actual network delay, which is taken to be a
-    fifth of `delay_ms`. Further blocks are added because several faulty leaders in a row may leave the vote out.
+    divided by the block time of a busy hub. A busy hub is assumed to need a fifth of `delay_ms` for each block.
+    Further blocks are added because several faulty leaders in a row may leave the vote out.
     """
     block_ms = max(pace.minimum_interval_ms, pace.delay_ms // _DELAYS_PER_TIMEOUT, 1)
     round_trip_ms = _DELAYS_PER_ROUND_TRIP * (pace.delay_ms + slowest.delay_ms) + 2 * slowest.minimum_interval_ms

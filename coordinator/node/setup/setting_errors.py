@@ -82,7 +82,7 @@ def _problem(error: ErrorDetails, place: tuple[int | str, ...], kind: type[BaseM
 
 
 def _place(error: ErrorDetails, content: Any) -> tuple[int | str, ...]:
-    """Return the keys and positions that lead to the error, without the names that pydantic adds for alternatives."""
+    """Return the path to the error as keys and list positions. Omit the type names that pydantic adds for unions."""
     place: list[int | str] = []
     for part in error["loc"]:
         if part in content if isinstance(content, Mapping) else isinstance(part, int):
@@ -98,7 +98,7 @@ def _key(place: tuple[int | str, ...]) -> str:
 
 
 def _other_key(kind: type[BaseModel | Record], place: tuple[int | str, ...]) -> str:
-    """Return the end of an error about an unknown key: a similar key of the same group, or else of any group."""
+    """Return a hint that suggests a similar key for an unknown one. Prefer keys of the same group."""
     *way, name = place
     beside = kind
     for part in way:

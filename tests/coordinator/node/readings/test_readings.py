@@ -219,7 +219,7 @@ def test_invalid_readings_are_refused_with_a_reason(running: Cluster) -> None:
 def test_a_batch_with_a_wrong_size_is_refused(running: Cluster) -> None:
     encoded = batch(column(running, "meter-3", PAST_S + 600, (50,))).encode()
     cases: list[tuple[str, list[pb.ReadingsPart]]] = [
-        ("a size of 0 bytes", [pb.ReadingsPart(chain_id=running.chain_id, data=encoded)]),
+        ("declares 0 bytes", [pb.ReadingsPart(chain_id=running.chain_id, data=encoded)]),
         ("1 to 67108864", [pb.ReadingsPart(chain_id=running.chain_id, size=2**31, data=encoded)]),
         ("end after", [pb.ReadingsPart(chain_id=running.chain_id, size=len(encoded) + 1, data=encoded)]),
         ("longer than", [pb.ReadingsPart(chain_id=running.chain_id, size=len(encoded) - 1, data=encoded)]),
