@@ -8,8 +8,8 @@
     Account.decode(Account(5, 7).encode())
 
 Validators compare hashes of their results, so equal values must encode to equal bytes. Protobuf does not promise that.
-`decode` accepts only the encoding that `encode` writes, and raises DecodeError for all other bytes. It needs
-memory in proportion to the length of its input.
+`decode` accepts only the encoding that `encode` writes, and raises DecodeError for all other bytes. Its memory use is
+proportional to the length of its input.
 
 field                       bytes
 Int64, Uint32, Height ...   big-endian, of fixed width

@@ -92,7 +92,7 @@ class Holder(IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class KeyClaim(Record):
-    """The statement that a new key signs: whose key it is, who registers it, and the account that a device belongs to.
+    """A claim signed with a new key. It names the key's holder and, for a device, its registrar and account.
 
     The signature covers all fields. Someone who intercepts the claim therefore cannot register the key under another
     name. A participant's claim leaves `registrar` and `account` empty, and is signed for `ANY_CHAIN`. Any validator can

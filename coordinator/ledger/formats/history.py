@@ -92,7 +92,7 @@ class HistoryTree:
     def _hash(self, start: int, end: int) -> bytes:
         """Return the tree hash of the leaves from `start` to `end`.
 
-        The range must be aligned: round its length up to a power of two, and `start` must be a multiple of the result.
+        `start` must be a multiple of n, where n is the range's length rounded up to a power of two.
         """
         frontier = []
         while start < end:

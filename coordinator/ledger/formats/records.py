@@ -119,9 +119,8 @@ class Escrow(Record):
 class Participant(Record):
     """A participant, who can sign transactions. `next_sequence` is the sequence number of its next transaction.
 
-    Each participant has an allowance of bytes for transactions, which refills with each block. `used_bytes` is how much
-    of the allowance was spent as of the participant's last transaction. `used_height` is the height of that
-    transaction's block.
+    Each participant has an allowance of bytes for transactions, which refills with each block. `used_height` is the
+    block height of the participant's last transaction. `used_bytes` is the spent part of the allowance at that height.
     """
 
     public_key: Hash

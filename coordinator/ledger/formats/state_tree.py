@@ -1,9 +1,9 @@
 """The state of a chain: a map from keys to values with one root hash. It is a crit-bit tree (Morrison's PATRICIA).
 
 A key is read as a string of bits, with an extra 1 before each byte and zeros after the end. The extra bit tells a short
-key apart from a longer one that starts with the same bytes. An inner node names the first bit in which the keys below
-it differ. The shape therefore depends only on the set of keys, not on the order of writes, and keys are sorted by their
-bytes.
+key apart from a longer one that starts with the same bytes. Each inner node stores a bit position: the first one at
+which the keys in its subtree differ. The shape therefore depends only on the set of keys, not on the order of writes,
+and keys are sorted by their bytes.
 
     leaf   SHA-256(0x02 || length of key || key || SHA-256(salt || value))
     inner  SHA-256(0x03 || bit || hash of the 0 side || hash of the 1 side)
@@ -12,10 +12,10 @@ bytes.
 Each key has its own salt, which is derived from the chain's secret. A proof shows the hashes of other entries, but not
 their salts. Nobody can therefore use these hashes to confirm a guess at an entry's value.
 
-To look up a key, start at the root. At each inner node, the named bit of the key selects the 0 side or the 1 side. A
-proof is the path of such a lookup. If the key exists, the path ends at its leaf. A path that ends at any other leaf
-therefore proves that the key is absent. Trees are immutable and share their nodes. A write copies one path, and only
-copied nodes are hashed again when `root` is read.
+To look up a key, start at the root. At each inner node, the key's bit at the stored position selects the 0 side or the
+1 side. A proof is the path of such a lookup. If the key exists, the path ends at its leaf. A path that ends at any
+other leaf therefore proves that the key is absent. Trees are immutable and share their nodes. A write copies one path,
+and only copied nodes are hashed again when `root` is read.
 """
 
 from __future__ import annotations

@@ -18,7 +18,7 @@ from coordinator.ledger.machine.view import View
 ROUNDING_OWNER = "rounding"
 """Owner of the rounding account, which takes the remainders of rounded amounts. Nobody can register this name."""
 QUORUM = "quorum"
-"""Stands for a quorum of the validators as the signer of a change. No participant can register this name."""
+"""The signer's name when a quorum of validators makes a change. No participant can register this name."""
 
 
 def account(view: View, owner: str, asset: str) -> Account:

@@ -19,7 +19,7 @@ _COMMITMENT_MAX = 2**20
 
 
 def committed_batches(block: Block, applied: Applied) -> list[tuple[int, pb.ReadingsCommitment]]:
-    """Return a block's commitments to readings, each with its transaction's index. Omit rejected transactions."""
+    """Return (index, commitment) for each `readings` transaction in the block that was not rejected."""
     found = []
     for place, signed in enumerate(decode_payload(block.payload)):
         if signed.transaction.kind == READINGS and applied.receipts[place].code == DONE:
@@ -55,7 +55,7 @@ def check_block_readings(
     commitments = committed_batches(block, applied)
     if sorted(batches) != [place for place, _ in commitments]:
         raise InvalidReadings(
-            "a batch that the block commits to is missing, or the block does not commit to a given batch"
+            "the batches do not match the block's commitments: a batch is missing, or there is an extra one"
         )
     for place, commitment in commitments:
         check_batch(

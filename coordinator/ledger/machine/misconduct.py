@@ -1,10 +1,10 @@
 """Handles evidence of misconduct: verifies it, records it once, and removes the validator from the committee.
 
 A committee is the set of validators of an epoch. The content of an `evidence` transaction is an encoded
-`consensus.evidence.Evidence`: two votes of one validator in one view. An honest validator never signs both of them. Any
-participant may submit evidence, because the votes themselves are the proof. The evidence counts against the participant
-whose key signed the votes, even if the key has been replaced since. Only votes from the current or previous epoch are
-accepted as evidence; the chain does not keep the keys of earlier epochs.
+`consensus.evidence.Evidence`: two conflicting votes that one validator signed in the same view. An honest validator
+never does this. Any participant may submit evidence, because the votes themselves are the proof. The evidence counts
+against the participant whose key signed the votes, even if the key has been replaced since. Only votes from the current
+or previous epoch are accepted as evidence; the chain does not keep the keys of earlier epochs.
 
 Evidence that is submitted in epoch e removes the validator from the committee of epoch e + 2, because the committee of
 e + 1 is already fixed. Nobody is removed if fewer than `REMAINING_MIN` validators would remain, because so small a

@@ -164,7 +164,7 @@ class MeterBatch:
 
 @dataclass(frozen=True, slots=True)
 class ReadingRules:
-    """Limits for readings, which genesis and a quorum may set. Nodes keep readings for at least `late_limit_s`."""
+    """Limits for readings, set at genesis or by a quorum. Nodes keep readings for at least `late_limit_s`."""
 
     late_limit_s: int = 45 * 86_400
     early_limit_s: int = 60
@@ -297,7 +297,7 @@ def check_order(earlier: Reading, later: Reading) -> None:
 
 
 class PendingReadings:
-    """An index of the stored readings and of columns in blocks that are not stored yet."""
+    """An index that combines the stored readings with new readings whose blocks are not stored yet."""
 
     def __init__(self, stored: ReadingIndex) -> None:
         self._stored = stored

@@ -253,8 +253,8 @@ def signal(view: View, signer: str, kind: str, change: bytes, time_ms: int) -> b
     """Record a validator's signal for a change. Once a quorum agrees, clear all signals of this kind and return True.
 
     A validator's new signal replaces its previous signal of the same kind. Each signal is valid for 30 days. A quorum
-    can be reached before all validators have signalled. The remaining signals for the change are then ignored when they
-    arrive. Otherwise they would count towards making the same change a second time.
+    can be reached before all validators have signalled. If the other validators signal the same change later, their
+    signals are ignored. Otherwise they would count towards making the same change a second time.
     """
     current = committee(view, CURRENT)
     if signer not in current.names:

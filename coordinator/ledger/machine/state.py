@@ -89,7 +89,7 @@ class Module:
     `handlers` carry out transactions, by kind. If a handler raises Rejected or DecodeError, its writes are undone.
     `listeners` react to other modules' events, by kind. A listener gets the event's payload as soon as the emitting
     transaction or end-of-block rule has finished. If a listener raises Rejected, only its own writes are undone.
-    `changes` are the handlers of each kind of `Change` that a quorum can signal. Their `signer` is `QUORUM`.
+    `changes` carry out a `Change` that a quorum has signalled, by kind. They run with `QUORUM` as the signer.
     `agreements` are the handlers for each kind of `Agreement`. They take effect once all `parties` have accepted.
     `end_of_block` runs after the transactions of each block, in the order of the modules. It must not raise.
     `genesis` writes the initial records, using the module's section of the genesis document.
@@ -113,7 +113,7 @@ class Module:
 
 @dataclass(frozen=True, slots=True)
 class LedgerState:
-    """All that the next block depends on: the last header, the state, and the history including that header."""
+    """The starting point for the next block: the last header, the state, and the history of all headers so far."""
 
     header: Header
     tree: StateTree

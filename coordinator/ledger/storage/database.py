@@ -32,7 +32,7 @@ TABLES = {
     " clock_ms INTEGER NOT NULL, register_wh INTEGER NOT NULL, height INTEGER NOT NULL, place INTEGER NOT NULL,"
     " leaf INTEGER NOT NULL, PRIMARY KEY (device, start_s, version)",
 }
-"""Columns by table. SQLite checks the types in STRICT tables, so a value of a wrong type can only come from damage."""
+"""The columns of each table. SQLite enforces their types (STRICT), so a wrong type means that the file is damaged."""
 
 _WITH_ROWID = ("blocks", "certificates", "boundaries", "receipts")
 _INDICES = {

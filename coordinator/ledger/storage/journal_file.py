@@ -51,7 +51,7 @@ _LONG_BYTES = 64 * 2**20
 
 @dataclass(frozen=True, slots=True)
 class JournalContent:
-    """The records of a journal when it was opened, and the size of an incomplete last frame that was dropped."""
+    """The records found on opening a journal. `dropped_bytes` is the size of its incomplete last frame, if any."""
 
     records: tuple[bytes, ...]
     dropped_bytes: int

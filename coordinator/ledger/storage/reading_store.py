@@ -145,7 +145,7 @@ def _reading(row: tuple[str, int, int, int, int, int], height: int) -> Reading:
 
 
 def _column(readings: Sequence[Reading], height: int) -> Column:
-    """Rebuild the column of these readings. Raises StoreCorrupt unless they differ only in time, clock and register."""
+    """Rebuild the column of these readings. Raises StoreCorrupt if they do not form a single column."""
     first = readings[0]
     column = Column(
         first.device,

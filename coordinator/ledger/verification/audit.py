@@ -96,7 +96,7 @@ def audit(
 ) -> AuditReport:
     """Verify a ledger file. Raises StoreError if there is no file. All other errors are in the report.
 
-    `modules` are all modules of this software; the genesis document names those that the chain uses.
+    `modules` lists all available ledger modules. The genesis document determines which of them the chain uses.
     `chain_id` is the expected chain. Without it, the audit accepts the chain that the file names.
     """
     if not path.is_file():

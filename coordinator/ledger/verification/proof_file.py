@@ -3,7 +3,7 @@
     1. The chain id proves who the first validators are.
     2. Each set of validators signs a header that names the next set.
     3. The last set signs a header. The fact is in that block, or in an earlier block of its history.
-    4. The header of the fact's block proves either entries of the state or a receipt.
+    4. The fact is proved against its block's header, using either state entries or a receipt.
     5. A receipt in turn proves either its transaction or a Merkle leaf, such as a meter reading. The root of the leaf's
        tree is in one of the receipt's events.
 
@@ -61,7 +61,7 @@ class NewValidators(Record):
 class Finality(Record):
     """The proof that `header` is final: a certificate for `certified`, which is the same header or a later one.
 
-    `history` has the hashes that prove that `header` is in the history of `certified`.
+    If they differ, `history` is the Merkle path that links `header` to the history root in `certified`.
     """
 
     new_validators: tuple[NewValidators, ...]
@@ -179,7 +179,7 @@ class PartialState(StateTree):
 
 
 Say = Callable[[Shown], str]
-"""A function that states the proven data as a sentence. Raises InvalidProof or DecodeError."""
+"""A function that describes the proven data in one sentence. Raises InvalidProof or DecodeError."""
 
 
 def verified(proof: ProofFile, say: Say, scheme: Scheme) -> str:
@@ -235,8 +235,8 @@ def _final_header(chain: ChainIdentity, finality: Finality, scheme: Scheme) -> H
     """Return the header that is proven to be final.
 
     The proof lists only the epochs after which the validators changed. Between changes, the last proven validators are
-    assumed to be still in office. Every header names its validators by a hash, and is rejected if they differ from that
-    set.
+    assumed to be still in office. Each certified header contains a hash of its validators, which must match the last
+    proven set.
     """
     keys, epoch = chain.validators, 0
     for change in finality.new_validators:

@@ -122,7 +122,7 @@ def _verify_finality(proof: EventProof, validators: Callable[[int], ValidatorSet
 
 
 def verify_history(header: Header, certified: Header, history: Sequence[bytes]) -> None:
-    """Raise InvalidProof unless `header` is the certified header, or `history` proves that `header` precedes it."""
+    """Check that `header` is `certified` or an ancestor of it, using `history` as the proof. Raises InvalidProof."""
     if header == certified:
         if history:
             raise InvalidProof("history: hashes are given where none are needed")

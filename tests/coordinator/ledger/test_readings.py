@@ -346,7 +346,7 @@ def test_a_block_without_its_batches_is_refused(chain: Chain) -> None:
     for batches, reason in (
         ({1: good}, None),
         ({}, "missing"),
-        ({1: good, 2: good}, "does not commit"),
+        ({1: good, 2: good}, "an extra one"),
         ({1: other}, "commits to"),
     ):
         pending = PendingReadings(chain.store.readings)
