@@ -20,7 +20,7 @@ certificates  `gridaccord renew`, `request`, `certify`, `install`, `revoke`
 pay           `gridaccord pay`
 bills         `gridaccord bills`
 contract      `gridaccord contract`
-provable      the kinds of proofs, and how each is put into words
+provable      the kinds of proofs, each with a sentence that states the proven fact
 prove         `gridaccord prove`, `verify`
 trace         `gridaccord trace`
 origin        `gridaccord origin`

@@ -102,7 +102,7 @@ COMMANDS = {
     "trace": (OPERATE, "actors.trace"),
     "audit": (OPERATE, "actors.audit"),
 }
-"""For each command: its group in the help, and the module that defines it as a function of the same name."""
+"""Maps each command to its help group and its module. The module has a function named after the command."""
 WELCOME = """GridAccord clears one electricity market among regions that do not trust each other.
 
 Three things to try:
@@ -131,7 +131,7 @@ def load(name: str) -> Any:
 
 
 class _Listed(TyperCommand):
-    """A command's entry in the help. The command's module is imported only when it runs, which saves seconds."""
+    """A command's entry in the help. To keep the help fast, the module is imported only when the command runs."""
 
     def __init__(self, name: str) -> None:
         group, module = COMMANDS[name]

@@ -71,11 +71,11 @@ def new(
     keys = {
         "payer": f"alpha           # {found.payer}",
         "payee": f"beta            # {found.payee}",
-        "resources": "[load-101]  # the meter that counts",
+        "resources": "[load-101]  # payments depend on this meter",
         "begins": "2030-01-01T00:00:00+00:00",
         "ends": "2031-01-01T00:00:00+00:00",
         **found.keys,
-        **({"baseline_days": f"{found.baseline_days}  # earlier days that count"} if found.baseline_days else {}),
+        **({"baseline_days": f"{found.baseline_days}  # days in the baseline"} if found.baseline_days else {}),
         "zone": "UTC",
         "covers_percent": found.covers_ppm * 100 // PPM,
         "formula": f">-\n      {found.formula}",
@@ -144,8 +144,8 @@ def _tried(one: ContractTerms, views: list[View]) -> tuple[Terms, list[tuple[Int
 def _prices(books: RegionIntervals, terms: Terms, interval: Interval) -> tuple[Prices, dict[str, int]]:
     """Return the prices of a past interval.
 
-    All transmission rights are paid from the interval's congestion rent. If `terms` describe such a right, its claim is
-    added to the claims of the existing rights (`wanted`).
+    All transmission rights are paid from the interval's congestion rent. The field `wanted` is the total that these
+    rights claim. If `terms` describe a new right, this function adds its claim to that total.
     """
     prices = RegionContracts.of(books.context.view).prices(interval)
     if prices is None:
@@ -334,11 +334,11 @@ def printable(text: str) -> str:
 
 
 def _row(number: bytes, found: Contract, now_s: int) -> dict[str, str]:
-    """Return a contract as a row of the list. `now_s` is when the next interval with an open gate starts."""
+    """Return a contract as a row of the list. `now_s` is the start of the first interval still open for offers."""
     terms = found.terms
     problems = {
         "formula": "ended: its formula failed",
-        "price": "ended: a bus of its terms had no price",
+        "price": "ended: one of its buses had no price",
         "unpaid": "ended: a debt was not paid",
         "owner": "ended: its meter has another owner",
     }

@@ -70,7 +70,7 @@ def admit(
     ] = None,
     address: Address = "",
 ) -> None:
-    """Accept a new organization, or new keys of a member.
+    """Admit a new organization, or accept an existing member's new keys.
 
     This command connects your node to the organization's node, registers the organization's keys, and signals that the
     organization should get a seat. It gets the seat after a quorum has run this command and one more full epoch has
@@ -162,7 +162,7 @@ async def _register(client: Client, home: Home, chain: str, new: Member) -> None
         elif known.public_key != public_key:
             replaced.append(message)
     if replaced:
-        typer.echo(f"{chain}: this replaces the keys that {new.name} has")
+        typer.echo(f"{chain}: this replaces the current keys of {new.name}")
         await _signal_change(client, home, chain, "participants", pb.Participants(participants=replaced))
 
 

@@ -63,7 +63,7 @@ def statement_of(proof: ProofFile, scheme: Scheme) -> str:
     """Verify a proof, and return its sentence. Raises InvalidProof."""
     one = KINDS.get(proof.kind)
     if one is None or len(proof.subject) != len(one.arguments):
-        raise InvalidProof(f"kind: this version knows no proof of {printable(proof.kind)[:60]!r} with such a subject")
+        raise InvalidProof(f"kind: this version knows no proof of {printable(proof.kind)[:60]!r} with these arguments")
     return verified(proof, lambda shown: _sentence(one, shown, proof.subject), scheme)
 
 
@@ -111,7 +111,7 @@ def during(interval: Interval) -> str:
 
 
 def decimal(millionths: int, places: int = 0) -> str:
-    """Format the absolute value of a number exactly, with at least this number of decimal places."""
+    """Format a value given in millionths, without its sign and without rounding. Show at least `places` decimals."""
     whole, part = divmod(abs(millionths), MICRO)
     digits = f"{part:06}".rstrip("0").ljust(places, "0")
     return f"{whole:,}" + (f".{digits}" if digits else "")

@@ -25,9 +25,9 @@ def prove(
     kind: Annotated[str, typer.Argument(metavar="KIND", help=f"One of {', '.join(KINDS)}.")],
     subject: Annotated[list[str], typer.Argument(metavar="SUBJECT", help=f"{'; '.join(_FORMS)}.")],
     output: Annotated[Path | None, typer.Option("-o", "--output", metavar="FILE", help="Write the proof here.")] = None,
-    chain: Annotated[str, typer.Option(help="Name of the chain. Default: the only one that has the subject.")] = "",
+    chain: Annotated[str, typer.Option(help="Name of the chain. Needed only if SUBJECT is on several chains.")] = "",
 ) -> None:
-    """Prove one thing from the node's ledgers: a payment, a bill, a reading. Anybody can check the file.
+    """Prove a fact from the node's ledgers, such as a payment, a bill or a reading. Anybody can check the proof.
 
     TIME is the start of the interval, such as 2030-01-31T06:00Z. The command also works while the node runs.
     """
@@ -73,7 +73,7 @@ def verify(
         proof = decode_proof_file(stream.read(FILE_MAX + 1))
     expected = read_chain_id(chain_id)
     if expected not in (None, proof.chain.chain_id):
-        raise InvalidProof(f"chain: the proof is of chain {proof.chain.chain_id.hex()}, but another one was expected")
+        raise InvalidProof(f"chain: the proof is for chain {proof.chain.chain_id.hex()}, but another one was expected")
     typer.echo(statement_of(proof, Ed25519Scheme()))
     if expected is None:
         typer.echo("valid for the chain that the file names; use --chain-id to check that it is the right one")

@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     from protos.gridaccord.v1 import service_pb2 as pb
 
 VALID_BLOCKS = 1_000
-"""Commands submit transactions that expire after this number of blocks."""
+"""A transaction submitted by a command expires after this many blocks."""
 _BY_VALIDATORS = ("signal", "register_participant")
 """Only validators may submit these kinds of transactions. The participant `<organization>-validator` signs them."""
 
@@ -302,7 +302,7 @@ async def _kept(
 
 
 def _sealed(kind: str, offers: bytes, home: Home, genesis: Genesis) -> bytes:
-    """Return a transaction's content: the offers' hash for `sealed_offers`, or the salted offers for `open_offers`."""
+    """Add a salt to the offers. Return their hash for `sealed_offers`, or the salted offers for `open_offers`."""
     from coordinator.interval.statements.schedules import Offers
     from coordinator.interval.statements.sealed import SealedOffers, with_salt
     from coordinator.ledger.storage.keys import load_key
@@ -351,7 +351,7 @@ def view_of(home: Home, chain: str) -> View:
 
 
 def status_document(reply: pb.StatusReply) -> dict[str, object]:
-    """Return a status as values for JSON."""
+    """Convert a node's status to a dictionary that can be written as JSON."""
     from google.protobuf.message import Message
 
     def plain(message: Message) -> dict[str, object]:

@@ -57,7 +57,7 @@ class Settings:
 
 @dataclass(slots=True)
 class Totals:
-    """The sums of the outcomes of all seeds, and the first failures."""
+    """The totals over all seeds, and details of the first failures."""
 
     seeds: int = 0
     events: int = 0
@@ -150,7 +150,7 @@ def outcomes(settings: Settings, seeds: list[int], jobs: int) -> Iterator[Outcom
 
 def simulate(
     regions: Annotated[
-        int, typer.Option(min=1, max=99, help="Number of regions. Two or more settle payments through a hub.")
+        int, typer.Option(min=1, max=99, help="Number of regions. With two or more, a hub settles payments.")
     ] = 1,
     validators: Annotated[
         int | None,

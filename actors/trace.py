@@ -82,7 +82,7 @@ def trace(
 
 
 def _hub(region: ChainFile) -> ChainFile | None:
-    """Return the same organization's copy of the hub's ledger, if it has one."""
+    """Return the hub's ledger from the node folder that holds this region's ledger, or None if it is missing."""
     chains = map(chain_file, sorted(region.path.parents[1].glob(f"*/{LEDGER}")))
     return next((chain for chain in chains if has_module(chain, HUB)), None)
 
@@ -110,7 +110,7 @@ class _Ledger:
         return [self.validators[statement.epoch][place] for place, _ in statement.signatures]
 
     def latest(self, height: int, find: Callable[[Block, Sequence[Receipt]], Iterator[_T]]) -> tuple[int, _T] | None:
-        """Search the blocks backwards from `height`. Return the height and the value of the latest match of `find`."""
+        """Call `find` on each block, backwards from `height`. Return the most recent match with its block's height."""
         for at in range(height, 0, -1):
             block = self.store.block(at)
             assert block is not None, "a ledger has all blocks up to its last one"
@@ -157,7 +157,7 @@ def _links(
 
 
 def _readings(region: _Ledger, interval: Interval, device: str, resource: str) -> Iterator[Link]:
-    """Yield the energy that each meter showed. Without a reading at both ends of the interval, there is no link."""
+    """Yield one link with the meters' total energy. Skip meters that lack a reading at the interval's start or end."""
     view, readings = region.store.state.view, region.store.readings
     registers = [device] if device != resource else devices({resource: meters(view).get(resource, ())})
     before, after = (readings.registers_wh(registers, at_s) for at_s in (interval.start_s, interval.end_s))
@@ -165,7 +165,7 @@ def _readings(region: _Ledger, interval: Interval, device: str, resource: str) -
     if known:
         last = next(one for one in readings.between(known[0], interval.start_s, interval.end_s))
         energy = decimal(sum(after[name] - before[name] for name in known))
-        verb = f"meter {known[0]} showed" if len(known) == 1 else f"{len(known)} meters showed together"
+        verb = f"meter {known[0]} showed" if len(known) == 1 else f"{len(known)} meters showed a total of"
         signers = known if len(known) <= _STEPS_SHOWN else [*known[:_STEPS_SHOWN], f"{len(known) - _STEPS_SHOWN} more"]
         yield region.link("reading", f"{verb} {energy} MWh", readings.place_of(last)[0], signers)
 

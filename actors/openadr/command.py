@@ -45,7 +45,7 @@ def opened_server(home: Path, listen: str, key_file: Path | None, last: int, *, 
     clients = read_clients(key_file or folder / "clients.yaml")
     programs = _programs(home, clients)
     if tls:
-        Home(home).credentials()  # This checks who can read the key.
+        Home(home).credentials()  # This fails if other users can read the key.
     with locked_folder(folder, create=True):
         vtn = Vtn.of(programs, folder, last)
         try:

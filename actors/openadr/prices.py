@@ -28,8 +28,8 @@ _UNITS = "KWH"
 class Program:
     """The OpenADR program of a region. It reads the region's ledger, even while a node writes to it.
 
-    In OpenADR, a program is a series of events, and each price is an event too. Methods with a `bus` argument use the
-    price at that bus. If `bus` is empty, they use the region's average price.
+    In OpenADR, a program is a series of events. Each interval's price is one event. Methods with a `bus` argument use
+    the price at that bus. If `bus` is empty, they use the region's average price.
     """
 
     ledger: Path
@@ -38,7 +38,7 @@ class Program:
 
     @property
     def id(self) -> str:
-        """The region's name. The specification allows no dots in an id."""
+        """The region's name with each dot replaced by `__`, because OpenADR allows no dots in an id."""
         return self.ledger.parent.name.replace(".", "__")
 
     def document(self) -> Json:
@@ -64,7 +64,7 @@ class Program:
             return RegionIntervals.of(view).resource(name) is not None
 
     def events(self, bus: str, last: int, after_s: float = 0) -> list[Json]:
-        """Return the latest price events, at most `last`, oldest first. Skip those that end by `after_s`."""
+        """Return up to `last` recent price events, oldest first. Include only events that end after `after_s`."""
         with open_view(self.ledger) as view:
             books = RegionIntervals.of(view)
             parameters, topic = books.parameters, books.scheduled_topic

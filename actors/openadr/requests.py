@@ -1,4 +1,4 @@
-"""The objects that clients send, with the keys of the OpenADR 3.1 specification, and the errors that clients get."""
+"""The OpenADR 3.1 objects that clients send, and the errors that the server returns."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ class Sent(BaseModel):
 
     @classmethod
     def read(cls, content: object) -> Json:
-        """Return the known keys of an object. Raises Problem."""
+        """Validate an object, and return it without its unknown keys. Raises Problem."""
         try:
             return cls.model_validate(content).model_dump(mode="json", exclude_none=True)
         except ValidationError as error:

@@ -107,7 +107,7 @@ class _Handler(BaseHTTPRequestHandler):
         return name
 
     def _token(self, body: bytes) -> Json:
-        """Return an access token for the client's secret, which is in the form or in the header. Raises Problem."""
+        """Check the client's secret from the form or the Authorization header, and return a token. Raises Problem."""
         form = {name: values[0] for name, values in parse_qs(body.decode(errors="replace")).items()}
         if form.get("grant_type") != "client_credentials":
             raise Problem(400, "grant_type must be client_credentials", "unsupported_grant_type")

@@ -18,7 +18,7 @@ _KINDS: Mapping[str, tuple[str, type[Sent], int]] = {
     "vens": ("VEN", Ven, 10_000),
     "resources": ("RESOURCE", Resource, 100_000),
 }
-"""The objects that clients create, by URL path: their type, their class, and the maximum number per client."""
+"""Maps each URL path to the type and class of its objects, and to the number kept in memory per client."""
 _FILTERS = ("programID", "eventID", "clientName", "venName", "resourceName", "venID", "targets")
 
 

@@ -21,7 +21,7 @@ _BILLS_S, _BILLS_WITHOUT_READINGS_S = 120.0, 15.0
 
 @dataclass(frozen=True, slots=True)
 class Run:
-    """A prepared run. `times` are the starts of the intervals in the case's own notation (ISO 8601)."""
+    """A prepared run. `times` holds each interval's start as it is written in the grid case (ISO 8601)."""
 
     scenario: Scenario
     folder: RunFolder

@@ -10,8 +10,8 @@ from contextlib import ExitStack
 from itertools import islice
 
 _PORTS = range(20_000, 32_000)
-"""These ports are below the range from which the system assigns ports (Linux: from 32768 on, RFC 6335: from 49152 on).
-A port in that range could be assigned to Ray or to an outgoing connection before the node has started.
+"""These ports lie below the ephemeral range, which starts at 32768 on Linux and at 49152 in RFC 6335.
+The system could assign an ephemeral port to Ray or to an outgoing connection before the node has started.
 """
 
 

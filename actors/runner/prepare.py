@@ -84,7 +84,7 @@ def _tie_lines(market: ScenarioMarket, region: str | None) -> list[str]:
 
 
 def _metered_ties(scenario: Scenario, market: ScenarioMarket, region: str) -> tuple[PlannedTie, ...]:
-    """Return the meters at a region's ends of its tie-lines. They exist only in runs with a `slow_tie_meter` fault."""
+    """Return the region's meter on each of its tie-lines. These exist only in runs with a `slow_tie_meter` fault."""
     slow = {(one.region, one.line): one for one in scenario.faults if one.kind is FaultKind.SLOW_TIE_METER}
     if not slow:
         return ()
@@ -116,7 +116,7 @@ def _check_silence(scenario: Scenario, regions: int, intervals: int) -> None:
 
 
 def _ports(scenario: Scenario) -> Sequence[int]:
-    """Return a port for each organization, from the scenario or else a free local port. Raises ConfigurationError."""
+    """Return a port for each organization. Pick free ports if the scenario sets none. Raises ConfigurationError."""
     count, first = len(scenario.organizations), scenario.cluster.port
     if first is not None:
         return range(first, first + count)

@@ -2,7 +2,7 @@
 
 scenario.yaml    the scenario with every default written out
 manifest.json    versions, hash of the scenario, seed, times, and the state: running or complete
-consortium/      the folder of each organization with its ledgers, from which all results follow
+consortium/      each organization's folder with its ledgers. All results are computed from these ledgers
 events.jsonl     the events of the run
 progress.json    the number of the next interval, and the heights of the blocks with the last schedules
 fleets/          snapshots of each region's devices after the last interval
@@ -46,7 +46,7 @@ class RunFolder:
 
     @property
     def consortium(self) -> Path:
-        """The folder with the folders of the organizations."""
+        """The folder that has a subfolder for each organization."""
         return self.path / "consortium"
 
     @property
@@ -71,7 +71,7 @@ class RunFolder:
     def begin(self, scenario: Scenario, *, again: bool = False) -> None:
         """Create the folder. `again` allows an existing folder, left by a run that was interrupted during setup.
 
-        Raises FileExistsError if a new folder is not empty.
+        Raises FileExistsError if the folder is not empty and `again` is false.
         """
         self.path.mkdir(parents=True, exist_ok=True)
         if any(self.path.iterdir()) and not again:

@@ -1,4 +1,4 @@
-"""Safe writing to folders of results: one process at a time, and complete files even after a crash."""
+"""Locks a results folder for one process, and writes files so that a crash cannot leave them incomplete."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ def locked_folder(folder: Path, *, create: bool = False) -> Iterator[None]:
     try:
         handle = os.open(folder, os.O_RDONLY)
     except OSError as error:
-        raise ConfigurationError(f"{folder}: {error.strerror}; give the folder of the results to continue") from None
+        raise ConfigurationError(f"{folder}: {error.strerror}; give an existing results folder") from None
     try:
         _lock(handle, folder)
         yield

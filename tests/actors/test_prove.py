@@ -152,7 +152,7 @@ def test_the_failed_check_is_named(proofs: dict[str, Path], place: tuple[Any, ..
 def test_a_proof_of_another_chain_is_refused(proofs: dict[str, Path]) -> None:
     ran = gridaccord("verify", proofs["bill"], "--chain-id", "00" * 32)
     assert ran.code == 1
-    assert "error: chain: the proof is of chain" in ran.err
+    assert "error: chain: the proof is for chain" in ran.err
 
 
 def test_a_chain_of_other_validators_has_another_id(paid: tuple[Path, Chain, Receipt], tmp_path: Path) -> None:
