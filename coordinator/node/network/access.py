@@ -184,9 +184,7 @@ class Gate(grpc.aio.ServerInterceptor):
         wrap: Any = (_STREAM_WRAPPERS if handler.response_streaming else _UNARY_WRAPPERS)[handler.request_streaming]
         behavior = getattr(handler, _BEHAVIORS[handler.request_streaming, handler.response_streaming])
         wrapped = self._streaming(method, behavior) if handler.response_streaming else self._unary(method, behavior)
-        parse = handler.request_deserializer
-        if method == CONNECT or not handler.request_streaming:
-            parse = tolerant(parse)
+        parse = tolerant(handler.request_deserializer)
         checked: grpc.RpcMethodHandler[Any, Any] = wrap(wrapped, parse, handler.response_serializer)
         return checked
 
@@ -196,7 +194,7 @@ class Gate(grpc.aio.ServerInterceptor):
         async def call(request: Any, context: Any) -> Any:
             caller = await self._enter(method, context)
             try:
-                await self._check_parsed(method, request, context)
+                request = await self._parsed(method, request, context)
                 async with asyncio.timeout(deadline_s):
                     return await behavior(request, context)
             except TimeoutError:
@@ -210,7 +208,7 @@ class Gate(grpc.aio.ServerInterceptor):
         async def call(request: Any, context: Any) -> None:
             caller = await self._enter(method, context)
             try:
-                await self._check_parsed(method, request, context)
+                request = await self._parsed(method, request, context)
                 result = behavior(request, context)
                 if isinstance(result, AsyncIterable):
                     async for message in result:
@@ -243,10 +241,14 @@ class Gate(grpc.aio.ServerInterceptor):
         caller.calls += 1
         return caller
 
-    async def _check_parsed(self, method: str, request: Any, context: Any) -> None:
+    async def _parsed(self, method: str, request: Any, context: Any) -> Any:
+        """Return a request or a stream of requests. Abort the call at the first malformed one."""
+        if isinstance(request, AsyncIterable):
+            return (await self._parsed(method, part, context) async for part in request)
         if isinstance(request, Malformed):
             reason = "the request is not a valid message for this method"
             await self.refuse(context, grpc.StatusCode.INVALID_ARGUMENT, method, str(context.peer()), reason)
+        return request
 
     async def refuse(self, context: Any, code: grpc.StatusCode, method: str, peer: str, reason: str) -> None:
         """Abort a call with a reason. Log it too, unless there were too many refusals."""

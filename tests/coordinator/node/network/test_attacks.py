@@ -241,9 +241,8 @@ async def refused(cluster: Cluster, who: str, method: str, data: bytes) -> grpc.
 def test_invalid_messages_and_unknown_methods_are_refused(quartet: Cluster) -> None:
     async def scenario() -> None:
         broken = b"\x0a\xff\xff\xff\xff\x0fgarbage"
-        for who in ("gateway", "auditor"):
-            method = SUBMIT if who == "gateway" else "/gridaccord.v1.Ledger/StreamBlocks"
-            ended = await refused(quartet, who, method, broken)
+        for who, method in (("gateway", "Submit"), ("gateway", "SubmitReadings"), ("auditor", "StreamBlocks")):
+            ended = await refused(quartet, who, f"/gridaccord.v1.Ledger/{method}", broken)
             assert (ended.code(), ended.details()) == (grpc.StatusCode.INVALID_ARGUMENT, NO_MESSAGE)
         unknown = await refused(quartet, "gateway", "/gridaccord.v1.Ledger/Shutdown", b"")
         assert unknown.code() is grpc.StatusCode.UNIMPLEMENTED
