@@ -17,6 +17,9 @@ from typing import NamedTuple
 
 from topology.grid import INSIDE, LINK_LOSSES, Bus, ControllableLink, Converter, Output, Resource
 
+BACK = ":back"
+"""The id of the reverse direction of a link with losses ends with this."""
+
 
 class Mix(NamedTuple):
     """The elements that represent a converter. The main converter comes first, followed by any operating points."""
@@ -50,7 +53,7 @@ def lossy_link(link: ControllableLink, efficiency: float, tail: Bus, head: Bus) 
     The converter has more capacity than the link. Only the link's limit binds, so the link's owner gets the congestion
     rent.
     """
-    back = replace(link, id=f"{link.id}:back", from_bus=link.to_bus, min_mw=-link.max_mw, max_mw=-link.min_mw)
+    back = replace(link, id=link.id + BACK, from_bus=link.to_bus, min_mw=-link.max_mw, max_mw=-link.min_mw)
     for one, fed in ((link, head), (back, tail)):
         if one.max_mw > 0:
             end, name = Bus(f"{one.id}:end", area=fed.area, carrier=fed.carrier), f"{one.id}:losses"

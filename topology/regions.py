@@ -20,6 +20,7 @@ import scipy.sparse as sp
 from scipy.sparse.csgraph import connected_components
 
 from topology.arrays import BoolArray, IntArray
+from topology.composites import BACK
 from topology.dc import DcNetwork
 from topology.errors import GridError
 from topology.grid import Grid
@@ -30,6 +31,11 @@ PARTITION_SEED = 1
 def tie_name(branch_id: str) -> str:
     """Return the name of a tie-line in lists that also contain resources."""
     return f"tie-{branch_id}"
+
+
+def link_name(link_id: str) -> str:
+    """Return the name of a link in outages. Both directions of a link with losses have the same name."""
+    return f"link-{link_id.removesuffix(BACK)}"
 
 
 @dataclass(frozen=True)
@@ -68,13 +74,24 @@ class Interconnection:
         """Names of the tie-lines in lists that also contain resources: `tie-<id>`."""
         return tuple(map(tie_name, self.tie_ids))
 
+    @property
+    def joining_links(self) -> dict[str, tuple[str, str]]:
+        """The two regions of each link between regions, by its `link_name`."""
+        ends = zip(self.link_ids, self.link_from_region.tolist(), self.link_to_region.tolist(), strict=True)
+        names = self.region_names
+        return {link_name(link): (names[near], names[far]) for link, near, far in ends if near != far}
+
+    def links_named(self, names: Collection[str]) -> BoolArray:
+        """Return True for the links with one of these names."""
+        return np.array([link_name(link) in names for link in self.link_ids], dtype=np.bool_)
+
     def without_ties(self, names: Collection[str]) -> Interconnection:
-        """Return the interconnection with these tie-lines out of service.
+        """Return the interconnection with these tie-lines and links open. An open link has the limits zero.
 
         Boundary buses keep their positions, even if they are islands now. Raise GridError for a name that is not in
-        `tie_names`.
+        `tie_names` or `joining_links`.
         """
-        unknown = sorted(set(names) - set(self.tie_names))
+        unknown = sorted(set(names) - {*self.tie_names, *self.joining_links})
         if unknown:
             raise GridError("interconnection", unknown[0], "is not a tie-line", "give the name of an existing tie-line")
         kept = np.array([tie for tie, name in enumerate(self.tie_names) if name not in names], dtype=np.int64)
@@ -88,6 +105,8 @@ class Interconnection:
             tie_shift_flow_w=self.tie_shift_flow_w[kept],
             tie_flow_min_w=self.tie_flow_min_w[kept],
             tie_flow_max_w=self.tie_flow_max_w[kept],
+            link_min_w=np.where(self.links_named(names), 0, self.link_min_w),
+            link_max_w=np.where(self.links_named(names), 0, self.link_max_w),
         )
 
     def boundary_of(self, region: int) -> slice:

@@ -41,6 +41,7 @@ from coordinator.node.setup.home import GRID, Home
 from protos.gridaccord.v1 import ledger_pb2 as ledger_pb
 from protos.gridaccord.v1 import service_pb2 as pb
 from topology.region_files import read_region
+from topology.regions import link_name, tie_name
 from topology.units import W_PER_MW
 
 COLUMNS_PER_BATCH = 2**12
@@ -173,9 +174,9 @@ class RegionGateway:
     async def open_ties(self, from_s: int, until_s: int | None, only: str | None) -> None:
         """Announce that tie-lines are out of service from `from_s` on, and in service again from `until_s` on.
 
-        `only` is the name of a single tie-line, or None for all. Raises IntervalRefused, CallFailed.
+        `only` is the id of a single tie-line or link, or None for all. Raises IntervalRefused, CallFailed.
         """
-        ties = [tie for tie in self._ties() if only in (None, tie)]
+        ties = [tie for tie in self._ties() if only is None or tie in (tie_name(only), link_name(only))]
         outages = [Outage(tie, from_s, True) for tie in ties]
         if until_s is not None:
             outages += [Outage(tie, until_s, False) for tie in ties]
@@ -183,9 +184,9 @@ class RegionGateway:
             await self._submit(OUTAGE, outage.encode())
 
     def _ties(self) -> list[str]:
-        """Return the tie-lines that the region's genesis assigns to this organization."""
+        """Return the tie-lines and links whose ends in this region belong to this organization."""
         sections: Any = self._calls.genesis.content["modules"]
-        ties = sections[NAME].get("ties", [])
+        ties = [*sections[NAME].get("ties", []), *sections[NAME].get("links", [])]
         return [tie["name"] for tie in ties if tie["owner"] == self._calls.organization]
 
     async def run_interval(self, interval: Interval, from_height: int) -> RegionInterval:

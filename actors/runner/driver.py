@@ -13,7 +13,6 @@ from actors.runner.events import Events
 from actors.runner.run_folder import RunFolder
 from actors.scenario.scenario import LASTING, OUTAGES, Fault, FaultKind, Scenario, faults_at
 from coordinator.interval.statements.topics import Interval
-from topology.regions import tie_name
 
 _BILLS_S, _BILLS_WITHOUT_READINGS_S = 120.0, 15.0
 """Longest wait for the bills of the last interval. If readings were refused, some bills are never made."""
@@ -112,8 +111,7 @@ class Driver:
         for fault in faults_at(self._run.scenario.faults, number):
             if fault.kind in OUTAGES and fault.region is not None and number in starts:
                 until_s = starts.get(number + fault.intervals)
-                only = None if fault.line is None else tie_name(fault.line)
-                await self._regions[fault.region].open_ties(starts[number], until_s, only)
+                await self._regions[fault.region].open_ties(starts[number], until_s, fault.line)
 
     def _report_lasting_faults(self, number: int) -> None:
         for fault in self._run.scenario.faults:

@@ -19,6 +19,7 @@ from actors.scenario.scenario import FaultKind, Scenario
 from coordinator.node.setup.errors import ConfigurationError
 from topology.case_files import read_case
 from topology.errors import suggestion
+from topology.grid import Branch, ControllableLink
 from topology.regions import tie_name
 
 _REGIONS_TO_BEGIN = 2
@@ -65,7 +66,11 @@ def _check_faults(scenario: Scenario, market: ScenarioMarket) -> None:
         if fault.interval > last:
             problem = f"{fault.interval} is after the last interval, which is {last} (the first is 0)"
             raise ConfigurationError(f"faults[{number}].interval: {problem}; begin it earlier, or remove it")
-        ties = _tie_lines(market, fault.region)
+        ties = _joining(market, fault.region, market.case.grid.branches)
+        if fault.kind is FaultKind.LINE_OUTAGE:
+            ties += _joining(market, fault.region, market.case.grid.links)
+        if fault.line is not None and ties.count(fault.line) > 1:
+            raise ConfigurationError(f"faults[{number}].line: {fault.line} is a tie-line and a link; rename one")
         for key, given, known, problem in (
             ("region", fault.region, market.regions, f"there is no region {fault.region}"),
             ("validators", fault.validators, scenario.organizations, f"there is no organization {fault.validators}"),
@@ -75,10 +80,10 @@ def _check_faults(scenario: Scenario, market: ScenarioMarket) -> None:
                 raise ConfigurationError(f"faults[{number}].{key}: {problem}{suggestion(given, known)}")
 
 
-def _tie_lines(market: ScenarioMarket, region: str | None) -> list[str]:
-    """Return the ids of the branches in service between a region and the others."""
+def _joining(market: ScenarioMarket, region: str | None, lines: Sequence[Branch | ControllableLink]) -> list[str]:
+    """Return the ids of the branches or links in service between a region and the others."""
     region_of = market.region_of_site
-    branches = [branch for branch in market.case.grid.branches if branch.in_service]
+    branches = [branch for branch in lines if branch.in_service]
     ends = [(branch.id, (region_of[branch.from_bus], region_of[branch.to_bus])) for branch in branches]
     return [name for name, (near, far) in ends if near != far and region in (near, far)]
 
@@ -89,7 +94,7 @@ def _metered_ties(scenario: Scenario, market: ScenarioMarket, region: str) -> tu
     if not slow:
         return ()
     starts, found = [*(interval.start_s for interval in market.intervals), market.intervals[-1].end_s], []
-    for line in _tie_lines(market, region):
+    for line in _joining(market, region, market.case.grid.branches):
         fault, name = slow.get((region, line)), tie_name(line)
         if fault is None:
             found.append(PlannedTie(name))

@@ -87,12 +87,12 @@ class FaultKind(StrEnum):
     SILENT = "silent"
     """No message from a region reaches the hub in time. The hub excludes the region, which clears its own market."""
     ISLANDED = "islanded"
-    """All tie-lines of a region are out of service. The region announces this one interval ahead.
+    """All tie-lines and links to other regions are out of service. The region announces this one interval ahead.
 
     The region still takes part in the coupling, as an island.
     """
     LINE_OUTAGE = "line_outage"
-    """One tie-line is out of service. A region at one of its ends announces this one interval ahead."""
+    """One tie-line or link is out of service. A region at one of its ends announces this one interval ahead."""
     BYZANTINE = "byzantine"
     """An organization's validators sign contradicting votes from this interval on."""
     FALSE_BILLS = "false_bills"
@@ -123,7 +123,7 @@ class Fault(Strict):
     region: str | None = None
     """The region that the fault affects."""
     line: str | None = None
-    """Id of the tie-line that fails or has a slow meter. `region` must be at one end of this line."""
+    """The id of the tie-line or link that fails, or of the tie-line with a slow meter. `region` is at one end."""
     share: Share | None = None
     """Share of the households' meters that fail."""
     factor: Share | None = None

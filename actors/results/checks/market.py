@@ -243,6 +243,7 @@ def _coupled(record: RunRecord, ended: EndedInterval, outcome: IntervalOutcome, 
     foreign: BoolArray = np.isin(grid.region_of_branch, alone)
     ends = grid.region_of_bus[network.link_from], grid.region_of_bus[network.link_to]
     blocked: BoolArray = np.isin(ends[0], alone) | np.isin(ends[1], alone)
+    blocked |= grid.interconnection.links_named(ended.ties_out)
     seen = replace(
         network,
         flow_min_w=np.where(foreign, -UNLIMITED_W, network.flow_min_w),

@@ -2,7 +2,7 @@
 
 A region makes an OUTAGE statement when the breaker at its end of a tie-line opens or closes. The statement applies from
 the interval that it names. If this interval has already begun on the hub, the statement applies from the next one, so
-an interval under way keeps its topology.
+an interval under way keeps its topology. Controllable links between regions count as tie-lines here.
 
 Key                     entry
 tie_line/<name>         numbers of the regions at the tie-line's ends, from genesis
@@ -17,7 +17,7 @@ from dataclasses import dataclass
 
 from coordinator.interval.statements.outages import Breaker, Outage
 from coordinator.ledger.errors import GenesisError, Rejected
-from coordinator.ledger.machine.genesis_section import text_of
+from coordinator.ledger.machine.genesis_section import objects_of, text_of
 from coordinator.ledger.machine.view import Records
 
 CHANGES_MAX = 64
@@ -79,14 +79,12 @@ class HubOutages:
             self.records.delete(key)
 
     def initialize(self, section: Mapping[str, object], regions: Sequence[str], module: str) -> None:
-        """Store the tie-lines from `ties`, an optional list in genesis. Only these can go out of service.
+        """Store the tie-lines from the optional lists `ties` and `links` in genesis. Only these can go out of service.
 
         Raises GenesisError.
         """
-        ties = section.get("ties", [])
-        if not isinstance(ties, list) or not all(isinstance(tie, dict) for tie in ties):
-            raise GenesisError(f"{module}: `ties` must be a list of objects with the keys name, from, to and limit_w")
-        for tie in ties:
+        ties = objects_of(section, "ties", module, "name, from, to and limit_w")
+        for tie in (*ties, *objects_of(section, "links", module, "name, from and to")):
             name, *ends = (text_of(tie, key, module) for key in ("name", "from", "to"))
             if len(set(ends)) != len(ends) or not set(ends) <= set(regions):
                 raise GenesisError(f"{module}: tie-line {name} must join two of the regions")

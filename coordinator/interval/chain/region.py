@@ -355,7 +355,7 @@ def _on_mandate(context: Context, content: bytes) -> None:
 def _on_outage(context: Context, content: bytes) -> None:
     """Open or close the signer's breaker at a tie-line. Intervals whose gate is closed do not change."""
     books, outage = RegionIntervals(context), Outage.decode(content)
-    if books.ties.owners().get(outage.tie) != context.signer:
+    if books.ties.breaker_owner(outage.tie) != context.signer:
         raise Rejected("not_owner", f"{context.signer} owns no end of tie-line {outage.tie[:60]!r} in this region")
     outage = replace(outage, from_s=max(outage.from_s, books.first_open_s))
     check_open(books, Interval(outage.from_s, books.parameters.duration_s))

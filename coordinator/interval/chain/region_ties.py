@@ -2,6 +2,7 @@
 
 Key                 entry
 tie/<name>          the owner of the meters `<name>.injected` and `<name>.withdrawn` at this region's end
+link/<name>         the owner of this region's end of a controllable link to another region
 tied/<interval>     the rows of the TIES statement; kept until the deadline for late readings
 """
 
@@ -13,11 +14,11 @@ from dataclasses import dataclass
 from coordinator.interval.statements.schedules import TieMeters
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.errors import GenesisError, Rejected
-from coordinator.ledger.machine.genesis_section import text_of
+from coordinator.ledger.machine.genesis_section import objects_of, text_of
 from coordinator.ledger.machine.registry import participant_of
 from coordinator.ledger.machine.view import Records
 
-_TIE, _TIED = b"tie/", b"tied/"
+_TIE, _TIED, _LINK = b"tie/", b"tied/", b"link/"
 
 
 @dataclass(frozen=True, slots=True)
@@ -29,6 +30,11 @@ class RegionTies:
     def owners(self) -> dict[str, str]:
         """Return the owner of the meters at each tie-line, by the tie-line's name."""
         return {key[len(_TIE) :].decode(): value.decode() for key, value in self.records.items(_TIE)}
+
+    def breaker_owner(self, name: str) -> str | None:
+        """Return the participant that may open this region's end of a tie-line or link, or None."""
+        ends = (end for prefix in (_TIE, _LINK) for end in self.records.items(prefix))
+        return next((owner.decode() for key, owner in ends if key.partition(b"/")[2] == name.encode()), None)
 
     def stated(self, interval: Interval) -> bytes | None:
         """Return the message that the validators have signed for an interval, or None."""
@@ -49,12 +55,10 @@ class RegionTies:
             self.records.delete(key)
 
     def initialize(self, section: Mapping[str, object], module: str) -> None:
-        """Store the tie-lines from `ties`, an optional list in genesis. Raises GenesisError."""
-        ties = section.get("ties", [])
-        if not isinstance(ties, list) or not all(isinstance(tie, dict) for tie in ties):
-            raise GenesisError(f"{module}: `ties` must be a list of objects with the keys name and owner")
-        for tie in ties:
-            name, owner = text_of(tie, "name", module), text_of(tie, "owner", module)
-            if self.records.get(_TIE + name.encode()) or participant_of(self.records.view, owner) is None:
-                raise GenesisError(f"{module}: tie-line {name} is listed twice, or its owner {owner} is unknown")
-            self.records.put(_TIE + name.encode(), owner.encode())
+        """Store the owners from the optional lists `ties` and `links` in genesis. Raises GenesisError."""
+        for key, prefix, kind in (("ties", _TIE, "tie-line"), ("links", _LINK, "link")):
+            for end in objects_of(section, key, module, "name and owner"):
+                name, owner = text_of(end, "name", module), text_of(end, "owner", module)
+                if self.breaker_owner(name) or participant_of(self.records.view, owner) is None:
+                    raise GenesisError(f"{module}: {kind} {name} is listed twice, or its owner {owner} is unknown")
+                self.records.put(prefix + name.encode(), owner.encode())

@@ -48,3 +48,11 @@ def hash_of(value: object, name: str, module: str) -> bytes:
     if len(data) != 32:
         raise GenesisError(f"{module}: {name} must be 32 bytes in hexadecimal")
     return data
+
+
+def objects_of(section: Mapping[str, object], name: str, module: str, keys: str) -> list[Mapping[str, object]]:
+    """Return an optional list of objects. Raises GenesisError, which names the `keys` of an object."""
+    found = section.get(name, [])
+    if not isinstance(found, list) or not all(isinstance(one, dict) for one in found):
+        raise GenesisError(f"{module}: `{name}` must be a list of objects with the keys {keys}")
+    return found

@@ -59,7 +59,7 @@ def hub_knowledge(view: View, public: PublicNetwork) -> HubKnowledge:
     books, rules, ties = HubIntervals.of(view), Exchanges.of(view).rules, public.interconnection.tie_names
     parameters, named = books.parameters, books.outages.ties()
     metered = ties if rules is None else tuple(line.name for line in rules.lines)
-    if metered != ties or (named and set(named) != set(ties)):
+    if metered != ties or (named and set(named) != {*ties, *public.interconnection.joining_links}):
         raise ConfigurationError("the hub's genesis and the topology have different tie-lines; run init again")
     return HubKnowledge(public, MarketRules(), parameters.asset, parameters.collateral, rules is not None)
 

@@ -207,7 +207,8 @@ class CutGrid:
             {"name": tie, "from": near, "to": far, "limit_w": min(_BELIEVED * most_w, RESOURCE_MAX_W)}
             for tie, near, far, most_w in ends
         ]
-        return {"ties": ties, **({} if meters is None else {"tie_meters": meters.model_dump()})}
+        links = [{"name": link, "from": near, "to": far} for link, (near, far) in public.joining_links.items()]
+        return {"ties": ties, "links": links, **({} if meters is None else {"tie_meters": meters.model_dump()})}
 
     def _tie_ends(self) -> tuple[list[str], list[str]]:
         """Return the regions at the from-ends of all tie-lines, and those at the other ends."""
@@ -225,7 +226,7 @@ class CutGrid:
         rules = {"stepper": self._stepper(name), "operator": operator, "imbalance_spread": spread}
         suspects = None if settings.suspects is None else settings.suspects.model_dump(mode="json")
         conduct = {"suspects": suspects, "least_score": settings.least_score}
-        own = {"resources": self.resources[name], "ties": self._ties(name), **conduct}
+        own = {"resources": self.resources[name], **self._ends(name), **conduct}
         return {
             region.NAME: {**self._common(), **times, **rules, **own},
             sealing.NAME: {"opening_s": settings.opening_s, "penalty": settings.unopened_penalty},
@@ -261,10 +262,15 @@ class CutGrid:
             if home == name
         ]
 
-    def _ties(self, name: str) -> list[dict[str, str]]:
+    def _ends(self, name: str) -> dict[str, list[dict[str, str]]]:
+        """Return the tie-lines and links that join a region to others, with the owner of its ends."""
+        links = self.cut.interconnection.joining_links
         ends = zip(self.cut.interconnection.tie_names, *self._tie_ends(), strict=True)
         owner = self.settings.owners.get(name, self.first)
-        return [{"name": tie, "owner": owner} for tie, *regions in ends if name in regions]
+        return {
+            "ties": [{"name": tie, "owner": owner} for tie, *regions in ends if name in regions],
+            "links": [{"name": link, "owner": owner} for link, regions in links.items() if name in regions],
+        }
 
     def _stepper(self, region: str) -> str:
         given = self.settings.stepper

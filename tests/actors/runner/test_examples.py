@@ -53,6 +53,22 @@ def test_five_carriers_are_traded_although_a_meter_is_slow_and_a_region_silent(t
     assert both == pytest.approx(sum(study.couple(one).objective for one in market_intervals(case, "")[:2]))
 
 
+def test_outages_and_islanding_stop_pipelines_and_mains(tmp_path: Path) -> None:
+    aqueduct = Fault(kind=FaultKind.LINE_OUTAGE, interval=1, region="city", line="aqueduct")
+    changes = {"intervals": 3, "faults": (aqueduct, Fault(kind=FaultKind.ISLANDED, interval=2, region="valley"))}
+    scenario = read_scenario(ROOT / "examples/five_carriers/winter.yaml").model_copy(update=changes)
+    (tmp_path / "scenario.yaml").write_text(scenario.resolved, encoding="utf-8")
+    run(tmp_path / "scenario.yaml", tmp_path / "run", "--json", "--in-process")
+    assert json.loads((tmp_path / "run.out").read_text(encoding="utf-8"))["verified"]
+    tables, flows = read_tables(tmp_path / "run" / FOLDER), defaultdict[str, list[bool]](list)
+    for row in tables["dispatch"].to_pylist():
+        flows[row["resource"]].append(row["power_mw"] > 0.001)
+    assert flows["converter-aqueduct:losses"] == [True, False, True]
+    assert flows["converter-valley-pipeline:losses"] == [True, True, False]
+    main = [row["flow_mw"] for row in tables["tie_lines"].to_pylist() if row["branch"] == "heat-main"]
+    assert list(map(bool, main)) == [True, True, False]
+
+
 def test_six_learners_earn_on_ray_what_they_earn_in_memory_and_more_than_honest_units(tmp_path: Path) -> None:
     scenario = read_scenario(ROOT / "examples/strategies/market.yaml").model_copy(update={"intervals": 6})
     (tmp_path / "scenario.yaml").write_text(scenario.resolved, encoding="utf-8")
