@@ -32,8 +32,9 @@ from topology.grid import (
     Ratings,
     Resource,
     SeriesRow,
+    StoreRow,
 )
-from topology.validation import Element, counted, label, validate, validate_source
+from topology.validation import Element, counted, label, store_remedy, validate, validate_source
 
 
 class _Table(NamedTuple):
@@ -67,6 +68,7 @@ _LAYOUTS: Mapping[str, _Table] = {
         "id kind from_bus max_mw to_bus efficiency to_bus_2 efficiency_2 to_bus_3 efficiency_3 in_service",
         "id from_bus max_mw to_bus efficiency",
     ),
+    "stores.csv": _layout(" ".join(StoreRow._fields), "id bus max_mwh charge_mw discharge_mw"),
     "costs.csv": _layout("unit power_mw cost_per_h", "unit power_mw cost_per_h"),
     "cost_polynomials.csv": _layout("unit c0 c1 c2", "unit c0"),
     "series.csv": _layout("time element id value_mw", "time element id value_mw"),
@@ -130,7 +132,19 @@ def read_csv_folder(path: Path) -> Case:
         costs=_costs(grid, tables["costs.csv"], tables["cost_polynomials.csv"]),
         series=_series(grid, tables[SERIES]),
         warnings=(*_unread_files(path), *problems),
+        stores=_stores(grid, tables["stores.csv"]),
     )
+
+
+def _stores(grid: Grid, rows: Iterable[_Row]) -> tuple[StoreRow, ...]:
+    found: dict[str, StoreRow] = {}
+    for row in rows:
+        numbers = (row.number(column, StoreRow._field_defaults.get(column)) for column in StoreRow._fields[2:])
+        store = StoreRow(row.text("id"), row.text("bus"), *numbers)
+        if remedy := "give each store its own id" if store.id in found else store_remedy(store, grid):
+            raise row.error(f"store {store.id} is not valid", remedy)
+        found[store.id] = store
+    return tuple(found.values())
 
 
 def read_series(folder: Path, grid: Grid) -> tuple[SeriesRow, ...]:
@@ -181,6 +195,8 @@ class _Row:
         for one in self.measures:
             if column.endswith("_mw"):
                 factors[one.rate] = one.mwh_per_unit
+            elif column.endswith("_mwh"):
+                factors[one.unit] = one.mwh_per_unit
             elif column.startswith("efficiency"):
                 factors[f"{one.unit}/MWh"] = one.mwh_per_unit
             elif column == "c1":
@@ -532,6 +548,7 @@ def write_csv_folder(case: Case, path: Path) -> None:
         "converters.csv": _converter_rows(grid, at_converter),
         "costs.csv": [(cost.resource, *point) for cost in case.costs for point in cost.points],
         "cost_polynomials.csv": [(c.resource, *(*c.polynomial, None, None)[:3]) for c in case.costs if c.polynomial],
+        "stores.csv": case.stores,
         "series.csv": case.series,
     }
     path.mkdir(parents=True, exist_ok=True)

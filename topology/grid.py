@@ -259,6 +259,25 @@ class SeriesRow(NamedTuple):
     value_mw: float
 
 
+class StoreRow(NamedTuple):
+    """A store of any carrier. Its powers count at the bus, except for `inflow_mw`, which goes into the store.
+
+    `loss_per_h` is the share of its content that it loses in an hour.
+    """
+
+    id: str
+    bus: str
+    max_mwh: float
+    charge_mw: float
+    discharge_mw: float
+    charge_efficiency: float = 1.0
+    discharge_efficiency: float = 1.0
+    loss_per_h: float = 0.0
+    initial_mwh: float = 0.0
+    min_mwh: float = 0.0
+    inflow_mw: float = 0.0
+
+
 @dataclass(frozen=True)
 class Case:
     """The result of reading a case: the grid, its published costs and time series, and warnings.
@@ -270,6 +289,7 @@ class Case:
     costs: tuple[CostRow, ...] = ()
     series: tuple[SeriesRow, ...] = ()
     warnings: tuple[str, ...] = field(default=())
+    stores: tuple[StoreRow, ...] = ()
 
     @property
     def load_buses(self) -> tuple[str, ...]:

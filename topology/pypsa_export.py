@@ -15,7 +15,7 @@ from typing import Any
 import numpy as np
 
 from topology.dc import UNLIMITED_W, DcNetwork, build_dc_network
-from topology.grid import ELECTRICITY, Branch, Bus, Case, ControllableLink, CostRow, Grid, Resource
+from topology.grid import ELECTRICITY, Branch, Bus, Case, ControllableLink, CostRow, Grid, Resource, StoreRow
 from topology.plausibility import lower_convex_envelope, slope
 from topology.pypsa_import import NETCDF, pypsa_library
 from topology.units import W_PER_MW
@@ -46,6 +46,7 @@ def write_pypsa(case: Case, path: Path) -> tuple[str, ...]:
         "Line": dict(_lines(case.grid, model)),
         "Generator": generators,
         "Link": links,
+        "StorageUnit": {store.id: _storage_unit(store) for store in case.stores},
     }
     for kind, rows in elements.items():
         _add(network, kind, rows, len(times))
@@ -85,6 +86,18 @@ def _bus(bus: Bus) -> _Row:
         "x": bus.longitude_deg or 0.0,
         "y": bus.latitude_deg or 0.0,
         "area": bus.area,
+    }
+
+
+def _storage_unit(store: StoreRow) -> _Row:
+    return _limits([-store.charge_mw], [store.discharge_mw]) | {
+        "bus": store.bus,
+        "max_hours": store.max_mwh / (max(store.charge_mw, store.discharge_mw) or 1.0),
+        "efficiency_store": store.charge_efficiency,
+        "efficiency_dispatch": store.discharge_efficiency,
+        "standing_loss": store.loss_per_h,
+        "state_of_charge_initial": store.initial_mwh,
+        "inflow": store.inflow_mw,
     }
 
 
@@ -199,6 +212,8 @@ def _warnings(case: Case, model: DcNetwork) -> Iterator[str]:
     idle = [one.id for one in elements if not one.in_service]
     if idle:
         yield counted("elements out of service left out", idle)
+    if reserves := [store.id for store in case.stores if store.min_mwh]:
+        yield counted("stores whose min_mwh is left out", reserves)
     if grid.measures:
         yield counted("carriers in MW instead of their own unit", [one.carrier for one in grid.measures])
     constant = [cost.resource for cost in case.costs if cost.polynomial and cost.polynomial[0]]

@@ -33,14 +33,17 @@ from topology.grid import (
     Ratings,
     Resource,
     SeriesRow,
+    StoreRow,
 )
-from topology.validation import counted, validate
+from topology.validation import counted, store_remedy, validate
 
 BASE_MVA = 100.0
 NETCDF = ".nc"
 _ELECTRIC = ("AC", "DC")
 _COSTS = ("marginal_cost", "marginal_cost_quadratic")
-_OPERATION = frozenset({"p_nom", "p_nom_extendable", "p_min_pu", "p_max_pu", "committable", *_COSTS})
+_POWER = frozenset({"p_nom", "p_nom_extendable", "p_min_pu", "p_max_pu"})
+_OPERATION = _POWER | {"committable", *_COSTS}
+_STORAGE = frozenset({"carrier", "standing_loss"})
 _BRANCH = frozenset({"x", "r", "type", "s_nom", "s_nom_extendable", "s_max_pu", "v_ang_max", "length", "v_nom"})
 _READ: Mapping[str, frozenset[str]] = {
     "buses": frozenset({"v_nom", "x", "y", "carrier", "area", "country"}),
@@ -49,8 +52,10 @@ _READ: Mapping[str, frozenset[str]] = {
     "links": _OPERATION | {"carrier"},
     "lines": _BRANCH | {"carrier", "num_parallel"},
     "transformers": _BRANCH | {"tap_ratio", "tap_side", "tap_position", "phase_shift", "model", "num_parallel"},
+    "storage_units": _STORAGE | _POWER | {"max_hours", "state_of_charge_initial", "inflow"},
+    "stores": _STORAGE | {"e_nom", "e_nom_extendable", "e_min_pu", "e_max_pu", "e_initial"},
 }
-_LEFT_OUT = ("storage_units", "stores", "processes", "shunt_impedances", "global_constraints")
+_LEFT_OUT = ("processes", "shunt_impedances", "global_constraints")
 
 
 def is_pypsa(path: Path) -> bool:
@@ -152,6 +157,8 @@ class _Reader:
     def __init__(self, source: str, name: str, network: Any) -> None:
         self._source, self._name, self._network = source, name, network
         self._times = self._read_times()
+        steps = [later - time for time, later in pairwise(map(datetime.fromisoformat, self._times))]
+        self._step = min(steps, default=timedelta(hours=1))
         network.calculate_dependent_values()
         self._kinds = {kind: _Elements(source, kind, getattr(network.c, kind)) for kind in _READ}
         self._carrier = {name: _carrier(row["carrier"]) for name, row in self._kinds["buses"].rows.items()}
@@ -185,7 +192,55 @@ class _Reader:
             self._name, BASE_MVA, tuple(buses), tuple(branches), tuple(self._units), tuple(links), tuple(converters)
         )
         found = validate(grid)
-        return Case(grid, tuple(self._costs), tuple(self._series), (*self._warnings(branches), *found))
+        remedies = {one: store_remedy(one, grid) for one in (*self._storage_units(), *self._stores(grid))}
+        for remedy in sorted(set(remedies.values()) - {""}):
+            found += (counted(f"stores left out ({remedy})", [one.id for one in remedies if remedies[one] == remedy]),)
+        stores = tuple(one for one, remedy in remedies.items() if not remedy)
+        return Case(grid, tuple(self._costs), tuple(self._series), (*self._warnings(branches), *found), stores)
+
+    def _storage_units(self) -> Iterator[StoreRow]:
+        units = self._kinds["storage_units"]
+        for name, row in units.rows.items():
+            power_mw, gained = units.capacity(name, "p_nom"), units.number(name, "efficiency_store")
+            yield StoreRow(
+                id=name,
+                bus=row["bus"],
+                max_mwh=power_mw * row["max_hours"],
+                # Reservoirs without a pump often have the efficiency zero.
+                charge_mw=-power_mw * units.number(name, "p_min_pu") if gained else 0.0,
+                discharge_mw=power_mw * units.number(name, "p_max_pu"),
+                charge_efficiency=gained or 1.0,
+                discharge_efficiency=units.number(name, "efficiency_dispatch"),
+                loss_per_h=units.number(name, "standing_loss"),
+                initial_mwh=row["state_of_charge_initial"],
+                inflow_mw=units.number(name, "inflow"),
+            )
+
+    def _stores(self, grid: Grid) -> Iterator[StoreRow]:
+        """Yield PyPSA's stores. They have no limit of power, so they can fill or empty in one snapshot."""
+        stores, hours = self._kinds["stores"], self._step / timedelta(hours=1)
+        for name, row in stores.rows.items():
+            size_mwh, (fed_mw, drawn_mw) = stores.capacity(name, "e_nom"), self._through_links_mw(grid, row["bus"])
+            yield StoreRow(
+                id=f"store {name}" if name in self._kinds["storage_units"].rows else name,
+                bus=row["bus"],
+                max_mwh=size_mwh * stores.number(name, "e_max_pu"),
+                charge_mw=min(size_mwh / hours, fed_mw),
+                discharge_mw=min(size_mwh / hours, drawn_mw),
+                loss_per_h=stores.number(name, "standing_loss"),
+                initial_mwh=row["e_initial"],
+                min_mwh=size_mwh * stores.number(name, "e_min_pu"),
+            )
+
+    def _through_links_mw(self, grid: Grid, bus: str) -> tuple[float, float]:
+        """Return the most that chargers feed into a bus and dischargers draw. Other buses have no such limits."""
+        lines: tuple[Branch | ControllableLink, ...] = (*grid.branches, *grid.links)
+        others = {row["bus"] for kind in ("loads", "generators") for row in self._kinds[kind].rows.values()}
+        if bus in others or any(bus in (line.from_bus, line.to_bus) for line in lines):
+            return math.inf, math.inf
+        most_mw = {unit.bus: unit.max_mw for unit in grid.resources}
+        fed = (most_mw[one.id] * end.efficiency for one in grid.converters for end in one.outputs if end.bus == bus)
+        return math.fsum(fed), math.fsum(most_mw[one.id] for one in grid.converters if one.from_bus == bus)
 
     def _read_times(self) -> tuple[str, ...]:
         """Return the times of the snapshots, or nothing if there is a single snapshot without a time."""
@@ -322,8 +377,7 @@ class _Reader:
             if rows := _Elements(self._source, kind, getattr(self._network.c, kind)).rows:
                 yield counted(f"{kind.replace('_', ' ')} left out", list(rows))
         weights = self._network.snapshot_weightings["objective"].tolist()
-        steps = [later - time for time, later in pairwise(map(datetime.fromisoformat, self._times))]
-        if {timedelta(hours=weight) for weight in weights} != {min(steps, default=timedelta(hours=1))}:
+        if {timedelta(hours=weight) for weight in weights} != {self._step}:
             yield "the weightings of snapshots are not read: each interval lasts as long as the shortest step"
         if self._lossy:
             yield counted("links whose losses and costs count in both directions, unlike in PyPSA", self._lossy)

@@ -23,6 +23,7 @@ from topology.grid import (
     Grid,
     Ratings,
     Resource,
+    StoreRow,
 )
 
 Element = Bus | Branch | Resource | ControllableLink | Converter
@@ -294,3 +295,18 @@ def _unserved_islands(grid: Grid) -> Iterator[str]:
                 f"island of {size} from bus {first} has {total_mw:g} MW of demand, "
                 "no unit in service and no link: its load is not served"
             )
+
+
+def store_remedy(store: StoreRow, grid: Grid) -> str:
+    """Return how to correct a store, or an empty text if it is valid."""
+    efficiencies = store.charge_efficiency, store.discharge_efficiency
+    rules = {
+        "give a bus that exists": store.bus in grid.bus_position,
+        "give finite numbers of 0 or more": all(0 <= value < math.inf for value in store[2:]),
+        "give a capacity above 0": store.max_mwh > 0,
+        "give an initial and a least energy within its capacity": max(store.initial_mwh, store.min_mwh)
+        <= store.max_mwh,
+        "give efficiencies above 0, and at most 1": all(0 < one <= 1 for one in efficiencies),
+        "give a loss below 1": store.loss_per_h < 1,
+    }
+    return next((remedy for remedy, holds in rules.items() if not holds), "")

@@ -2,7 +2,7 @@
 
 Bidder     a load, or a unit that offers at cost; its offers are fixed in advance in the fleet's plan
 Store      a store, whose offer follows from the value of its stored energy
-Strategic  a unit whose offers come from a user-defined class (`strategies`)
+Strategic  a unit or store whose offers come from a user-defined class (`strategies`)
 
 `number` is the index of an interval in the plan. Powers are in W, injection positive. A `price` is in 2**-20
 micro-units per MWh, as in schedules.
@@ -18,7 +18,7 @@ from random import Random
 
 from actors.fleet import storage
 from actors.fleet.errors import FleetError
-from actors.fleet.plan import FleetPlan, Planned, PlannedResource, PlannedStore, PlannedStrategy
+from actors.fleet.plan import FleetPlan, Planned, PlannedStore, PlannedStrategy
 from actors.fleet.production import per_mwh, profit
 from actors.fleet.strategies import Result, Steps, Unit, UserStrategy
 from coordinator.interval.statements.schedules import STEPS_MAX, Curve
@@ -33,6 +33,11 @@ class Bidder:
 
     def __init__(self, curves: Sequence[Curve]) -> None:
         self.curves = curves
+
+    @property
+    def stored_wh(self) -> float:
+        """The stored energy."""
+        return 0.0
 
     def offer(self, number: int) -> Curve:
         """Return the offer for the next interval. Each call for the same interval returns the same offer."""
@@ -94,27 +99,33 @@ class Store(Bidder):
 
 
 class Strategic(Bidder):
-    """A unit whose offers come from a user-defined class.
+    """A unit or store whose offers come from a user-defined class. `honest` provides its true cost and its limits.
 
     The state is the power and the price of each interval. `resume` uses these values to replay all calls to the
     strategy, so the strategy object need not be saved.
     """
 
-    def __init__(self, plan: FleetPlan, resource: PlannedResource, strategy: PlannedStrategy) -> None:
-        super().__init__(resource.curves)
+    def __init__(self, plan: FleetPlan, name: str, honest: Bidder, strategy: PlannedStrategy) -> None:
+        super().__init__(())
+        self._honest = honest
         self._plan = plan
         self._hours = plan.duration_s / _SECONDS_PER_HOUR
         self._name = strategy.unit
         self._strategy = UserStrategy(strategy)
-        self._random = Random(plan.draw("strategy", resource.name, 32))
+        self._random = Random(plan.draw("strategy", name, 32))
         self._offered: Curve | None = None
         self._state: list[int] = []
         self._past: list[Result] = []
 
+    @property
+    def stored_wh(self) -> float:
+        """The stored energy."""
+        return self._honest.stored_wh
+
     def offer(self, number: int) -> Curve:
         """Return the offer of the user's class, which is asked once for each interval. Raises FleetError."""
         if self._offered is None:
-            cost, start = self.curves[number], self._start(number)
+            cost, start = self._honest.offer(number), self._start(number)
             unit = Unit(
                 name=self._name,
                 start=start,
@@ -134,15 +145,16 @@ class Strategic(Bidder):
 
     def idle_w(self, number: int) -> int:
         """Return the power of the unit if it neither buys nor sells."""
-        cost = self.curves[number]
+        cost = self._honest.offer(number)
         return max(cost.fixed_w, min(0, cost.fixed_w + sum(step.width_w for step in cost.steps)))
 
     def operate(self, number: int, power_w: int, price: int) -> None:
         """Pass the result to the strategy. Raises FleetError."""
         self.offer(number)
-        earned = profit(self.curves[number], power_w, per_mwh(price)) * self._hours
+        earned = profit(self._honest.offer(number), power_w, per_mwh(price)) * self._hours
         result = Result(self._start(number), per_mwh(price), power_w / W_PER_MW, earned)
         self._strategy.operate(result)
+        self._honest.operate(number, power_w, price)
         self._past.append(result)
         self._state += (power_w, price)
         self._offered = None
@@ -207,6 +219,5 @@ def _in_whole_numbers(steps: Steps) -> tuple[Step, ...]:
 
 def bidder_of(plan: FleetPlan, entry: Planned) -> Bidder:
     """Return the bidder of a resource in a plan. Raises FleetError if its strategy cannot be used."""
-    if isinstance(entry, PlannedStore):
-        return Store(plan, entry)
-    return Bidder(entry.curves) if entry.strategy is None else Strategic(plan, entry, entry.strategy)
+    honest = Store(plan, entry) if isinstance(entry, PlannedStore) else Bidder(entry.curves)
+    return honest if entry.strategy is None else Strategic(plan, entry.name, honest, entry.strategy)

@@ -26,7 +26,7 @@ MILLION = 1_000_000
 LOAD, BATTERY, CONVERTER = "load-", "battery-", "converter-"
 """The names of loads, batteries and converters begin with these prefixes."""
 TANK, CHP = "tank-", "chp-"
-STORES = (BATTERY, TANK, CHP, "vehicle-", "heat-pump-", "electrolyser-", "water-pump-")
+STORES = (BATTERY, TANK, CHP, "vehicle-", "heat-pump-", "electrolyser-", "water-pump-", "storage-")
 """The names of stores begin with one of these prefixes."""
 
 
@@ -88,7 +88,7 @@ class Late:
 class PlannedStrategy:
     """A user's class that makes the offers of a unit, see `strategies`.
 
-    `unit` is the id of the unit in the case. `code` is the source of the module, or None if the module is installed.
+    `unit` is the id of a unit or the name of a store. `code` is the source of the module, or None if it is installed.
     """
 
     unit: str
@@ -152,7 +152,7 @@ class PlannedStore:
     It is the fuel cost of each injected MWh. Such a plant fills its tank while it injects electricity, and cannot turn
     the stored heat back into electricity.
 
-    Every store has one meter for injection and one for withdrawal.
+    Every store has one meter for injection and one for withdrawal. A `strategy` can change its offers.
     """
 
     name: str
@@ -164,6 +164,7 @@ class PlannedStore:
     kept_ppm: int = MILLION
     expected_micro_per_mwh: int | None = None
     fuel_micro_per_mwh: int | None = None
+    strategy: PlannedStrategy | None = None
 
     def __post_init__(self) -> None:
         if self.capacity_wh <= 0 or any(min(one.charge_w, one.discharge_w, one.solar_w) < 0 for one in self.limits):

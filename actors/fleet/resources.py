@@ -9,7 +9,7 @@ from collections.abc import Mapping
 
 import numpy as np
 
-from actors.fleet.bidders import Store, bidder_of
+from actors.fleet.bidders import bidder_of
 from actors.fleet.errors import FleetError
 from actors.fleet.plan import FleetPlan
 from coordinator.interval.statements.schedules import Curve, Offers
@@ -35,7 +35,8 @@ class Resources:
     @property
     def stored_wh(self) -> dict[str, float]:
         """The energy in each store."""
-        return {name: one.stored_wh for name, one in self._bidders.items() if isinstance(one, Store)}
+        stores = {store.name for store in self._plan.stores}
+        return {name: one.stored_wh for name, one in self._bidders.items() if name in stores}
 
     def offers(self, interval: Interval) -> Offers:
         """Return the offers of all resources for the next interval. Raises FleetError for any other interval."""

@@ -34,6 +34,8 @@ from coordinator.market.offers import Step
 
 UNITS_PER_WH = 3600 * PER_MILLE
 """Thousandths of a watt-second in a watt-hour."""
+_CAPACITY_MAX_WH = (1 << 63) // UNITS_PER_WH
+"""Snapshots keep the stored energy in 64 bits."""
 
 
 class Segment(NamedTuple):
@@ -141,6 +143,8 @@ def stored_after(store: PlannedStore, number: int, stored: int, power_w: int, du
 
 def check_store(store: PlannedStore, intervals: int, duration_s: int) -> None:
     """Raise FleetError if the store cannot meet its limits, even if it always charges at full power."""
+    if store.capacity_wh > _CAPACITY_MAX_WH:
+        raise FleetError(f"{store.name}: its capacity is too large; give at most {_CAPACITY_MAX_WH // MILLION} MWh")
     stored = store.stored_wh * UNITS_PER_WH
     for number in range(intervals):
         limits = store.limits_in(number)

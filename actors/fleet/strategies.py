@@ -23,6 +23,8 @@ The scenario names the class, the units, and the arguments of `__init__`:
         class: bidding:MarkUp
         parameters: {step: 2}
 
+A store can have a strategy too. Its `cost` is then the offer that follows from the later value of its energy.
+
 Each unit has its own instance of the class, which can keep anything in its attributes. For random choices, use
 `unit.random`: then a run has the same offers in one process and on Ray. When an interrupted run is resumed, it creates
 new instances and repeats all earlier calls of `offer` and `operate`. This restores their attributes.
@@ -100,40 +102,30 @@ class Strategy(Protocol):
         """Receive the result of an interval."""
 
 
-class UserStrategy:
-    """Wraps a user's strategy. An error in its code becomes a FleetError that names file, line, unit and interval.
+class UserObject:
+    """Wraps a user's object. An error in its code becomes a FleetError that names file, line, unit and interval.
 
     If the strategy's module is a file beside the scenario, each unit loads its own copy. Units then share no global
     variables, even if they run in the same process.
     """
 
-    def __init__(self, given: PlannedStrategy) -> None:
-        """Raises FleetError if there is no such class, or if the object cannot be made."""
+    def __init__(self, given: PlannedStrategy, method: str) -> None:
+        """Raises FleetError if there is no such class with this method, or if the object cannot be made."""
         self._given = given
         self._file = _file(given)
-        with self._errors_named():
+        with self.errors_named():
             module = _module(given, self._file)
         kind: Any = getattr(module, given.class_name, None)
-        if not hasattr(kind, "offer"):
-            known = [name for name, value in vars(module).items() if hasattr(value, "offer")]
-            problem = f"there is no class {given.class_name} with a method `offer`"
+        if not hasattr(kind, method):
+            known = [name for name, value in vars(module).items() if hasattr(value, method)]
+            problem = f"there is no class {given.class_name} with a method `{method}`"
             raise FleetError(f"strategy {self._file}: {problem}{suggestion(given.class_name, known)}")
-        with self._errors_named():
-            self._strategy: Strategy = kind(**deepcopy(given.parameters))
-
-    def offer(self, unit: Unit) -> Steps:
-        """Return the steps of the next offer, as numbers. Raises FleetError."""
-        with self._errors_named(unit.start):
-            return [(float(power_mw), float(price)) for power_mw, price in self._strategy.offer(unit)]
-
-    def operate(self, result: Result) -> None:
-        """Pass on the result of an interval, if the class defines `operate`. Raises FleetError."""
-        if hasattr(self._strategy, "operate"):
-            with self._errors_named(result.start):
-                self._strategy.operate(result)
+        with self.errors_named():
+            self.made = kind(**deepcopy(given.parameters))
 
     @contextmanager
-    def _errors_named(self, start: datetime | None = None) -> Iterator[None]:
+    def errors_named(self, start: datetime | None = None) -> Iterator[None]:
+        """Turn each error of the user's code into a FleetError."""
         try:
             yield
         except Exception as error:
@@ -145,9 +137,28 @@ class UserStrategy:
             raise FleetError(f"strategy {place} (unit {self._given.unit}{when}): {problem}") from None
 
 
+class UserStrategy(UserObject):
+    """An object of a user's class that makes offers."""
+
+    def __init__(self, given: PlannedStrategy) -> None:
+        super().__init__(given, "offer")
+        self._strategy: Strategy = self.made
+
+    def offer(self, unit: Unit) -> Steps:
+        """Return the steps of the next offer, as numbers. Raises FleetError."""
+        with self.errors_named(unit.start):
+            return [(float(power_mw), float(price)) for power_mw, price in self._strategy.offer(unit)]
+
+    def operate(self, result: Result) -> None:
+        """Pass on the result of an interval, if the class defines `operate`. Raises FleetError."""
+        if hasattr(self._strategy, "operate"):
+            with self.errors_named(result.start):
+                self._strategy.operate(result)
+
+
 def check_strategies(plan: FleetPlan) -> None:
     """Instantiate each strategy, so that errors appear before a run starts. Raises FleetError."""
-    for resource in plan.resources:
+    for resource in plan.entries:
         if resource.strategy is not None:
             UserStrategy(resource.strategy)
 

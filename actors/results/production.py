@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pyarrow.parquet as pq
 
-from actors.fleet.plan import STORES, PlannedStore
+from actors.fleet.plan import STORES
 from actors.fleet.production import honest_offers, operation, stored_price
 from actors.fleet.storage import UNITS_PER_WH, stored_after
 from actors.results.region_history import RegionHistory
@@ -19,10 +19,8 @@ from actors.results.tables import FOLDER, PRODUCTION, Row
 from actors.runner.run_folder import RunFolder
 from actors.scenario.cases import SECONDS_PER_HOUR
 from actors.scenario.forecast import expected_prices
-from actors.scenario.households import battery_sites
 from actors.scenario.market import market_of
 from actors.scenario.scenario import read_scenario
-from actors.scenario.stores import planned_at
 from coordinator.interval.statements.schedules import Curve
 from coordinator.interval.statements.topics import Interval
 from coordinator.market.offers import MICRO
@@ -47,6 +45,10 @@ def true_costs(run: Path) -> Costs | None:
         return {}
     if scenario.config_hash != RunFolder(run).manifest().get("config_hash"):
         return None
+    # The folder may come from a stranger, so the code of its own stores must not run. These stores have no costs.
+    own = {store.resource for store in scenario.own_stores}
+    others = [one.model_copy(update={"units": tuple({*one.units} - own)}) for one in scenario.strategies]
+    scenario = scenario.model_copy(update={"own_stores": (), "strategies": tuple(others)})
     return honest_offers(market_of(scenario, read_case(scenario.case)).plans.values())
 
 
@@ -56,7 +58,7 @@ def production_rows(
     """Return the columns `PRODUCTION` of each interval for which every region has a schedule."""
     known = [interval for interval in intervals if all(interval in region.schedules for region in regions)]
     prices = expected_prices(network, sites_of(regions), (offers_at_cost(regions, one, costs) for one in known))
-    stores = _stores(run / "scenario.yaml", network, intervals)
+    stores = {store.name: store for store in RunFolder(run).stores()}
     stored = {name: store.stored_wh * UNITS_PER_WH for name, store in stores.items()}
     rows: dict[Interval, Row] = {}
     for interval in known:
@@ -86,14 +88,6 @@ def sites_of(regions: Sequence[RegionHistory]) -> dict[str, str]:
 def offers_at_cost(regions: Sequence[RegionHistory], interval: Interval, costs: Costs) -> dict[str, Curve]:
     """Return all offers of an interval, with true costs instead of the offers of strategies."""
     return {name: curve for name, curve, _ in _dispatched(regions, interval, costs)}
-
-
-def _stores(scenario: Path, network: DcNetwork, intervals: Sequence[Interval]) -> dict[str, PlannedStore]:
-    if not intervals or not scenario.is_file():
-        return {}
-    given = read_scenario(scenario)
-    found = [planned_at(network, store, intervals) for store in given.stores.values()]
-    return {one.name: one for one in (*found, *(site.store for site in battery_sites(given.households)))}
 
 
 def _dispatched(regions: Sequence[RegionHistory], interval: Interval, costs: Costs) -> Iterator[tuple[str, Curve, int]]:

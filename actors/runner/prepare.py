@@ -14,7 +14,7 @@ from actors.runner.ports import free_ports
 from actors.runner.run_folder import RUNNING, RunFolder
 from actors.scenario.case_plan import case_intervals
 from actors.scenario.consortium import write_consortium
-from actors.scenario.market import ScenarioMarket, market_of
+from actors.scenario.market import ScenarioMarket, market_of, stores_of
 from actors.scenario.scenario import FaultKind, Scenario
 from coordinator.node.setup.errors import ConfigurationError
 from topology.case_files import read_case
@@ -43,7 +43,9 @@ def prepare(scenario: Scenario, folder: RunFolder, *, resume: bool) -> Run:
         folder.begin(scenario, again=resume)
         folder.write_manifest(scenario, RUNNING, places=market.places)
         meters = {name: list(key_of.items()) for name, key_of in keys.items()}
-        write_consortium(scenario, market.region_of_site, market.intervals, meters, ports, folder.consortium)
+        folder.write_stores([site.store for site in market.parameters.stores])
+        stores = stores_of(scenario, market.case)
+        write_consortium(scenario, market.region_of_site, market.intervals, stores, meters, ports, folder.consortium)
     return Run(
         scenario,
         folder,

@@ -2,6 +2,7 @@
 
 scenario.yaml    the scenario with every default written out
 manifest.json    versions, hash of the scenario, seed, times, and the state: running or complete
+stores.json      the limits of each store, so that a report needs no code of the user
 consortium/      each organization's folder with its ledgers. All results are computed from these ledgers
 events.jsonl     the events of the run
 progress.json    the number of the next interval, and the heights of the blocks with the last schedules
@@ -22,6 +23,9 @@ from dataclasses import asdict, dataclass, field
 from importlib.metadata import version
 from pathlib import Path
 
+from pydantic import TypeAdapter
+
+from actors.fleet.plan import PlannedStore
 from actors.runner.safe_files import now_iso, replace_file
 from actors.scenario.scenario import Scenario
 from coordinator.node.setup.consortium import unfinished
@@ -81,6 +85,20 @@ class RunFolder:
             folder.mkdir(exist_ok=True)
         (self.path / "scenario.yaml").write_text(scenario.resolved, encoding="utf-8")
         shutil.rmtree(unfinished(self.consortium), ignore_errors=True)
+
+    def write_stores(self, stores: list[PlannedStore]) -> None:
+        """Write the plans of the run's stores."""
+        (self.path / "stores.json").write_bytes(
+            TypeAdapter(list[PlannedStore]).dump_json(stores, exclude_defaults=True)
+        )
+
+    def stores(self) -> list[PlannedStore]:
+        """Return the plans of the run's stores, or none if the file is missing. Raises ConfigurationError."""
+        file = self.path / "stores.json"
+        try:
+            return TypeAdapter(list[PlannedStore]).validate_json(file.read_bytes()) if file.is_file() else []
+        except ValueError:
+            raise ConfigurationError(f"{file}: it is damaged; restore it, or delete it") from None
 
     def has_chains(self, scenario: Scenario) -> bool:
         """Return whether the chains of the run exist already, so that the run can be resumed.

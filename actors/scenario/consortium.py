@@ -11,6 +11,7 @@ from actors.scenario.agreements import contracts_of
 from actors.scenario.case_plan import case_intervals
 from actors.scenario.cases import MarketInterval, price_seed
 from actors.scenario.scenario import FaultKind, Scenario
+from actors.scenario.stores import Store
 from coordinator.consensus.signing import Ed25519Signer
 from coordinator.interval.metering.energy import parse_register_name
 from coordinator.market.fixed_point import PRICE_BITS
@@ -64,7 +65,7 @@ def _interval_settings(
     scenario: Scenario,
     intervals: Sequence[MarketInterval],
     owners: dict[str, str],
-    homes: Sequence[ExtraResource],
+    extra: tuple[ExtraResource, ...],
     contracts: tuple[ContractTerms, ...],
 ) -> IntervalSettings:
     market, first = scenario.market, intervals[0]
@@ -76,10 +77,7 @@ def _interval_settings(
         duration_s=first.duration_s,
         stepper=owners,
         owners=owners,
-        resources=(
-            *(ExtraResource(name=one.resource, bus=one.bus, kind=one.kind) for one in scenario.stores.values()),
-            *homes,
-        ),
+        resources=extra,
         renewable_kinds=(*RENEWABLE_KINDS, HOUSEHOLD),
         collateral=market.collateral,
         step_s=market.step_s,
@@ -119,6 +117,7 @@ def write_consortium(
     scenario: Scenario,
     region_of_bus: Mapping[str, str],
     intervals: Sequence[MarketInterval],
+    stores: Sequence[Store],
     meters: Mapping[str, Sequence[tuple[str, bytes]]],
     ports: Sequence[int],
     output: Path,
@@ -130,6 +129,7 @@ def write_consortium(
     market, regions = scenario.market, list(dict.fromkeys(region_of_bus.values()))
     owners = {region: owner_of(scenario, regions, region) for region in regions}
     homes = _of_households(scenario, region_of_bus, owners)
+    extra = (*(ExtraResource(name=one.resource, bus=one.bus, kind=one.kind) for one in stores), *homes)
     contracts = contracts_of(scenario, case_intervals(intervals))
     parties = {party for one in contracts for party in (one.payer, one.payee)} & {*scenario.organizations}
     others = {region: _other_participants(scenario, region_of_bus, region) for region in regions}
@@ -170,6 +170,6 @@ def write_consortium(
             for name, port in zip(scenario.organizations, ports, strict=True)
         ),
         chains=(hub, *chains),
-        intervals=_interval_settings(scenario, intervals, owners, homes, contracts),
+        intervals=_interval_settings(scenario, intervals, owners, extra, contracts),
     )
     create_consortium(consortium, output, datetime.datetime.now(datetime.UTC))

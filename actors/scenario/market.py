@@ -7,14 +7,14 @@ from dataclasses import dataclass, replace
 from datetime import timedelta
 from statistics import fmean
 
-from actors.fleet.plan import MILLION, PER_MILLE, FleetPlan, Late, Lie, Lying, PlannedStrategy
+from actors.fleet.plan import MILLION, PER_MILLE, FleetPlan, Late, Lie, Lying
 from actors.fleet.storage import check_store
 from actors.scenario.case_plan import FleetParameters, StoreSite, case_intervals, plans_of_case, prices_of_stores
 from actors.scenario.cases import MarketInterval, run_intervals, with_load_profile
 from actors.scenario.consortium import owner_of
 from actors.scenario.households import battery_sites, homes_of
-from actors.scenario.scenario import FaultKind, Scenario, Strategy
-from actors.scenario.stores import planned_at
+from actors.scenario.scenario import FaultKind, Scenario
+from actors.scenario.stores import CaseStore, Store, planned_at
 from coordinator.node.setup.errors import ConfigurationError
 from topology.case_files import choose_regions
 from topology.dc import DcNetwork, build_dc_network
@@ -70,7 +70,7 @@ def market_of(scenario: Scenario, case: Case) -> ScenarioMarket:
     regions = list(dict.fromkeys(region_of_site.values()))
     owners = {region: owner_of(scenario, regions, region) for region in regions}
     intervals = _intervals(scenario, case)
-    parameters = fleet_parameters(scenario, intervals, network)
+    parameters = fleet_parameters(scenario, case, intervals, network)
     for site in parameters.stores:
         check_store(site.store, len(intervals), intervals[0].duration_s)
     plans = plans_of_case(case, intervals, region_of_site, owners, parameters)
@@ -96,6 +96,7 @@ def _check_households(scenario: Scenario, buses: Collection[str]) -> None:
 def _check_strategies(scenario: Scenario, case: Case) -> None:
     """Raise ConfigurationError if a strategy names an unknown unit, or if a unit has two strategies."""
     known, seen = [unit.id for unit in case.grid.resources if unit.in_service], set[str]()
+    known += [store.resource for store in stores_of(scenario, case)]
     for number, strategy in enumerate(scenario.strategies):
         for unit in strategy.units:
             key = f"strategies[{number}].units"
@@ -123,25 +124,27 @@ def _intervals(scenario: Scenario, case: Case) -> tuple[MarketInterval, ...]:
     return intervals[:wanted]
 
 
-def fleet_parameters(scenario: Scenario, intervals: Sequence[MarketInterval], network: DcNetwork) -> FleetParameters:
+def fleet_parameters(
+    scenario: Scenario, case: Case, intervals: Sequence[MarketInterval], network: DcNetwork
+) -> FleetParameters:
     """Return the scenario's settings for devices, converted to whole numbers such as per mille and Wh."""
     lying, slow, late = (
         _timed(scenario, kind, intervals)
         for kind in (FaultKind.LYING_METERS, FaultKind.SLOW_METERS, FaultKind.LATE_READINGS)
     )
+    strategies = {unit: given.class_for(unit) for given in scenario.strategies for unit in given.units}
+    of_units = {unit.id: strategies.pop(unit.id) for unit in case.grid.resources if unit.id in strategies}
+    stores = [(one.bus, planned_at(network, one, case_intervals(intervals))) for one in stores_of(scenario, case)]
     return FleetParameters(
         seed=scenario.seed,
         meters=scenario.devices.meters,
         flexible_per_mille=round(scenario.devices.flexible_share * PER_MILLE),
         stores=(
-            *(
-                StoreSite(one.bus, planned_at(network, one, case_intervals(intervals)))
-                for one in scenario.stores.values()
-            ),
+            *(StoreSite(bus, replace(one, strategy=strategies.get(one.name))) for bus, one in stores),
             *battery_sites(scenario.households),
         ),
         homes=homes_of(scenario.households, scenario.events, scenario.seed, intervals),
-        strategies=tuple(one for given in scenario.strategies for one in _planned_strategies(given)),
+        strategies=tuple(of_units.values()),
         lying=(
             *(Lying(one.share_ppm, from_s=one.from_s, until_s=one.until_s) for one in lying),
             *(Lying(one.share_ppm, (Lie.SLOW,), one.from_s, one.until_s, one.factor_per_mille) for one in slow),
@@ -173,7 +176,6 @@ def _timed(scenario: Scenario, kind: FaultKind, intervals: Sequence[MarketInterv
     ]
 
 
-def _planned_strategies(given: Strategy) -> list[PlannedStrategy]:
-    """Return the plan of a scenario's strategy for each of its units."""
-    module, _, name = given.class_path.partition(":")
-    return [PlannedStrategy(unit, module, name, given.parameters, given.code) for unit in given.units]
+def stores_of(scenario: Scenario, case: Case) -> list[Store]:
+    """Return the stores of a scenario, then those of its case."""
+    return [*scenario.stores.values(), *map(CaseStore.of, case.stores)]

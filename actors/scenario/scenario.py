@@ -24,16 +24,26 @@ from pathlib import Path
 from typing import Annotated, Literal, TypeVar
 
 import yaml
-from pydantic import AwareDatetime, BaseModel, ConfigDict, Field, JsonValue, model_validator
+from pydantic import AwareDatetime, BaseModel, Field, JsonValue, model_validator
 
 from actors.scenario.parties import Community, Event, HouseholdGroup
-from actors.scenario.stores import Battery, ChpPlant, Electrolyser, HeatPump, Store, Tank, Vehicle, WaterPump
+from actors.scenario.stores import (
+    Battery,
+    ChpPlant,
+    Electrolyser,
+    HeatPump,
+    OwnClass,
+    OwnStore,
+    Store,
+    Tank,
+    Vehicle,
+    WaterPump,
+)
 from coordinator.node.setup.contract_file import ContractTerms
 from coordinator.node.setup.errors import ConfigurationError
 from coordinator.node.setup.home import File, Name, Pace, Strict, read_settings
 from coordinator.node.setup.interval_genesis import Seconds, SuspectSettings
 from coordinator.node.setup.roles import Blocks, Micro
-from coordinator.node.setup.setting_errors import CLASS_FORM
 from topology.case_files import case_files, regions_file
 
 Share = Annotated[float, Field(ge=0, le=1)]
@@ -62,19 +72,11 @@ class LoadProfile(Strict):
     """Length of an interval in minutes."""
 
 
-class Strategy(Strict):
+class Strategy(OwnClass):
     """A class of your own that decides what some units offer."""
 
-    model_config = ConfigDict(serialize_by_alias=True)
-
     units: Annotated[tuple[str, ...], Field(min_length=1)]
-    """Ids of units in the case. Each unit gets its own instance of the class."""
-    class_path: Annotated[str, Field(alias="class", pattern=CLASS_FORM)]
-    """The class, as `module:Class`. The module is a file beside the scenario, `module.py`, or an installed module."""
-    parameters: dict[str, JsonValue] = Field(default_factory=dict)
-    """Arguments for `__init__` of the class."""
-    code: str | None = None
-    """Source code of the module. You can omit this key: the run fills it in from the module's file."""
+    """Ids of units in the case, or stores such as `vehicle-depot`. Each one gets its own instance of the class."""
 
 
 class FaultKind(StrEnum):
@@ -231,8 +233,18 @@ class Cluster(Strict):
         return self.hosts.get(organization, self.host)
 
 
-STORE_KEYS = ("batteries", "vehicles", "heat_pumps", "electrolysers", "water_pumps", "chp_plants", "tanks")
+STORE_KEYS = (
+    "batteries",
+    "vehicles",
+    "heat_pumps",
+    "electrolysers",
+    "water_pumps",
+    "chp_plants",
+    "tanks",
+    "own_stores",
+)
 """The keys of a scenario for devices that plan ahead."""
+_WITH_CODE = ("strategies", "own_stores")
 
 
 class Scenario(Strict):
@@ -268,6 +280,7 @@ class Scenario(Strict):
     water_pumps: tuple[WaterPump, ...] = ()
     chp_plants: tuple[ChpPlant, ...] = ()
     tanks: tuple[Tank, ...] = ()
+    own_stores: tuple[OwnStore, ...] = ()
     strategies: tuple[Strategy, ...] = ()
     market: Market = Market()
     pace: Pace = Pace(delay_ms=200, heartbeat_ms=1000)
@@ -350,13 +363,13 @@ def _content_hash(path: Path, _modified_ns: int, _size: int) -> str:
 
 def read_scenario(path: Path) -> Scenario:
     """Read a scenario. Raises ConfigurationError, which names the wrong key."""
-    return resolved_paths(read_settings(path, Scenario), path.parent, ("case", "regions", "strategies"))
+    return resolved_paths(read_settings(path, Scenario), path.parent, ("case", "regions", *_WITH_CODE))
 
 
 def resolved_paths(scenario: Scenario, base: Path, keys: Container[str]) -> Scenario:
     """Return the scenario with the paths in `keys` made absolute. Relative paths start from the folder `base`.
 
-    If `keys` includes `strategies`, the source file of each strategy is read into its `code`.
+    The source files of strategies and own stores under these keys are read into their `code`.
     """
     found: dict[str, object] = {}
     if "case" in keys:
@@ -364,18 +377,17 @@ def resolved_paths(scenario: Scenario, base: Path, keys: Container[str]) -> Scen
     file = regions_file(scenario.regions)
     if "regions" in keys and file is not None:
         found["regions"] = str((base / file).resolve())
-    if "strategies" in keys:
-        found["strategies"] = tuple(_with_code(strategy, base) for strategy in scenario.strategies)
+    found |= {key: tuple(_with_code(one, base) for one in getattr(scenario, key)) for key in _WITH_CODE if key in keys}
     return scenario.model_copy(update=found)
 
 
-def _with_code(strategy: Strategy, base: Path) -> Strategy:
-    """Return the strategy with the code of its module, if the module is a file in the folder `base`."""
-    file = base / f"{strategy.class_path.partition(':')[0]}.py"
-    if strategy.code is not None or not file.is_file():
-        return strategy
+def _with_code(entry: OwnClass, base: Path) -> OwnClass:
+    """Return the entry with the code of its module, if the module is a file in the folder `base`."""
+    file = base / f"{entry.class_path.partition(':')[0]}.py"
+    if entry.code is not None or not file.is_file():
+        return entry
     try:
-        return strategy.model_copy(update={"code": file.read_text(encoding="utf-8")})
+        return entry.model_copy(update={"code": file.read_text(encoding="utf-8")})
     except (OSError, UnicodeDecodeError) as error:
         raise ConfigurationError(f"{file}: {error}; save it as UTF-8 text") from None
 

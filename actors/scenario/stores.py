@@ -5,6 +5,7 @@ vehicles: [{name: depot, bus: mill, power_mw: 6, energy_mwh: 24, used_mwh: 16, a
 
 All of them are stores: they can withdraw energy now and use it later. Each class here defines the keys for one kind of
 device. Its method `planned` describes the device as a `PlannedStore`, and all other modules use only this description.
+Users can write such a class too, and name it under `own_stores`.
 """
 
 from __future__ import annotations
@@ -14,14 +15,16 @@ from dataclasses import replace
 from itertools import pairwise
 from typing import Annotated, ClassVar
 
-from pydantic import BeforeValidator, Field, model_validator
+from pydantic import BeforeValidator, ConfigDict, Field, JsonValue, model_validator
 
 from actors.fleet.errors import FleetError
-from actors.fleet.plan import MILLION, PER_MILLE, Limits, PlannedStore
+from actors.fleet.plan import MILLION, PER_MILLE, Limits, PlannedStore, PlannedStrategy
+from actors.fleet.strategies import UserObject
 from coordinator.interval.statements.topics import Interval
 from coordinator.node.setup.home import Name, Strict
+from coordinator.node.setup.setting_errors import CLASS_FORM
 from topology.dc import DcNetwork
-from topology.grid import ELECTRICITY, Measure
+from topology.grid import ELECTRICITY, Measure, StoreRow
 from topology.units import W_PER_MW
 
 Share = Annotated[float, Field(ge=0, le=1)]
@@ -41,7 +44,7 @@ _KWH_PER_MWH = 1000
 class Store(Strict):
     """A device that plans ahead."""
 
-    kind: ClassVar[str]
+    kind: ClassVar[str] = "storage"
     """The kind of device in tables and in the report. The names of resources begin with it."""
     careless_price: ClassVar[int] = 0
     """The price, in micro-units per MWh, that the device always expects if it does not plan ahead."""
@@ -66,9 +69,13 @@ class Store(Strict):
 
     def at_carrier(self, measure: Measure) -> Store:
         """Convert the device's sizes to MW and MWh. Raises FleetError if it cannot use the carrier of its bus."""
-        raise NotImplementedError
+        return self
 
-    def _store(
+    def planned_for(self, measure: Measure, intervals: Sequence[Interval]) -> PlannedStore:
+        """Return the plan of the device at a bus with this carrier. Raises FleetError."""
+        return self.at_carrier(measure).planned(intervals)
+
+    def store(
         self,
         limits: Sequence[Limits],
         capacity_mwh: float,
@@ -109,7 +116,7 @@ class Tank(Store):
 
     def planned(self, intervals: Sequence[Interval]) -> PlannedStore:
         one_way, kept = self.efficiency**0.5, (1 - self.loss_per_h) ** _hours(intervals)
-        return self._store([Limits(_whole(self.rate), _whole(self.rate))], self.capacity, (one_way, one_way), kept)
+        return self.store([Limits(_whole(self.rate), _whole(self.rate))], self.capacity, (one_way, one_way), kept)
 
 
 class Electric(Store):
@@ -153,7 +160,7 @@ class Battery(Electric):
                     solar_w=_whole(min(solar_mw, export_mw)),
                 )
             )
-        return self._store(limits, self.energy_mwh, (one_way, one_way))
+        return self.store(limits, self.energy_mwh, (one_way, one_way))
 
 
 class Vehicle(Electric):
@@ -187,7 +194,7 @@ class Vehicle(Electric):
         for before, now in pairwise([parked[0], *parked]):
             used_wh = _whole(self.used_mwh) if before and not now else 0
             limits.append(Limits(power_w * now, power_w * now * self.injects, used_wh))
-        return self._store(limits, self.energy_mwh, (self.efficiency**0.5, self.efficiency**0.5))
+        return self.store(limits, self.energy_mwh, (self.efficiency**0.5, self.efficiency**0.5))
 
     def _is_parked(self, interval: Interval) -> bool:
         since_arrival = (interval.start_s / _SECONDS_PER_HOUR - self.arrives) % _HOURS_OF_DAY
@@ -221,7 +228,7 @@ class HeatPump(Electric):
             used_mw = loss * (base_c - _value(self.outside_c, number)) + _value(self.drawn_mw, number)
             least_mwh = capacity * (_value(self.lowest_c, number) - base_c)
             limits.append(Limits(_whole(self.power_mw), 0, _whole(used_mw * hours), _whole(least_mwh)))
-        return self._store(limits, capacity * (self.highest_c - base_c), (self.cop, 1.0), 1 - loss * hours / capacity)
+        return self.store(limits, capacity * (self.highest_c - base_c), (self.cop, 1.0), 1 - loss * hours / capacity)
 
 
 class ChpPlant(Electric):
@@ -243,7 +250,7 @@ class ChpPlant(Electric):
 
     def planned(self, intervals: Sequence[Interval]) -> PlannedStore:
         heat, fuel = (one / self.electric_efficiency for one in (self.heat_efficiency, self.fuel_per_mwh))
-        store = self._store(_supplied(self.power_mw, self.drawn_mw, intervals), self.tank_mwh, (heat, 1.0))
+        store = self.store(_supplied(self.power_mw, self.drawn_mw, intervals), self.tank_mwh, (heat, 1.0))
         return replace(store, fuel_micro_per_mwh=round(fuel * MILLION))
 
 
@@ -260,7 +267,7 @@ class Electrolyser(Electric):
     """Energy of the hydrogen for each unit of electricity."""
 
     def planned(self, intervals: Sequence[Interval]) -> PlannedStore:
-        return self._store(_supplied(self.power_mw, self.delivery_mw, intervals), self.tank_mwh, (self.efficiency, 1.0))
+        return self.store(_supplied(self.power_mw, self.delivery_mw, intervals), self.tank_mwh, (self.efficiency, 1.0))
 
 
 class WaterPump(Electric):
@@ -278,13 +285,67 @@ class WaterPump(Electric):
     def planned(self, intervals: Sequence[Interval]) -> PlannedStore:
         mwh_per_m3 = self.kwh_per_m3 / _KWH_PER_MWH
         drawn_mw = [volume * mwh_per_m3 for volume in self.drawn_m3_per_h]
-        return self._store(_supplied(self.power_mw, drawn_mw, intervals), self.reservoir_m3 * mwh_per_m3)
+        return self.store(_supplied(self.power_mw, drawn_mw, intervals), self.reservoir_m3 * mwh_per_m3)
+
+
+class CaseStore(Store):
+    """A store that the case describes."""
+
+    name: str
+    row: StoreRow
+
+    @staticmethod
+    def of(row: StoreRow) -> CaseStore:
+        """Return the device for a row of the case."""
+        return CaseStore(name=row.id, bus=row.bus, initial=row.initial_mwh / row.max_mwh, row=row)
+
+    def planned(self, intervals: Sequence[Interval]) -> PlannedStore:
+        row, hours = self.row, _hours(intervals)
+        limits = Limits(*map(_whole, (row.charge_mw, row.discharge_mw, -row.inflow_mw * hours, row.min_mwh)))
+        efficiencies = row.charge_efficiency, row.discharge_efficiency
+        return self.store([limits], row.max_mwh, efficiencies, (1 - row.loss_per_h) ** hours)
+
+
+class OwnClass(Strict):
+    """The keys that name a class of your own."""
+
+    model_config = ConfigDict(serialize_by_alias=True)
+
+    class_path: Annotated[str, Field(alias="class", pattern=CLASS_FORM)]
+    """The class, as `module:Class`. The module is a file beside the scenario, `module.py`, or an installed module."""
+    parameters: dict[str, JsonValue] = Field(default_factory=dict)
+    """Arguments for `__init__` of the class."""
+    code: str | None = None
+    """Source code of the module. You can omit this key: the run fills it in from the module's file."""
+
+    def class_for(self, unit: str, **more: object) -> PlannedStrategy:
+        """Return the class and the arguments for the object of one unit or store."""
+        module, _, name = self.class_path.partition(":")
+        return PlannedStrategy(unit, module, name, {**self.parameters, **more}, self.code)
+
+
+class OwnStore(OwnClass, Store):
+    """A device that plans ahead, from a class of your own. The class extends `Store`, like the built-in devices."""
+
+    @model_validator(mode="after")
+    def _has_each_key_once(self) -> OwnStore:
+        for key in sorted(self.parameters.keys() & Store.model_fields.keys()):
+            raise ValueError(f"`{key}` is not a parameter; write it beside `class`")
+        return self
+
+    def planned_for(self, measure: Measure, intervals: Sequence[Interval]) -> PlannedStore:
+        own = UserObject(self.class_for(self.resource, **self.model_dump(include={*Store.model_fields})), "planned")
+        with own.errors_named():
+            store: PlannedStore = replace(own.made.planned_for(measure, intervals), name=self.resource)
+        if store.fuel_micro_per_mwh is not None:
+            raise FleetError(f"{self.resource}: results would not count its fuel; use the key `chp_plants`")
+        return store
 
 
 def planned_at(network: DcNetwork, store: Store, intervals: Sequence[Interval]) -> PlannedStore:
     """Return the plan of a device at its bus of a network. Raises FleetError."""
     carrier = network.carriers[network.bus_ids.index(store.bus)]
-    return store.at_carrier(network.measure(carrier)).planned(intervals)
+    return store.planned_for(network.measure(carrier), intervals)
 
 
 def _supplied(power_mw: float, used_mw: Sequence[float], intervals: Sequence[Interval]) -> list[Limits]:

@@ -17,6 +17,7 @@ from topology.case_files import BY_AREA, choose_regions
 from topology.dc import Convention, build_dc_network
 from topology.grid import Case
 from topology.regions import cut_network
+from topology.validation import counted
 
 
 @dataclass(frozen=True)
@@ -81,11 +82,13 @@ class Study:
 
     @property
     def warnings(self) -> tuple[str, ...]:
-        """The warnings about the case, plus a warning if the number of regions differs from the number requested."""
-        choice, count = self.settings.regions, len(self.region_names)
+        """The warnings about the case, about its stores, and about another number of regions than requested."""
+        choice, count, found = self.settings.regions, len(self.region_names), self.case.warnings
+        if stores := [store.id for store in self.case.stores]:
+            found += (counted("stores that stay idle, because only `run` and `sweep` plan ahead", stores),)
         if choice.isdecimal() and int(choice) != count:
-            return (*self.case.warnings, f"automatic regions: asked for {choice}, but the grid is divided into {count}")
-        return self.case.warnings
+            found += (f"automatic regions: asked for {choice}, but the grid is divided into {count}",)
+        return found
 
     def couple(self, interval: MarketInterval) -> IntervalResult:
         """Couple one interval. Raises OfferError, RoundLimitError, CertificateError, SolverError."""
