@@ -3,7 +3,8 @@
     python -m benchmarks.carriers [--networks 200]
 
 PyPSA solves each interval of `examples/five_carriers` as exported, and random networks that it has written itself. The
-exit code is 1 if a cost differs by more than 1e-6 from PyPSA's.
+exit code is 1 if a cost differs by more than 1e-6 from PyPSA's, or by more than 1e-8 from the central program's. It is
+also 1 if all carriers need more rounds on average than electricity alone.
 """
 
 from __future__ import annotations
@@ -28,7 +29,6 @@ from topology.case_files import read_case
 from topology.grid import ELECTRICITY, Case
 from topology.pypsa_export import write_pypsa
 from topology.pypsa_import import pypsa_library
-from topology.units import W_PER_MW
 
 EXAMPLE = Path(__file__).resolve().parents[1] / "examples" / "five_carriers"
 
@@ -36,12 +36,12 @@ EXAMPLE = Path(__file__).resolve().parents[1] / "examples" / "five_carriers"
 class Compared(NamedTuple):
     """The relative differences of an interval's cost, and its rounds with all carriers and with electricity alone.
 
-    `from_central_w` is the power that costs the difference from the central program, at the highest price.
+    `published` is the share of the offers that are published in the end.
     """
 
     from_pypsa: float
     from_central: float
-    from_central_w: float
+    published: float
     rounds: int
     electric_rounds: int
 
@@ -108,17 +108,16 @@ def compare(case: Case, network: Any) -> Iterator[Compared]:
     for interval, cost in zip(market_intervals(case, ""), costs, strict=True):
         found, central = study.couple(interval), study.central(interval).objective
         differences = abs(found.objective / cost - 1), abs(found.objective / central - 1)
-        rounded_w = abs(found.objective - central) / found.lmp_max * W_PER_MW
-        yield Compared(*differences, rounded_w, found.rounds, electric.couple(interval).rounds)
+        yield Compared(*differences, found.disclosed_share, found.rounds, electric.couple(interval).rounds)
 
 
 def show(name: str, rows: Sequence[Compared]) -> bool:
-    """Print a row of the table. Return whether all costs are close enough."""
-    from_pypsa, from_central, rounded_w, *rounds = zip(*rows, strict=True)
+    """Print a row of the table. Return whether all costs are close enough, and the rounds few enough."""
+    from_pypsa, from_central, published, *rounds = zip(*rows, strict=True)
     counts = " | ".join(f"{fmean(one):.2f}, at most {max(one)}" for one in rounds)
-    central = f"{max(from_central):.1e}, {max(rounded_w):.1f} W"
+    central = f"{max(from_central):.1e} | {fmean(published):.0%}"
     print(f"| {name} | {len(rows)} | {max(from_pypsa):.1e} | {central} | {counts} |", flush=True)
-    return bool(max(from_pypsa) <= 1e-6)
+    return bool(max(from_pypsa) <= 1e-6 and max(from_central) <= 1e-8 and sum(rounds[0]) <= sum(rounds[1]))
 
 
 def main() -> None:
@@ -127,7 +126,8 @@ def main() -> None:
     parser.add_argument("--networks", type=int, default=200, help="number of random networks")
     count, library, passed = parser.parse_args().networks, pypsa_library("benchmark"), []
     logging.disable(logging.WARNING)
-    print("| Case | Intervals | From PyPSA | From central | Rounds | Rounds, electricity alone |\n" + "|---" * 6 + "|")
+    print("| Case | Intervals | From PyPSA | From central | Published | Rounds | Rounds, electricity alone |")
+    print("|---" * 7 + "|")
     with TemporaryDirectory() as folder:
         for season in ("winter", "summer"):
             case, file = read_case(EXAMPLE / season), Path(folder) / f"{season}.nc"

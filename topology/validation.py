@@ -304,8 +304,7 @@ def store_remedy(store: StoreRow, grid: Grid) -> str:
         "give a bus that exists": store.bus in grid.bus_position,
         "give finite numbers of 0 or more": all(0 <= value < math.inf for value in store[2:]),
         "give a capacity above 0": store.max_mwh > 0,
-        "give an initial and a least energy within its capacity": max(store.initial_mwh, store.min_mwh)
-        <= store.max_mwh,
+        "give energies within its capacity": max(store.initial_mwh, store.min_mwh) <= store.max_mwh,
         "give efficiencies above 0, and at most 1": all(0 < one <= 1 for one in efficiencies),
         "give a loss below 1": store.loss_per_h < 1,
     }

@@ -80,6 +80,31 @@ def test_errors_name_what_does_not_fit(tmp_path: Path, file: str, old: str, new:
         read_case(changed(tmp_path, file, old, new))
 
 
+def test_five_carriers_reach_the_optimum_in_one_round_and_keep_offers_private() -> None:
+    case = read_case(EXAMPLE / "summer")
+    study, shares = Study(case, Settings()), []
+    for interval in market_intervals(case, "")[:24]:
+        found = study.couple(interval)
+        assert found.rounds == 1
+        assert found.objective == pytest.approx(study.central(interval).objective, rel=1e-8)
+        shares.append(found.disclosed_share)
+    assert sum(shares) / len(shares) < 0.55
+
+
+def test_a_store_of_the_case_plans_like_one_of_the_scenario(tmp_path: Path) -> None:
+    write_csv_folder(CASE, tmp_path)
+    rows = "id,bus,max_mwh,charge_mw,discharge_mw,initial_mwh\nold lake,city-water,12000 m3,1000 m3/h,4,24\n"
+    (tmp_path / "stores.csv").write_text(rows, encoding="utf-8")
+    write_csv_folder(read_case(tmp_path), tmp_path)
+    case = read_case(tmp_path)
+    *_, tank, lake = market_of(WINTER.model_copy(update={"intervals": 2}), case).parameters.stores
+    assert lake.store == replace(tank.store, name="storage-old lake")
+    assert "stores that stay idle" in Study(case, Settings()).warnings[-1]
+    (tmp_path / "stores.csv").write_text(rows.replace(",24", ",49"), encoding="utf-8")
+    with pytest.raises(GridError, match="line 2: store old lake is not valid; give energies within its capacity"):
+        read_case(tmp_path)
+
+
 def test_a_battery_needs_electricity() -> None:
     battery = WINTER.batteries[0].model_copy(update={"bus": "town-heat"})
     with pytest.raises(FleetError, match="battery-quay: bus town-heat has heat"):

@@ -3,13 +3,17 @@
 from __future__ import annotations
 
 import sys
+from datetime import datetime
 from pathlib import Path
 from typing import Any
 
 import pytest
 
 from actors.scenario.cases import market_intervals
+from actors.scenario.scenario import Devices, Scenario
 from actors.study.study import Settings, Study
+from actors.sweep import combinations
+from actors.sweep.market_day import run_day
 from benchmarks.carriers import random_network
 from topology.case_files import read_case
 from topology.errors import GridError
@@ -66,19 +70,40 @@ def test_a_case_costs_the_same_in_pypsa_and_back_again(pypsa: Any, tmp_path: Pat
 
 def test_everything_that_a_case_cannot_hold_is_named(pypsa: Any, tmp_path: Path) -> None:
     network = random_network(pypsa, 1)
-    network.add("Store", "tank", bus="heat", e_nom=10.0)
+    network.add("Store", "tank", bus="heat", e_nom=float("inf"))
     network.generators.loc["coal", "ramp_limit_up"] = 0.5
     network.links.loc["pipe", "efficiency"] = 0.99
     network.add("Link", "boiler", bus0="gas", bus1="heat", p_nom=1.0, efficiency=[0.9, 0.8, 0.7])
     network.export_to_netcdf(tmp_path / "network.nc")
     warnings = read_case(tmp_path / "network.nc").warnings
     for expected in (
-        "stores left out: 1 (tank)",
+        "stores left out (give finite numbers of 0 or more): 1 (tank)",
         "attributes of generators that are not read: ramp_limit_up",
         "links whose losses and costs count in both directions, unlike in PyPSA: 1 (pipe)",
         "values of links that vary and are replaced by their average: 1 (efficiency of boiler)",
     ):
         assert expected in warnings
+
+
+def test_stores_come_in_save_what_they_save_in_pypsa_and_go_out_again(pypsa: Any, tmp_path: Path) -> None:
+    network, file = pypsa.Network(), tmp_path / "network.nc"
+    network.set_snapshots([datetime(2030, 1, 1, hour) for hour in range(4)])
+    network.add("Bus", ["grid", "cell"], carrier=["AC", "battery"])
+    network.add("Load", "town", bus="grid", p_set=[10.0, 10.0, 90.0, 90.0])
+    network.add("Generator", ["base", "peak"], bus="grid", p_nom=50.0, marginal_cost=[10.0, 100.0])
+    network.add("Link", ["in", "out"], bus0=["grid", "cell"], bus1=["cell", "grid"], p_nom=5.0, efficiency=0.9)
+    network.add("Store", "big cell", bus="cell", e_nom=20.0, e_initial=0.5)
+    losses = {"efficiency_store": 0.9, "efficiency_dispatch": 0.8, "standing_loss": 0.01}
+    network.add("StorageUnit", "lake", bus="grid", p_nom=8.0, max_hours=1.5, inflow=1.0, **losses)
+    network.export_to_netcdf(file)
+    case, best = read_case(file), optimum(network)
+    assert not [warning for warning in case.warnings if "not read" in warning or "left out" in warning]
+    scenario = Scenario(name="stores", case=file, devices=Devices(flexible_share=0))
+    day = run_day(scenario, combinations.Study(foresight=False), case)
+    assert sum(one.operation.production_cost for one in day.intervals) == pytest.approx(best, rel=0.01)
+    assert best < 0.9 * cost_of(case)
+    write_pypsa(case, tmp_path / "again.nc")
+    assert optimum(pypsa.Network(tmp_path / "again.nc")) == pytest.approx(best)
 
 
 def test_a_capacity_that_is_still_to_be_chosen_is_refused(pypsa: Any, tmp_path: Path) -> None:

@@ -11,7 +11,7 @@ from coordinator.market.coupling.price_rule import DisplacedProblem, accepted_w,
 from coordinator.market.coupling.public import PublicNetwork
 from coordinator.market.coupling.published import POWER_LIMIT_W
 from coordinator.market.coupling.round_problem import RoundProblem
-from coordinator.market.coupling.rounding import rounded_with_links
+from coordinator.market.coupling.rounding import cost_preserved, rounded_with_links
 from coordinator.market.coupling.wire import HUB, bitmap, expect, integers, scattered, to_fine
 from coordinator.market.errors import ProtocolError
 from coordinator.market.fixed_point import PRICE_BEYOND_RANGE, PRICE_LIMIT, to_fixed_price
@@ -62,6 +62,8 @@ def announce(
         total_w=imbalance - displaced.base_w - displaced.balance.exact_sums(drawn_w),
         slack_w=displaced.balance.rounding_w,
     )
+    if at_converter.any() and not imbalance.any():
+        accepted, link_w = np.split(cost_preserved(displaced, optimum.quantity_w, np.append(accepted, link_w)), [steps])
     witness = np.clip(to_fine(optimum.witness_w), lower << 10, upper << 10)
     shadow = to_fixed_price(optimum.shadow_price)
     violation = np.rint(np.abs(optimum.violation_w)).astype(np.int64)

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 import numpy as np
 
 from coordinator.ledger.formats.merkle import MerkleTree, SaltTree
+from coordinator.market.component_balance import ComponentBalance
 from coordinator.market.offers import StepKind, StepTable
 from protos.gridaccord.v1 import coupling_pb2 as pb
 from topology.arrays import BoolArray, FloatArray, IntArray
@@ -56,6 +57,25 @@ class IntervalState:
     order: IntArray
     widenings: int = 0
     round: int = 0
+
+    @property
+    def inside(self) -> BoolArray:
+        """True for the steps in the window."""
+        price, site = self.steps.price_micro_per_mwh, self.steps.bus
+        return np.asarray((price >= self.low_price[site]) & (price <= self.high_price[site]))
+
+    def widen_to_next(self, balance: ComponentBalance, reference: FloatArray, sign: int, wanted: BoolArray) -> None:
+        """Add, in each component, the offer that reacts first if its price rises (`sign` 1) or falls (-1).
+
+        Only the entries of `balance` in `wanted` count. `reference` has the last price at each site.
+        """
+        price, site = self.steps.price_micro_per_mwh[balance.column], self.steps.bus[balance.column]
+        distance = sign * (price - reference[site]) / balance.coefficient
+        wanted = wanted & (self.steps.kind[balance.column] == StepKind.OFFER) & (distance > MARGINAL_MICRO)
+        entries = np.flatnonzero(wanted)[np.argsort(distance[wanted], kind="stable")]
+        nearest = entries[np.unique(balance.row[entries], return_index=True)[1]]
+        np.minimum.at(self.low_price, site[nearest], price[nearest])
+        np.maximum.at(self.high_price, site[nearest], price[nearest])
 
 
 @dataclass(frozen=True)

@@ -199,8 +199,39 @@ class RegionAgent:
             published=np.zeros(steps.count, dtype=np.bool_),
             order=np.zeros(0, dtype=np.int64),
         )
+        if self._last_price is not None and len(self._region.network.markets) > 1:
+            self._widen_for_carriers(self._state, reference)
         commitment = pb.IntervalCommitment(interval=interval, offers_root=tree.root, offers_size=tree.size)
         return pb.OfferCommitment(scope=self._scope, intervals=[commitment]).SerializeToString(deterministic=True)
+
+    def _widen_for_carriers(self, state: IntervalState, reference: FloatArray) -> None:
+        """Add up to four offers for each component. Carriers have few offers, so their prices jump beyond the window.
+
+        If the window and the links cannot balance the region's part of a component, the next offer is added. If other
+        regions share the component, they can move its price, so the next converter in each direction is added.
+        """
+        steps, network, public = state.steps, self._region.network, self._public.interconnection
+        balance = self._balance(steps)
+        least_w = np.where(self._inframarginal(state), steps.width_w, 0)
+        net_w = np.bincount(
+            self._component, injection_at_buses(network, steps.injection_w(least_w)), balance.components
+        )
+        nothing = np.zeros(steps.count)
+        more_w, less_w = balance.room(nothing, nothing, np.where(state.inside, steps.width_w, 0.0))
+        for end in self._region.link_ends:
+            limits_w = end.sign * public.link_min_w[end.link], end.sign * public.link_max_w[end.link]
+            more_w[self._component[end.bus]] += max(limits_w)
+            less_w[self._component[end.bus]] -= min(limits_w)
+        shared = np.isin(balance.row, self._public.impedance.component[public.tie_from])
+        at_converter = steps.bus[balance.column] >= network.bus_count
+        for sign, spare_w in ((1, more_w + net_w), (-1, less_w - net_w)):
+            state.widen_to_next(balance, reference, sign, spare_w[balance.row] < ROOM_W)
+            state.widen_to_next(balance, reference, sign, shared & at_converter)
+
+    def _balance(self, steps: StepTable) -> ComponentBalance:
+        site, none = steps.bus, np.zeros(0, dtype=np.int64)
+        converted = converted_steps(self._region.network, site, self._component)
+        return ComponentBalance.of(self._public.component_count, self._site_component[site], none, none, converted)
 
     def _leaf_hashes(self, steps: StepTable, order: IntArray, salts: SaltTree) -> list[bytes]:
         site = steps.bus[order]
@@ -288,10 +319,7 @@ class RegionAgent:
         steps = state.steps
         state.round += 1
         self._result = None
-        inside = (steps.price_micro_per_mwh >= state.low_price[steps.bus]) & (
-            steps.price_micro_per_mwh <= state.high_price[steps.bus]
-        )
-        new = np.flatnonzero(inside & ~state.published)
+        new = np.flatnonzero(state.inside & ~state.published)
         new = new[np.argsort(state.leaf_of_step[new])]
         state.published[new] = True
         state.order = np.concatenate([state.order, new])
@@ -328,9 +356,7 @@ class RegionAgent:
 
     def _unpublished_room_w(self, state: IntervalState) -> tuple[IntArray, IntArray]:
         """Return how much more and how much less unpublished steps could inject into each component, up to `ROOM_W`."""
-        site, none = state.steps.bus, np.zeros(0, dtype=np.int64)
-        converted = converted_steps(self._region.network, site, self._component)
-        balance = ComponentBalance.of(self._public.component_count, self._site_component[site], none, none, converted)
+        balance = self._balance(state.steps)
         taken_w = np.where(self._inframarginal(state), state.steps.width_w, 0).astype(np.float64)
         upper_w = np.where(state.published, 0, state.steps.width_w).astype(np.float64)
         more, less = np.minimum(balance.room(taken_w, np.zeros_like(upper_w), upper_w), ROOM_W).astype(np.int64)

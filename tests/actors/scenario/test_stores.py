@@ -3,21 +3,24 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import replace
 from functools import cache
 
 import pytest
 
 from actors.fleet.bidders import Store as Bidder
+from actors.fleet.bidders import bidder_of
 from actors.fleet.errors import FleetError
 from actors.fleet.plan import STORES, FleetPlan, PlannedStore
 from actors.fleet.production import stored_price
 from actors.fleet.storage import check_store
 from actors.scenario.market import ScenarioMarket, market_of
-from actors.scenario.scenario import read_scenario
-from actors.scenario.stores import HeatPump, Store, Vehicle
+from actors.scenario.scenario import Strategy, read_scenario
+from actors.scenario.stores import HeatPump, OwnStore, Store, Vehicle
 from coordinator.interval.statements.topics import Interval
 from tests.actors.support import ROOT
 from topology.case_files import read_case
+from topology.grid import ELECTRICITY, Measure
 
 MILLION = 1_000_000
 HOURS = 168
@@ -73,3 +76,29 @@ def test_a_building_cools_as_physics_says() -> None:
     left_wh = store.stored_wh * store.kept_ppm / MILLION - store.limits[0].used_wh
     assert 10 + left_wh / (2 * MILLION) == pytest.approx(22 * 0.95)
     assert [one.least_wh for one in store.limits[:3]] == [0, 20 * MILLION, 0]
+
+
+def test_a_built_in_device_can_be_named_like_an_own_class() -> None:
+    vehicle, common = EXAMPLE.vehicles[0], {*Store.model_fields}
+    named = {"class": "actors.scenario.stores:Vehicle", "parameters": vehicle.model_dump(exclude=common)}
+    own = OwnStore.model_validate(vehicle.model_dump(include=common) | named)
+    assert own.planned_for(Measure(ELECTRICITY), WEEK) == replace(vehicle.planned(WEEK), name="storage-depot")
+    with pytest.raises(FleetError, match=r"storage-depot.*power_mw Field required"):
+        own.model_copy(update={"parameters": {}}).planned_for(Measure(ELECTRICITY), WEEK)
+
+
+@pytest.mark.parametrize("device", EXAMPLE.stores.values(), ids=lambda device: device.resource)
+def test_no_strategy_breaks_the_limits_of_a_store_and_a_snapshot_restores_both(device: Store) -> None:
+    code = "class Moody:\n def offer(self, unit): return [step for step in unit.cost if unit.random.random() < 0.5]"
+    strategy = Strategy.model_validate({"units": [device.resource], "class": "moody:Moody", "code": code})
+    plan = week().plans[week().region_of_site[device.bus]]
+    store = replace(device.planned(plan.intervals), strategy=strategy.class_for(device.resource))
+    bidder, resumed, levels = bidder_of(plan, store), bidder_of(plan, store), set()
+    for number in range(100):
+        curve = bidder.offer(number)
+        bidder.operate(number, curve.fixed_w + sum(step.width_w for step in curve.steps if number % 3), 0)
+        assert store.limits_in(number).least_wh <= bidder.stored_wh <= store.capacity_wh
+        levels.add(bidder.stored_wh)
+    resumed.resume(bidder.state())
+    assert len(levels) > 2
+    assert (resumed.stored_wh, resumed.offer(100)) == (bidder.stored_wh, bidder.offer(100))
