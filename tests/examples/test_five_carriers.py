@@ -86,7 +86,7 @@ def test_five_carriers_reach_the_optimum_in_one_round_and_keep_offers_private() 
     for interval in market_intervals(case, "")[:24]:
         found = study.couple(interval)
         assert found.rounds == 1
-        assert found.objective == pytest.approx(study.central(interval).objective, rel=1e-8)
+        assert found.objective == pytest.approx(study.central(interval).objective, rel=3e-9)
         shares.append(found.disclosed_share)
     assert sum(shares) / len(shares) < 0.55
 

@@ -63,7 +63,7 @@ def announce(
         slack_w=displaced.balance.rounding_w,
     )
     if at_converter.any() and not imbalance.any():
-        accepted, link_w = np.split(cost_preserved(displaced, optimum.quantity_w, np.append(accepted, link_w)), [steps])
+        accepted, link_w = np.split(cost_preserved(problem, optimum, np.append(accepted, link_w)), [steps])
     witness = np.clip(to_fine(optimum.witness_w), lower << 10, upper << 10)
     shadow = to_fixed_price(optimum.shadow_price)
     violation = np.rint(np.abs(optimum.violation_w)).astype(np.int64)

@@ -46,6 +46,7 @@ class Published:
     converted: list[ConvertedSteps] = field(default_factory=list)
     leaves: set[int] = field(default_factory=set)
     base_w: IntArray = field(default_factory=lambda: np.zeros(0, dtype=np.int64))
+    rest_fine: IntArray = field(default_factory=lambda: np.zeros(0, dtype=np.int64))
     loading_fine: IntArray = field(default_factory=lambda: np.zeros(0, dtype=np.int64))
     unpublished_more_w: IntArray = field(default_factory=lambda: np.zeros(0, dtype=np.int64))
     unpublished_less_w: IntArray = field(default_factory=lambda: np.zeros(0, dtype=np.int64))
@@ -101,7 +102,8 @@ class Published:
         same = len(message.price_micro_per_mwh) == len(message.width_w) == count
         named = len(message.component) == (count if components > 1 else 0)
         expect(same and named, region, "the lists of published steps differ in length")
-        sums = (message.base_w, message.unpublished_more_w, message.unpublished_less_w)
+        rest = message.base_rest_fine or [0] * components
+        sums = (message.base_w, rest, message.unpublished_more_w, message.unpublished_less_w)
         covered = len(message.gate_loading_fine) == gate_count and all(len(part) == components for part in sums)
         expect(covered, region, "the submission does not cover the active flowgates and components")
         expect(all(c <= components for c in message.component), region, "a published step is in an unknown component")
@@ -114,6 +116,8 @@ class Published:
         self.width.append(integers(message.width_w))
         self.component.append(component)
         self.base_w = integers(message.base_w, region)
+        self.rest_fine = integers(rest, region)
+        expect(largest(self.rest_fine) < MAXIMUM_BUSES << FINE_BITS, region, "the rest of its base is out of range")
         self.loading_fine = integers(message.gate_loading_fine, region)
         expect(largest(self.base_w) < POWER_LIMIT_W, region, "its base is out of range")
         expect(largest(self.loading_fine) < POWER_LIMIT_W << FINE_BITS, region, "a loading is out of range")

@@ -28,6 +28,7 @@ from coordinator.market.coupling.public import (
     objection_margin,
 )
 from coordinator.market.coupling.wire import (
+    FINE_BITS,
     HUB,
     expect,
     expect_scope,
@@ -49,6 +50,7 @@ from coordinator.market.fixed_point import (
     PRICE_BITS,
     PRICE_LIMIT,
     from_fixed,
+    scaled,
     to_fixed,
     to_fixed_price,
 )
@@ -323,7 +325,8 @@ class RegionAgent:
         new = new[np.argsort(state.leaf_of_step[new])]
         state.published[new] = True
         state.order = np.concatenate([state.order, new])
-        base = injection_at_buses(network, steps.injection_w(np.where(self._inframarginal(state), steps.width_w, 0)))
+        site_w = steps.injection_w(np.where(self._inframarginal(state), steps.width_w, 0))
+        base = injection_at_buses(network, site_w)
         loading = self._factors[:, : network.bus_count] @ (base + network.shift_injection_w)
         own = self._gate_line >= 0
         loading[own] += network.shift_flow_w[self._gate_line[own]]
@@ -351,8 +354,19 @@ class RegionAgent:
             converted_step=converted.step.tolist(),
             converted_component=converted.component.tolist(),
             converted_ratio=converted.ratio.tolist(),
+            base_rest_fine=self._rest_fine(site_w[network.bus_count :]),
         )
         return pb.Submission(scope=self._scope, intervals=[message]).SerializeToString(deterministic=True)
+
+    def _rest_fine(self, drawn_w: IntArray) -> list[int]:
+        """Return the power that rounding takes from each component if converters draw `drawn_w`."""
+        if not drawn_w.size:
+            return []
+        ends, rest = self._region.network.conversions, np.zeros(self._public.component_count, dtype=np.int64)
+        power_w = drawn_w[ends.converter]
+        lost = scaled(power_w << FINE_BITS, ends.ratio) - (scaled(power_w, ends.ratio) << FINE_BITS)
+        np.add.at(rest, self._component[ends.bus], lost)
+        return rest.tolist() if rest.any() else []
 
     def _unpublished_room_w(self, state: IntervalState) -> tuple[IntArray, IntArray]:
         """Return how much more and how much less unpublished steps could inject into each component, up to `ROOM_W`."""

@@ -15,7 +15,7 @@ from coordinator.market.coupling.wire import from_fine, integers
 from coordinator.market.fixed_point import FACTOR_BITS, from_fixed
 from coordinator.market.flowgate_program import FlowgateProgram, displacements_w
 from coordinator.market.sites import ConvertedSteps, joined_conversions
-from topology.arrays import IntArray
+from topology.arrays import FloatArray, IntArray
 
 
 @dataclass(frozen=True, slots=True)
@@ -24,11 +24,13 @@ class RoundProblem:
 
     Columns are published steps, region by region, then links. `component` has the component of each published step. A
     converter belongs to no AC component, so its steps get a placeholder: the number of components.
+    `rest_w` is the power that rounding took from the base of each component.
     """
 
     program: FlowgateProgram
     displaced: DisplacedProblem
     component: IntArray
+    rest_w: FloatArray
 
     @property
     def step_count(self) -> int:
@@ -72,7 +74,8 @@ class PublishedMarket:
             unpublished_more_w=displaced.unpublished_more_w,
             unpublished_less_w=displaced.unpublished_less_w,
         )
-        return RoundProblem(program, displaced, component)
+        rest_fine = np.stack([kept.rest_fine for kept in self.published]).sum(axis=0)
+        return RoundProblem(program, displaced, component, from_fine(rest_fine))
 
     def _displaced(self, component: IntArray) -> DisplacedProblem:
         gates, components = self.gates, self.public.component_count

@@ -5,14 +5,17 @@ from __future__ import annotations
 import numpy as np
 
 from coordinator.market.clearing import rounded_balanced
-from coordinator.market.coupling.price_rule import DisplacedProblem
 from coordinator.market.coupling.public import PublicNetwork
+from coordinator.market.coupling.round_problem import RoundProblem
 from coordinator.market.errors import RoundingError, SolverError
+from coordinator.market.flowgate_program import Optimum
 from topology.arrays import FloatArray, IntArray
 
 _NEGLIGIBLE = 10**7
 """The cost of 1 W at 10 per MWh, in W * micro-units per MWh."""
-_MOVABLE_MAX, _PASSES = 24, 4
+_MOVABLE_MAX = 24
+_SLACKS_W = (1, 1, 2, 2)
+"""The imbalance that each pass of `cost_preserved` may cause."""
 
 
 def rounded_with_links(
@@ -69,30 +72,29 @@ def _move_link(
     raise SolverError(f"{error}; publish more steps") from error
 
 
-def cost_preserved(problem: DisplacedProblem, optimum_w: FloatArray, rounded_w: IntArray) -> IntArray:
+def cost_preserved(whole: RoundProblem, optimum: Optimum, rounded_w: IntArray) -> IntArray:
     """Round some steps and links the other way, so that the schedule costs as much as the optimum.
 
     Converters deliver fractions of a watt, so whole watts cannot balance their components exactly. Independent rounding
-    lets the costs of these errors add up. Here they cancel. A component with a converter can miss its balance by 1 W
-    for this, and all others stay balanced.
+    lets the costs of these errors add up. Here they cancel. A component with a converter can miss its balance by 2 W
+    for this, but never by more than its `rounding_w`. All others stay balanced.
     """
+    problem, rest_value = whole.displaced, optimum.energy_price @ whole.rest_w
     balance, price, quantity_w = problem.balance, problem.price_micro_per_mwh.astype(np.float64), rounded_w
     near = np.unique(balance.column[balance.rounding_w[balance.row] > 0])
-    for _ in range(_PASSES):
-        excess = price @ (quantity_w - optimum_w)
+    for slack_w in _SLACKS_W:
+        excess = price @ (quantity_w - optimum.quantity_w) + rest_value
         movable = near[((problem.lower_w < quantity_w) & (quantity_w < problem.upper_w))[near]][:_MOVABLE_MAX]
         if abs(excess) <= _NEGLIGIBLE or not movable.size:
             break
         up = (movable[:, None] == np.arange(balance.columns)).astype(np.int64)
         moves = np.vstack([np.zeros_like(quantity_w), up, -up])
         missed_w = problem.base_w + np.array([balance.exact_sums(quantity_w + move) for move in moves])
-        allowed_w = np.maximum(np.abs(missed_w[0]), np.minimum(balance.rounding_w, 1))
+        allowed_w = np.maximum(np.abs(missed_w[0]), np.minimum(balance.rounding_w, slack_w))
         # Try each pair of moves. The first move does nothing, and the effects of different columns add up.
         fits = (np.abs(missed_w[:, None] + missed_w - missed_w[0]) <= allowed_w).all(axis=2) & (moves @ moves.T == 0)
         cost = moves @ price
         left = np.where(fits, np.maximum(np.abs(excess + (cost[:, None] + cost)), _NEGLIGIBLE), np.inf)
         first, second = divmod(int(left.argmin()), len(moves))
-        if not second:
-            break
         quantity_w = quantity_w + moves[first] + moves[second]
     return quantity_w

@@ -119,7 +119,7 @@ class Submission(_message.Message):
     def __init__(self, scope: _Optional[_Union[Scope, _Mapping]] = ..., intervals: _Optional[_Iterable[_Union[IntervalSubmission, _Mapping]]] = ...) -> None: ...
 
 class IntervalSubmission(_message.Message):
-    __slots__ = ("interval", "round", "base_w", "gate_loading_fine", "leaf", "bus", "price_micro_per_mwh", "width_w", "salt_seed", "proof", "factors", "component", "unpublished_more_w", "unpublished_less_w", "converted_step", "converted_component", "converted_ratio")
+    __slots__ = ("interval", "round", "base_w", "gate_loading_fine", "leaf", "bus", "price_micro_per_mwh", "width_w", "salt_seed", "proof", "factors", "component", "unpublished_more_w", "unpublished_less_w", "converted_step", "converted_component", "converted_ratio", "base_rest_fine")
     INTERVAL_FIELD_NUMBER: _ClassVar[int]
     ROUND_FIELD_NUMBER: _ClassVar[int]
     BASE_W_FIELD_NUMBER: _ClassVar[int]
@@ -137,6 +137,7 @@ class IntervalSubmission(_message.Message):
     CONVERTED_STEP_FIELD_NUMBER: _ClassVar[int]
     CONVERTED_COMPONENT_FIELD_NUMBER: _ClassVar[int]
     CONVERTED_RATIO_FIELD_NUMBER: _ClassVar[int]
+    BASE_REST_FINE_FIELD_NUMBER: _ClassVar[int]
     interval: Interval
     round: int
     base_w: _containers.RepeatedScalarFieldContainer[int]
@@ -154,7 +155,8 @@ class IntervalSubmission(_message.Message):
     converted_step: _containers.RepeatedScalarFieldContainer[int]
     converted_component: _containers.RepeatedScalarFieldContainer[int]
     converted_ratio: _containers.RepeatedScalarFieldContainer[int]
-    def __init__(self, interval: _Optional[_Union[Interval, _Mapping]] = ..., round: _Optional[int] = ..., base_w: _Optional[_Iterable[int]] = ..., gate_loading_fine: _Optional[_Iterable[int]] = ..., leaf: _Optional[_Iterable[int]] = ..., bus: _Optional[_Iterable[int]] = ..., price_micro_per_mwh: _Optional[_Iterable[int]] = ..., width_w: _Optional[_Iterable[int]] = ..., salt_seed: _Optional[_Iterable[bytes]] = ..., proof: _Optional[_Iterable[bytes]] = ..., factors: _Optional[_Iterable[_Union[FactorBlock, _Mapping]]] = ..., component: _Optional[_Iterable[int]] = ..., unpublished_more_w: _Optional[_Iterable[int]] = ..., unpublished_less_w: _Optional[_Iterable[int]] = ..., converted_step: _Optional[_Iterable[int]] = ..., converted_component: _Optional[_Iterable[int]] = ..., converted_ratio: _Optional[_Iterable[int]] = ...) -> None: ...
+    base_rest_fine: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, interval: _Optional[_Union[Interval, _Mapping]] = ..., round: _Optional[int] = ..., base_w: _Optional[_Iterable[int]] = ..., gate_loading_fine: _Optional[_Iterable[int]] = ..., leaf: _Optional[_Iterable[int]] = ..., bus: _Optional[_Iterable[int]] = ..., price_micro_per_mwh: _Optional[_Iterable[int]] = ..., width_w: _Optional[_Iterable[int]] = ..., salt_seed: _Optional[_Iterable[bytes]] = ..., proof: _Optional[_Iterable[bytes]] = ..., factors: _Optional[_Iterable[_Union[FactorBlock, _Mapping]]] = ..., component: _Optional[_Iterable[int]] = ..., unpublished_more_w: _Optional[_Iterable[int]] = ..., unpublished_less_w: _Optional[_Iterable[int]] = ..., converted_step: _Optional[_Iterable[int]] = ..., converted_component: _Optional[_Iterable[int]] = ..., converted_ratio: _Optional[_Iterable[int]] = ..., base_rest_fine: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class FactorBlock(_message.Message):
     __slots__ = ("gate", "bus", "factor")

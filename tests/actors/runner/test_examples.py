@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import shutil
 from collections import defaultdict
 from pathlib import Path
 
@@ -67,6 +68,24 @@ def test_outages_and_islanding_stop_pipelines_and_mains(tmp_path: Path) -> None:
     assert flows["converter-valley-pipeline:losses"] == [True, True, False]
     main = [row["flow_mw"] for row in tables["tie_lines"].to_pylist() if row["branch"] == "heat-main"]
     assert list(map(bool, main)) == [True, True, False]
+
+
+def test_the_own_store_of_the_guide_acts_on_ray_as_in_memory_and_reports_run_none_of_its_code(tmp_path: Path) -> None:
+    page = (ROOT / "docs/guides/own-devices.md").read_text(encoding="utf-8")
+    for name in ("freezer.py", "bidding.py", "cold.yaml"):
+        (tmp_path / name).write_text(page.split(f"# {name}\n")[1].split("```")[0], encoding="utf-8")
+    with (tmp_path / "freezer.py").open("a", encoding="utf-8") as code:
+        code.write(f"import os; assert not os.path.exists({str(tmp_path / 'run' / 'stores.json')!r})")
+    grid = shutil.copytree(ROOT / "examples/five_buses/grid", tmp_path / "examples/five_buses/grid")
+    (grid / "stores.csv").write_text("id,bus,max_mwh,charge_mw,discharge_mw\nold lake,town,9,3,3\n", encoding="utf-8")
+    scenario = read_scenario(tmp_path / "cold.yaml")
+    day = run_day(scenario, combinations.Study(foresight=False), read_case(scenario.case))
+    run(tmp_path / "cold.yaml", tmp_path / "run")
+    tables = read_tables(tmp_path / "run" / FOLDER)
+    used = {row["resource"] for row in tables["dispatch"].to_pylist() if row["power_mw"]}
+    assert {"storage-fish", "storage-old lake"} <= used
+    in_memory = [one.operation.production_cost for one in day.intervals]
+    assert tables["intervals"]["production_cost_eur_per_h"].to_pylist() == pytest.approx(in_memory)
 
 
 def test_six_learners_earn_on_ray_what_they_earn_in_memory_and_more_than_honest_units(tmp_path: Path) -> None:

@@ -215,3 +215,14 @@ def test_a_region_cannot_move_a_step_to_another_component() -> None:
 
     with pytest.raises(ProtocolError, match="do not match the offers root"):
         MessageByMessage(carrier_market(1), Tamper("Submission", 0, falsified)).play()
+
+
+@pytest.mark.parametrize(("value", "more", "reason"), [(1 << 40, 0, "out of range"), (1, 1, "does not cover")])
+def test_a_malformed_rest_is_refused(value: int, more: int, reason: str) -> None:
+    def falsified(data: bytes) -> bytes:
+        message = pb.Submission.FromString(data)
+        message.intervals[0].base_rest_fine[:] = [value] * (len(message.intervals[0].base_w) + more)
+        return message.SerializeToString()
+
+    with pytest.raises(ProtocolError, match=reason):
+        MessageByMessage(carrier_market(1), Tamper("Submission", 0, falsified)).play()
