@@ -19,7 +19,7 @@ import pytest
 ROOT = Path(__file__).resolve().parent.parent
 MOST_MODULES = 16
 ENTRY = re.compile(r"^(\w+/?) {2,}\S", re.MULTILINE)
-STANDARD_LIBRARY = {"_exit", "_fields", "_replace", "_value2member_map_"}
+STANDARD_LIBRARY = {"_exit", "_fields", "_field_defaults", "_replace", "_value2member_map_"}
 """Names of os, named tuples and enums that look private and are not."""
 
 INITS = [path for top in ("topology", "coordinator", "actors") for path in (ROOT / top).rglob("__init__.py")]

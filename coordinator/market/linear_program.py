@@ -15,13 +15,14 @@ import numpy as np
 import scipy.sparse as sp
 
 from coordinator.market.errors import InfeasibleError, SolverError
-from topology.arrays import FloatArray
+from topology.arrays import FloatArray, IntArray
 
 Algorithm = Literal["simplex", "ipm"]
 
 _LOG = logging.getLogger(__name__)
 _FEASIBILITY = 1e-9
 _SMALLEST_ENTRY = 1e-12
+_SEARCH_NODES = 200
 _INFEASIBLE = (highspy.HighsModelStatus.kInfeasible, highspy.HighsModelStatus.kUnboundedOrInfeasible)
 
 
@@ -146,6 +147,17 @@ class LinearProgram:
             _LOG.warning("HiGHS did not prove an optimum (%s)", tried[-1])
             self._highs.clearSolver()
         raise SolverError(f"no optimum was proven ({'; '.join(tried)}); check the data for contradictory limits")
+
+    def search_whole(self, count: int) -> IntArray | None:
+        """Return the best whole values of the first `count` columns that a short search finds, or None."""
+        whole = np.full(count, highspy.HighsVarType.kInteger.value, dtype=np.uint8)
+        self._highs.changeColsIntegrality(count, np.arange(count, dtype=np.int32), whole)
+        self._set("mip_max_nodes", _SEARCH_NODES)
+        self._set("mip_heuristic_run_feasibility_jump", False)
+        self._highs.run()
+        if self._highs.getInfo().primal_solution_status != highspy.SolutionStatus.kSolutionStatusFeasible.value:
+            return None
+        return np.rint(self._solution().columns[:count]).astype(np.int64)
 
     def _solution(self) -> Solution:
         solution = self._highs.getSolution()

@@ -3,19 +3,21 @@
 from __future__ import annotations
 
 import numpy as np
+import scipy.sparse as sp
 
 from coordinator.market.clearing import rounded_balanced
 from coordinator.market.coupling.public import PublicNetwork
 from coordinator.market.coupling.round_problem import RoundProblem
 from coordinator.market.errors import RoundingError, SolverError
 from coordinator.market.flowgate_program import Optimum
+from coordinator.market.linear_program import LinearProgram
+from coordinator.market.offers import MICRO
 from topology.arrays import FloatArray, IntArray
 
-_NEGLIGIBLE = 10**7
-"""The cost of 1 W at 10 per MWh, in W * micro-units per MWh."""
-_MOVABLE_MAX = 24
-_SLACKS_W = (1, 1, 2, 2)
-"""The imbalance that each pass of `cost_preserved` may cause."""
+_NEGLIGIBLE_MICRO_PER_H = 10.0
+_MOVE_W = 8
+_MISS_W = 2.0
+"""The error that `cost_preserved` may cause in a balance or a flow."""
 
 
 def rounded_with_links(
@@ -72,29 +74,34 @@ def _move_link(
     raise SolverError(f"{error}; publish more steps") from error
 
 
-def cost_preserved(whole: RoundProblem, optimum: Optimum, rounded_w: IntArray) -> IntArray:
-    """Round some steps and links the other way, so that the schedule costs as much as the optimum.
+def cost_preserved(problem: RoundProblem, optimum: Optimum, rounded_w: IntArray) -> IntArray:
+    """Move marginal steps and links by a few watts, so that the schedule costs as much as the optimum.
 
-    Converters deliver fractions of a watt, so whole watts cannot balance their components exactly. Independent rounding
-    lets the costs of these errors add up. Here they cancel. A component with a converter can miss its balance by 2 W
-    for this, but never by more than its `rounding_w`. All others stay balanced.
+    Converters deliver fractions of a watt, so whole watts cannot balance their components exactly. With independent
+    rounding, the costs of these errors add up. A small integer program lets them cancel. It keeps such components
+    within `_MISS_W` of their balance and all others balanced. If it finds no better schedule, `rounded_w` remains.
     """
-    problem, rest_value = whole.displaced, optimum.energy_price @ whole.rest_w
-    balance, price, quantity_w = problem.balance, problem.price_micro_per_mwh.astype(np.float64), rounded_w
-    near = np.unique(balance.column[balance.rounding_w[balance.row] > 0])
-    for slack_w in _SLACKS_W:
-        excess = price @ (quantity_w - optimum.quantity_w) + rest_value
-        movable = near[((problem.lower_w < quantity_w) & (quantity_w < problem.upper_w))[near]][:_MOVABLE_MAX]
-        if abs(excess) <= _NEGLIGIBLE or not movable.size:
-            break
-        up = (movable[:, None] == np.arange(balance.columns)).astype(np.int64)
-        moves = np.vstack([np.zeros_like(quantity_w), up, -up])
-        missed_w = problem.base_w + np.array([balance.exact_sums(quantity_w + move) for move in moves])
-        allowed_w = np.maximum(np.abs(missed_w[0]), np.minimum(balance.rounding_w, slack_w))
-        # Try each pair of moves. The first move does nothing, and the effects of different columns add up.
-        fits = (np.abs(missed_w[:, None] + missed_w - missed_w[0]) <= allowed_w).all(axis=2) & (moves @ moves.T == 0)
-        cost = moves @ price
-        left = np.where(fits, np.maximum(np.abs(excess + (cost[:, None] + cost)), _NEGLIGIBLE), np.inf)
-        first, second = divmod(int(left.argmin()), len(moves))
-        quantity_w = quantity_w + moves[first] + moves[second]
-    return quantity_w
+    program, error_w = problem.program, rounded_w - optimum.quantity_w
+    balance, price = program.balance, program.price_micro_per_mwh / MICRO
+    excess = price @ error_w + optimum.energy_price @ problem.rest_w / MICRO
+    free = np.flatnonzero((program.lower_w < rounded_w) & (rounded_w < program.upper_w))
+    if abs(excess) <= _NEGLIGIBLE_MICRO_PER_H or not free.size:
+        return rounded_w
+    rows = np.vstack([balance.matrix_with_slacks()[:, free].toarray(), program.factors[:, free]])
+    missed_w = np.append(balance.sums(error_w), program.factors @ error_w)
+    allowed_w = np.maximum(np.abs(missed_w), _MISS_W)
+    # The checks round each output of a converter, which can use up the other half of `rounding_w`.
+    allowed_w[: balance.components] = np.minimum(allowed_w[: balance.components], balance.rounding_w / 2 + 0.49)
+    # The last column bounds the difference in cost from both sides.
+    matrix = np.block([[rows, np.zeros((len(rows), 1))], [np.outer([1, -1], price[free]), np.ones((2, 1))]])
+    moves = LinearProgram(
+        cost=np.append(np.zeros(free.size), 1.0),
+        matrix=sp.csc_matrix(matrix),
+        row_lower=np.append(-allowed_w - missed_w, [-excess, excess]),
+        row_upper=np.append(allowed_w - missed_w, [np.inf, np.inf]),
+        column_lower=np.append(np.maximum(program.lower_w - rounded_w, -_MOVE_W)[free], _NEGLIGIBLE_MICRO_PER_H),
+        column_upper=np.append(np.minimum(program.upper_w - rounded_w, _MOVE_W)[free], abs(excess)),
+    ).search_whole(free.size)
+    moved_w = rounded_w.copy()
+    moved_w[free] += 0 if moves is None else moves
+    return moved_w

@@ -74,7 +74,7 @@ def test_only_the_owner_of_an_end_can_open_it() -> None:
 def test_a_byzantine_region_cannot_open_tie_lines_of_others() -> None:
     net = net_with_ties()
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr("coordinator.interval.chain.region_ties.RegionTies.owners", lambda _: {"tie-2": "bob"})
+        patch.setattr("coordinator.interval.chain.region_ties.RegionTies.breaker_owner", lambda *_: "bob")
         assert announce(net, "A", Outage("tie-2", HOUR.start_s, True)) == ""
     assert relay(net, "A", 1) == "not_its_tie"
     assert net.books.ties_out(HOUR) == ()
