@@ -8,6 +8,8 @@ integers.
 
 from __future__ import annotations
 
+import hashlib
+import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
@@ -33,6 +35,23 @@ INSIDE = "inside a converter"
 """The carrier of buses inside converters (see `topology.composites`). Results omit these buses."""
 LINK_LOSSES = "link losses"
 """The `kind` of a converter that models a link's losses. All other converters must change the carrier."""
+
+
+def resource_name(prefix: str, element: str, longest: int = 38) -> str:
+    """Return the name of an element in runs. The names of its meters are longer, and ledgers allow 48 characters.
+
+    An id that is too long or has other characters, as is usual in PyPSA, is simplified and gets a part of its hash.
+    """
+    name = prefix + element
+    plain = re.sub(r"[^A-Za-z0-9._:-]", "_", name)
+    if plain == name and len(name) <= longest:
+        return name
+    return f"{plain[: longest - 9]}-{hashlib.sha256(name.encode()).hexdigest()[:8]}"
+
+
+def load_name(bus: str) -> str:
+    """Return the name of the demand at a bus in runs. It leaves room for the numbers of the households' meters."""
+    return resource_name("load-", bus, longest=31)
 
 
 class Measure(NamedTuple):
@@ -205,7 +224,7 @@ class Grid:
     def resource_names(self) -> Mapping[str, str]:
         """The name of each unit in a run: `unit-<id>`, or `converter-<id>` for a unit at a converter."""
         kinds = {unit.id: "unit" if unit.bus in self.bus_position else "converter" for unit in self.resources}
-        return {unit: f"{kind}-{unit}" for unit, kind in kinds.items()}
+        return {unit: resource_name(f"{kind}-", unit) for unit, kind in kinds.items()}
 
     def region_of_site(self, region_of_bus: Sequence[str]) -> dict[str, str]:
         """Return the region of each site, given the region of each bus. A converter is in its buses' region."""

@@ -23,14 +23,14 @@ from topology.arrays import BoolArray, IntArray
 from topology.composites import BACK
 from topology.dc import DcNetwork
 from topology.errors import GridError
-from topology.grid import Grid
+from topology.grid import Grid, resource_name
 
 PARTITION_SEED = 1
 
 
 def tie_name(branch_id: str) -> str:
     """Return the name of a tie-line in lists that also contain resources."""
-    return f"tie-{branch_id}"
+    return resource_name("tie-", branch_id)
 
 
 def link_name(link_id: str) -> str:

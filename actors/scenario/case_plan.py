@@ -15,7 +15,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
 from actors.fleet.errors import FleetError
-from actors.fleet.plan import LOAD, PER_MILLE, FleetPlan, Late, Lying, PlannedResource, PlannedStore, PlannedStrategy
+from actors.fleet.plan import PER_MILLE, FleetPlan, Late, Lying, PlannedResource, PlannedStore, PlannedStrategy
 from actors.scenario.cases import MarketInterval, interval_demand_w, interval_offers
 from actors.scenario.forecast import expected_prices
 from coordinator.interval.statements.schedules import Curve, check_curve
@@ -23,7 +23,7 @@ from coordinator.interval.statements.topics import Interval
 from coordinator.market.costs import DEFAULT_SEGMENTS
 from coordinator.market.offers import MICRO, MarketRules, Step
 from topology.dc import build_dc_network
-from topology.grid import Case
+from topology.grid import Case, load_name
 
 _METERS_WITHOUT_FEEDER = 2
 """If a bus has more meters than this, one of them is a feeder meter."""
@@ -128,7 +128,7 @@ def plans_of_case(
 def buses_of_resources(case: Case, parameters: FleetParameters) -> dict[str, str]:
     """Return the bus of each resource in the plans of a case."""
     units = {case.grid.resource_names[unit.id]: unit.bus for unit in case.grid.resources if unit.in_service}
-    loads = {LOAD + bus: bus for bus in case.load_buses}
+    loads = {load_name(bus): bus for bus in case.load_buses}
     homes = {home.resource.name: home.bus for home in parameters.homes}
     return {**units, **loads, **homes, **{site.store.name: site.bus for site in parameters.stores}}
 
@@ -182,7 +182,10 @@ def _loads(case: Case, markets: Sequence[MarketInterval], parameters: FleetParam
     for number, (bus, offered) in enumerate(curves.items()):
         meters = households // len(curves) + (number < households % len(curves))
         feeder = meters > _METERS_WITHOUT_FEEDER
-        found[LOAD + bus] = (PlannedResource(LOAD + bus, offered, bus in injecting, meters - feeder, feeder), bus)
+        found[load_name(bus)] = (
+            PlannedResource(load_name(bus), offered, bus in injecting, meters - feeder, feeder),
+            bus,
+        )
     return found
 
 

@@ -24,7 +24,7 @@ from coordinator.interval.statements.topics import Interval
 from coordinator.node.setup.home import Name, Strict
 from coordinator.node.setup.setting_errors import CLASS_FORM
 from topology.dc import DcNetwork
-from topology.grid import ELECTRICITY, Measure, StoreRow
+from topology.grid import ELECTRICITY, Measure, StoreRow, resource_name
 from topology.units import W_PER_MW
 
 Share = Annotated[float, Field(ge=0, le=1)]
@@ -61,7 +61,7 @@ class Store(Strict):
     @property
     def resource(self) -> str:
         """The name of the resource."""
-        return f"{self.kind.replace(' ', '-')}-{self.name}"
+        return resource_name(f"{self.kind.replace(' ', '-')}-", self.name)
 
     def planned(self, intervals: Sequence[Interval]) -> PlannedStore:
         """Return the plan of the device. Raises FleetError."""

@@ -15,8 +15,9 @@ from coordinator.market.offers import MICRO
 from topology.arrays import FloatArray, IntArray
 
 _NEGLIGIBLE_MICRO_PER_H = 10.0
-_MOVE_W = 8
-_MISS_W = 2.0
+_MOVES_W = 16
+"""The most that `cost_preserved` moves in total, so that the gap stays small in large markets."""
+_MISS_W = 2.5
 """The error that `cost_preserved` may cause in a balance or a flow."""
 
 
@@ -75,7 +76,7 @@ def _move_link(
 
 
 def cost_preserved(problem: RoundProblem, optimum: Optimum, rounded_w: IntArray) -> IntArray:
-    """Move marginal steps and links by a few watts, so that the schedule costs as much as the optimum.
+    """Move marginal steps and used links by a few watts, so that the schedule costs as much as the optimum.
 
     Converters deliver fractions of a watt, so whole watts cannot balance their components exactly. With independent
     rounding, the costs of these errors add up. A small integer program lets them cancel. It keeps such components
@@ -84,24 +85,31 @@ def cost_preserved(problem: RoundProblem, optimum: Optimum, rounded_w: IntArray)
     program, error_w = problem.program, rounded_w - optimum.quantity_w
     balance, price = program.balance, program.price_micro_per_mwh / MICRO
     excess = price @ error_w + optimum.energy_price @ problem.rest_w / MICRO
-    free = np.flatnonzero((program.lower_w < rounded_w) & (rounded_w < program.upper_w))
+    marginal = (program.lower_w < rounded_w) & (rounded_w < program.upper_w)
+    free = np.flatnonzero(marginal | ((np.arange(balance.columns) >= problem.step_count) & (rounded_w != 0)))
     if abs(excess) <= _NEGLIGIBLE_MICRO_PER_H or not free.size:
         return rounded_w
     rows = np.vstack([balance.matrix_with_slacks()[:, free].toarray(), program.factors[:, free]])
     missed_w = np.append(balance.sums(error_w), program.factors @ error_w)
     allowed_w = np.maximum(np.abs(missed_w), _MISS_W)
-    # The checks round each output of a converter, which can use up the other half of `rounding_w`.
-    allowed_w[: balance.components] = np.minimum(allowed_w[: balance.components], balance.rounding_w / 2 + 0.49)
-    # The last column bounds the difference in cost from both sides.
-    matrix = np.block([[rows, np.zeros((len(rows), 1))], [np.outer([1, -1], price[free]), np.ones((2, 1))]])
+    # The checks round each output of a converter, which adds up to half a watt. Their sum is a whole number.
+    outputs = np.bincount(balance.row, balance.coefficient % 1 != 0, balance.components)
+    allowed_w[: balance.components] = np.minimum(
+        allowed_w[: balance.components], balance.rounding_w + 0.9 - outputs / 2
+    )
+    # The columns are moves up, moves down, and a bound on the difference in cost. The last row adds up all moves.
+    rows = np.vstack([rows, price[free], -price[free]])
+    bound = np.append(np.zeros_like(missed_w), [1, 1])[:, None]
+    effort = np.where(marginal[free], 1.0, _NEGLIGIBLE_MICRO_PER_H / 2)
+    room_w = np.append((program.upper_w - rounded_w)[free], (rounded_w - program.lower_w)[free])
     moves = LinearProgram(
-        cost=np.append(np.zeros(free.size), 1.0),
-        matrix=sp.csc_matrix(matrix),
-        row_lower=np.append(-allowed_w - missed_w, [-excess, excess]),
-        row_upper=np.append(allowed_w - missed_w, [np.inf, np.inf]),
-        column_lower=np.append(np.maximum(program.lower_w - rounded_w, -_MOVE_W)[free], _NEGLIGIBLE_MICRO_PER_H),
-        column_upper=np.append(np.minimum(program.upper_w - rounded_w, _MOVE_W)[free], abs(excess)),
-    ).search_whole(free.size)
+        cost=np.concatenate([effort, effort, [1.0]]),
+        matrix=sp.csc_matrix(np.vstack([np.hstack([rows, -rows, bound]), np.append(np.ones_like(room_w), 0)])),
+        row_lower=np.append(-allowed_w - missed_w, [-excess, excess, 0]),
+        row_upper=np.append(allowed_w - missed_w, [np.inf, np.inf, _MOVES_W]),
+        column_lower=np.append(np.zeros_like(room_w), _NEGLIGIBLE_MICRO_PER_H),
+        column_upper=np.append(np.minimum(room_w, _MOVES_W), abs(excess)),
+    ).search_whole(len(room_w))
     moved_w = rounded_w.copy()
-    moved_w[free] += 0 if moves is None else moves
+    moved_w[free] += 0 if moves is None else moves[: free.size] - moves[free.size :]
     return moved_w

@@ -67,7 +67,7 @@ from coordinator.node.setup.roles import Blocks, Micro, Sections
 from topology.case_files import choose_regions, read_case, regions_file
 from topology.dc import build_dc_network
 from topology.errors import GridError, suggestion
-from topology.grid import Case
+from topology.grid import Case, load_name
 from topology.region_files import write_interconnection, write_region
 from topology.regions import RegionCut, cut_network
 
@@ -352,7 +352,7 @@ def _resources(
         for unit in case.grid.resources
         if unit.in_service
     ]
-    loads = [ExtraResource(name=f"load-{bus}", bus=bus, kind="load") for bus in case.load_buses]
+    loads = [ExtraResource(name=load_name(bus), bus=bus, kind="load") for bus in case.load_buses]
     known: set[str] = set()
     for resource in sorted((*units, *loads, *settings.resources), key=lambda resource: (resource.name, resource.bus)):
         if resource.bus not in region_of:

@@ -83,7 +83,7 @@ def test_the_own_store_of_the_guide_acts_on_ray_as_in_memory_and_reports_run_non
     run(tmp_path / "cold.yaml", tmp_path / "run")
     tables = read_tables(tmp_path / "run" / FOLDER)
     used = {row["resource"] for row in tables["dispatch"].to_pylist() if row["power_mw"]}
-    assert {"storage-fish", "storage-old lake"} <= used
+    assert {"storage-fish", "storage-old_lake-9aa8f8b5"} <= used
     in_memory = [one.operation.production_cost for one in day.intervals]
     assert tables["intervals"]["production_cost_eur_per_h"].to_pylist() == pytest.approx(in_memory)
 
