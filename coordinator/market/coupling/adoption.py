@@ -89,8 +89,10 @@ def _check_gap(displaced: DisplacedProblem, announced: Announcement, rules: Mark
     quantity, steps = np.concatenate([announced.accepted_w, announced.link_w]), len(announced.accepted_w)
     energy, mu = announced.energy_price, announced.shadow_price
     reduced = (displaced.price_micro_per_mwh << PRICE_BITS) - displaced.balance.worth(energy)
-    reduced = reduced - row_dots(displaced.factors.T, mu)
-    terms = multiply(reduced, quantity - np.where(reduced > 0, displaced.lower_w, displaced.upper_w))
+    reduced = reduced - row_dots(displaced.factors[mu != 0].T, mu[mu != 0])
+    away_w = quantity - np.where(reduced > 0, displaced.lower_w, displaced.upper_w)
+    # Converters multiply penalty prices beyond the range of `multiply`. Their steps are then at a bound.
+    terms = multiply(np.where(away_w == 0, 0, reduced), away_w)
     limit = np.where(mu > 0, displaced.gate_min_w, displaced.gate_max_w) << FINE_BITS
     gates = dot(mu, np.where(mu != 0, _flow_fine(displaced, quantity) - limit, 0)) >> FINE_BITS
     gates += (displaced.line_violation_micro_per_mwh << PRICE_BITS) * exact_sum(announced.violation_w)

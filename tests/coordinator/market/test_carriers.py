@@ -226,3 +226,8 @@ def test_a_malformed_rest_is_refused(value: int, more: int, reason: str) -> None
 
     with pytest.raises(ProtocolError, match=reason):
         MessageByMessage(carrier_market(1), Tamper("Submission", 0, falsified)).play()
+
+
+@pytest.mark.parametrize(("seed", "regions"), [(136, 3), (3, 12)])
+def test_a_hub_adopts_a_round_in_which_converters_multiply_penalty_prices(seed: int, regions: int) -> None:
+    couple_twice(carrier_market(seed, regions), intervals=3)
