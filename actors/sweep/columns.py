@@ -16,7 +16,7 @@ from actors.sweep.market_day import MarketDay
 Row = Mapping[str, JsonValue]
 _TEXT, _WHOLE, _REAL, _FLAG = pa.string(), pa.int64(), pa.float64(), pa.bool_()
 _MONEY, _ENERGY, _PRICE = "money", "MWh", "money/MWh"
-LMP_PREFIX = "lmp_weighted_"
+LMP_PREFIX, PROFIT_PREFIX = "lmp_weighted_", "profit_"
 _COSTS = ("production_cost", "flexed_cost")
 _POWERS = ("demand_mw", "curtailed_mw", "flexed_mw", "shed_mw", "charged_mw", "discharged_mw")
 
@@ -69,6 +69,7 @@ FIGURES = (
 )
 ERROR = Column("error", _TEXT, "", "reason why the combination has no results; null if it has them")
 LMP = Column(f"{LMP_PREFIX}<region>", _REAL, _PRICE, "demand-weighted average LMP of the region over all intervals")
+PROFIT = Column(f"{PROFIT_PREFIX}<resource>", _REAL, _MONEY, "profit of one unit, such as `profit_unit-steam`")
 
 
 def row_of(day: MarketDay) -> dict[str, JsonValue]:
@@ -101,15 +102,17 @@ def row_of(day: MarketDay) -> dict[str, JsonValue]:
         "lmp_weighted": weighted_lmp(part for parts in paid.values() for part in parts),
         "seconds": day.seconds,
         **{LMP_PREFIX + region: weighted_lmp(parts) for region, parts in paid.items()},
+        **{PROFIT_PREFIX + unit: sum(one.profits[unit] * one.hours for one in all_of) for unit in all_of[0].profits},
     }
 
 
 def table_of(name: str, keys: Sequence[str], rows: Sequence[Row]) -> pa.Table:
     """Return the table of a sweep. Values that a row does not have are null."""
     parameters = [_parameter(key, [row[key] for row in rows]) for key in keys]
-    regions = dict.fromkeys(key for row in rows for key in row if key.startswith(LMP_PREFIX))
-    prices = [Column(key, LMP.type, LMP.unit, LMP.meaning) for key in regions]
-    columns = (COMBINATION, *parameters, SEED, *FIGURES, *prices, ERROR)
+    names = dict.fromkeys(key for row in rows for key in row)
+    prices = [Column(key, LMP.type, LMP.unit, LMP.meaning) for key in names if key.startswith(LMP_PREFIX)]
+    profits = [Column(key, PROFIT.type, PROFIT.unit, PROFIT.meaning) for key in names if key.startswith(PROFIT_PREFIX)]
+    columns = (COMBINATION, *parameters, SEED, *FIGURES, *prices, *profits, ERROR)
     fields = [pa.field(one.name, one.type, metadata={"unit": one.unit, "description": one.meaning}) for one in columns]
     schema = pa.schema(fields, metadata={"sweep": name, **code_versions()})
     found = {one.name: [_cell(one, row.get(one.name)) for row in rows] for one in columns}

@@ -126,7 +126,7 @@ def make_sweep(
     Raises ConfigurationError, which names the wrong key.
     """
     for key in parameters:
-        _check_key(key)
+        _check_key(key, scenario)
     points = list(product(*parameters.values(), seeds if seeds is not None else (scenario.seed,)))
     if len(points) > COMBINATIONS_MAX:
         raise ConfigurationError(f"sweep {name}: {len(points)} combinations; give at most {COMBINATIONS_MAX}")
@@ -139,14 +139,20 @@ def make_sweep(
     return Sweep(name, tuple(parameters), tuple(made))
 
 
-def _check_key(key: str) -> None:
+def _check_key(key: str, scenario: Scenario) -> None:
     if key == "seed":
         raise ConfigurationError("sweep: seed: give seeds under the key `seeds`, not under `parameters`")
     if key.startswith(f"{_STUDY}."):
         return
-    if not any(key == known or key.startswith(f"{known}.") for known in _MARKET):
-        known = ", ".join((*_MARKET, *(f"{_STUDY}.{name}" for name in Study.model_fields)))
-        raise ConfigurationError(f"sweep: {key}: this key does not change the market; use one of {known}")
+    if any(key == known or key.startswith(f"{known}.") for known in _MARKET):
+        return
+    remedy = "use one of " + ", ".join((*_MARKET, *(f"{_STUDY}.{name}" for name in Study.model_fields)))
+    try:
+        _put(scenario.model_dump(mode="json"), key, None)
+    except ConfigurationError:
+        grids = "To change a line or a unit, edit a copy of the grid, and list both grids under `case`"
+        raise ConfigurationError(f"sweep: {key}: unknown key; {remedy}. {grids}") from None
+    raise ConfigurationError(f"sweep: {key}: this key does not change the market; {remedy}")
 
 
 def _combination(scenario: Scenario, point: Mapping[str, JsonValue], base: Path) -> Combination:

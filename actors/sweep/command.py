@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import json
 import time
+import warnings
+from collections.abc import Iterator, Mapping, Sequence
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
@@ -17,6 +19,7 @@ if TYPE_CHECKING:
     from actors.sweep.sweeping import Finished
 
 _INTERRUPTED = 130
+_SHOWN_MOST = 20
 GAP_MOST = 1e-6
 """Largest accepted relative difference between the objectives of a coupled interval and of its central optimum."""
 
@@ -49,9 +52,11 @@ def sweep(
     progress = _Progress(plan, quiet)
     started = time.monotonic()
     try:
-        table = sweeping.sweep(
-            plan, folder, address=address, resume=resume, listener=progress.finished, notice=progress.say
-        )
+        # The command reports failed combinations itself.
+        with warnings.catch_warnings(action="ignore", category=sweeping.SweepWarning):
+            table = sweeping.sweep(
+                plan, folder, address=address, resume=resume, listener=progress.finished, notice=progress.say
+            )
     except KeyboardInterrupt:
         typer.echo(f"interrupted; continue with: gridaccord sweep {file} --resume -o {folder}", err=True)
         raise typer.Exit(_INTERRUPTED) from None
@@ -70,6 +75,7 @@ def sweep(
         typer.echo(json.dumps(summary, indent=2, allow_nan=False))
     else:
         _show(summary)
+        typer.echo("\n".join(["", *comparison(plan.keys, table.to_pylist())]))
     if progress.failed or progress.worst_gap > GAP_MOST:
         typer.echo("error: " + _problem(progress), err=True)
         raise typer.Exit(1)
@@ -78,6 +84,23 @@ def sweep(
 def _show(summary: dict[str, object]) -> None:
     for name in ("sweep", "combinations", "kept", "failed", "worst_coupled_gap", "commitment", "seconds", "table"):
         typer.echo(f"{name.replace('_', ' '):<18} {summary[name]}")
+
+
+def comparison(keys: Sequence[str], rows: Sequence[Mapping[str, Any]]) -> Iterator[str]:
+    """Yield the lines of a table of the combinations with results, cheapest first. Savings refer to the first row."""
+    ranked = sorted((row for row in rows if not row["error"]), key=lambda row: round(row["net_cost"], 2))
+    if not ranked:
+        return
+    varied = [key for key in (*keys, "seed") if len({row[key] for row in rows}) > 1]
+    yield f"{'row':>5} {'net cost':>16} {'saving against row 0':>21} {'shed MWh':>10}  {', '.join(varied)}"
+    for row in ranked[:_SHOWN_MOST]:
+        saving = "unknown" if rows[0]["error"] else f"{rows[0]['net_cost'] - row['net_cost']:z,.2f}"
+        values = ", ".join(str(row[key]) for key in varied)
+        yield f"{row['combination']:>5} {row['net_cost']:>16,.2f} {saving:>21} {row['shed_mwh']:>10,.2f}  {values}"
+    if len(ranked) > _SHOWN_MOST:
+        yield f"These are the {_SHOWN_MOST} cheapest of {len(ranked)} rows."
+    if any(round(row["shed_mwh"], 2) for row in ranked):
+        yield "The net cost does not include shed demand, so a row can be cheaper because it sheds more."
 
 
 def _problem(progress: _Progress) -> str:

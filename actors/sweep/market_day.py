@@ -51,19 +51,24 @@ class IntervalFigures:
     """The results of an interval, in MW and money per hour.
 
     `objective` is the sum of accepted bids, including those of stores. `central` is the same sum for the central
-    optimum. `operation` has the production cost. `profit` is the revenue of all units, less their true cost. `prices`
+    optimum. `operation` has the production cost. `profits` has the revenue of each unit, less its true cost. `prices`
     has the demand-weighted average LMP of each region.
     """
 
     hours: float
     operation: Operation
-    profit: float
+    profits: Mapping[str, float]
     objective: float
     central: float
     rounds: int
     bytes_sent: int
     disclosed_share: float
     prices: Mapping[str, PricedDemand]
+
+    @property
+    def profit(self) -> float:
+        """The profit of all units together."""
+        return sum(self.profits.values())
 
     @property
     def gap(self) -> float:
@@ -188,7 +193,7 @@ class _Regions:
         return IntervalFigures(
             hours=interval.duration_s / SECONDS_PER_HOUR,
             operation=operation((row.resource, curve, row.power_w) for row, curve in priced),
-            profit=sum(profit(cost, row.power_w, per_mwh(row.price)) for row, cost in units),
+            profits={row.resource: profit(cost, row.power_w, per_mwh(row.price)) for row, cost in units},
             objective=cleared.objective_micro_per_h / MICRO,
             central=central.objective_micro_per_h / MICRO,
             rounds=cleared.rounds,

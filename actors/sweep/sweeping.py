@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import platform
 import re
+import warnings
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
@@ -48,6 +49,10 @@ _TRIES = 3
 _IDLE_S = 60.0
 """After this time without a result, check that the cluster can run tasks at all."""
 Row = dict[str, JsonValue]
+
+
+class SweepWarning(UserWarning):
+    """Some combinations of a sweep have no results."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -93,11 +98,15 @@ def sweep(
     The table is also written to `results.parquet` in the folder. `address` selects a Ray cluster: `local` starts one on
     this machine and stops it at the end, `auto` uses the one that is running. The default is the environment variable
     RAY_ADDRESS, or else `local`. `listener` gets each finished combination. `notice` gets a message when a worker
-    crashes, or when saved results are out of date and must be computed again. Raises FileExistsError,
-    ConfigurationError, ServiceError, GridError, ConnectionError.
+    crashes, or when saved results are out of date and must be computed again. Issues a SweepWarning if combinations
+    fail. Raises FileExistsError, ConfigurationError, ServiceError, GridError, ConnectionError.
     """
     with locked_folder(folder, create=True):
-        return _sweep(plan, SweepFolder(folder), address, resume, listener, notice)
+        table = _sweep(plan, SweepFolder(folder), address, resume, listener, notice)
+    if errors := table.column("error").drop_null().to_pylist():
+        failed = f"{len(errors)} of {len(table)} combinations failed; see the column `error`"
+        warnings.warn(f"sweep {plan.name}: {failed}. The first error is: {errors[0]}", SweepWarning, stacklevel=2)
+    return table
 
 
 def _sweep(

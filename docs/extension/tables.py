@@ -7,7 +7,7 @@ from collections.abc import Iterable, Sequence
 import pyarrow as pa
 
 from actors.results.tables import PROOFS, TABLES, Column, Table
-from actors.sweep.columns import COMBINATION, ERROR, FIGURES, LMP, SEED
+from actors.sweep.columns import COMBINATION, ERROR, FIGURES, LMP, PROFIT, SEED
 from coordinator.node.setup.metrics import NodeMetrics
 from docs.extension.text import inline, sentence, table
 
@@ -24,7 +24,7 @@ def proof_tables() -> str:
 
 def sweep_columns() -> str:
     """Return the columns of the table of a sweep."""
-    return _columns((COMBINATION, SEED, *FIGURES, LMP, ERROR))
+    return _columns((COMBINATION, SEED, *FIGURES, LMP, PROFIT, ERROR))
 
 
 def metrics() -> str:

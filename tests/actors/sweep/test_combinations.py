@@ -26,6 +26,11 @@ def test_without_seeds_the_scenarios_own(tmp_path: Path) -> None:
     assert combination.scenario.seed == 1
 
 
+def test_a_number_selects_an_entry_of_a_list(tmp_path: Path) -> None:
+    (one,) = read_sweep(sweep_file(tmp_path, parameters={"batteries.1.energy_mwh": [123]}, seeds=[1])).combinations
+    assert one.scenario.batteries[1].energy_mwh == 123
+
+
 def test_paths_among_values_are_relative_to_the_sweep(tmp_path: Path) -> None:
     parameters = {"case": ["cases/one"], "regions": ["cut.csv", "area"]}
     first, second = read_sweep(sweep_file(tmp_path, parameters=parameters, seeds=[1])).combinations
@@ -37,7 +42,8 @@ def test_paths_among_values_are_relative_to_the_sweep(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("changes", "named"),
     [
-        ({"parameters": {"devices.flexible": [1]}}, "devices.flexible"),
+        ({"parameters": {"devices.flexible": [1]}}, "devices.flexible: unknown key"),
+        ({"parameters": {"lines.pass.rating_a_mw": [1]}}, "unknown key; .* copy of the grid, .* under `case`"),
         ({"parameters": {"batteries.lake.energy_mwh": [1]}}, "there is no lake"),
         ({"parameters": {"batteries.hill.energy": [1]}}, "there is no energy"),
         ({"parameters": {"study.tie_scale": [1]}}, "there is no tie_scale"),

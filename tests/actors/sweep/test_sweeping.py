@@ -13,7 +13,7 @@ import pyarrow.parquet as pq
 import pytest
 
 from actors.sweep.combinations import read_sweep
-from actors.sweep.sweeping import run_combination
+from actors.sweep.sweeping import SweepWarning, run_combination, sweep
 from tests.actors.cluster.ray_nodes import WITHIN_S, RayNodes, descendants, end, environment, ray_nodes, title, wait
 from tests.actors.support import folder_that_hides_modules
 from tests.actors.sweep.support import sweep_file
@@ -103,6 +103,16 @@ def test_a_combination_whose_worker_keeps_crashing_is_a_named_failure(nodes: Ray
     assert str(first["error"]).startswith("its worker crashed 3 times")
     assert second["error"] is None
     assert len(killed) == 3
+
+
+def test_python_warns_of_failed_combinations(nodes: RayNodes, tmp_path: Path) -> None:
+    plan = read_sweep(sweep_file(tmp_path, intervals=1, parameters={"market.round_limit": [50, 1]}, seeds=[1]))
+    with pytest.warns(SweepWarning, match=r"1 of 2 combinations failed; .* first error is: no agreement within 1"):
+        table = sweep(plan, tmp_path / "results", address=nodes.address)
+    good, failed = table.to_pylist()
+    units = [key for key in good if key.startswith("profit_unit-")]
+    assert sum(good[key] for key in units) == pytest.approx(good["profit"])
+    assert {failed[key] for key in units} == {None}
 
 
 def rows(folder: Path) -> list[dict[str, object]]:
