@@ -8,7 +8,7 @@ from pathlib import Path
 
 from actors.results.tables import PROOFS, TABLES
 from actors.scenario.scenario import Fault, FaultKind
-from actors.sweep.columns import COMBINATION, ERROR, FIGURES, LMP, SEED
+from actors.sweep.columns import COMBINATION, ERROR, FIGURES, LMP, PROFIT, SEED
 from docs.extension import GENERATED, expanded, settings
 from tests.actors.support import gridaccord
 from tests.docs.pages import DOCS, ROOT
@@ -59,7 +59,7 @@ def test_every_column_of_a_run_and_of_a_sweep_is_there() -> None:
     wanted = [column for table in (*TABLES, *PROOFS) for column in table.columns]
     assert [row[0] for row in page] == [f"`{column.name}`" for column in wanted]
     assert all(column.meaning for column in wanted)
-    sweep = (COMBINATION, SEED, *FIGURES, LMP, ERROR)
+    sweep = (COMBINATION, SEED, *FIGURES, LMP, PROFIT, ERROR)
     assert [row[0] for row in rows("reference/sweep", "column")] == [f"`{column.name}`" for column in sweep]
 
 
