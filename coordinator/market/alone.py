@@ -1,6 +1,6 @@
 """Clearing of a single region without the others. Its exchange with other regions is fixed, and is zero by default.
 
-An excluded region clears this way. Studies compare this clearing with the coupling to show what coupling is worth.
+An excluded region clears this way. Studies also use this clearing as a baseline to measure the benefit of coupling.
 """
 
 from __future__ import annotations

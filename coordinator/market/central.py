@@ -255,8 +255,8 @@ def _flows(problem: Problem, transfer: PowerTransferFactors, accepted: FloatArra
 def rounded_clearing(problem: Problem, solution: CentralSolution) -> Clearing:
     """Round a central solution to integers: a dispatch that balances to the watt, its angles, and consistent prices.
 
-    The power of converters is rounded first, and partly accepted steps make up for the rounding error. A component
-    without such a step may keep an imbalance of a few watts.
+    The converters' power is rounded first. Steps that are only partly accepted then absorb the rounding error. A
+    component without such a step may keep an imbalance of a few watts.
     """
     network, steps = problem.network, problem.steps
     component, components = network.components, int(network.components.max()) + 1

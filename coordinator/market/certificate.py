@@ -167,7 +167,7 @@ def price_tolerance(*prices: IntArray) -> int:
 def highest_price_micro_per_mwh(
     price_micro_per_mwh: IntArray, width_w: IntArray, accepted_w: IntArray, *announced: IntArray
 ) -> int:
-    """Return the highest of the announced prices and the prices of the steps in use.
+    """Return the largest absolute price, considering both the announced prices and the steps in use.
 
     A step with a positive price is in use if any of it is accepted. A step with a negative price is in use unless it is
     fully accepted.
@@ -282,7 +282,7 @@ def _bus_residual(
 
 
 def _check_limits(problem: Problem, clearing: Clearing, flow_w: IntArray) -> int:
-    """Return the largest overload in W beyond published violations. Raises CertificateError above the tolerance."""
+    """Return the largest undeclared overload in W. Raises CertificateError if it exceeds the tolerance."""
     network = problem.network
     excess = np.maximum(flow_w - network.flow_max_w, network.flow_min_w - flow_w) - clearing.violation_w
     worst = int(excess.argmax()) if excess.size else 0

@@ -63,9 +63,10 @@ def rounded_balanced(
 ) -> IntArray:
     """Round quantities to whole watts within their bounds so that each group sums to its target exactly.
 
-    `target_w[g]` is the sum of group g. Watts that are left after rounding go first to the quantities that are farthest
-    from their bounds; ties are broken by position. A quantity that is exactly at a bound is changed only if its group
-    would otherwise miss the target by more than `slack_w[g]`. Raises RoundingError if the bounds leave too little room.
+    `target_w[g]` is the sum of group g. The rounding remainder goes first to the quantities farthest from their bounds.
+    At equal distance, the earlier quantity comes first. A quantity that is exactly at a bound is changed only if its
+    group would otherwise miss the target by more than `slack_w[g]`. Raises RoundingError if the bounds leave too little
+    room.
     """
     rounded = np.clip(np.rint(quantity_w).astype(np.int64), low_w, high_w)
     slacks = np.zeros_like(target_w) if slack_w is None else slack_w

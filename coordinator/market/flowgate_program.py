@@ -68,8 +68,8 @@ def imbalance_price_factor(balance: ComponentBalance) -> float:
 def displacements_w(seed: bytes, row_names: Sequence[str], balances: int) -> IntArray:
     """Return each row's displacement. A balance moves up or down by 16 to 63 W; a limit widens by 64 to 111 W.
 
-    Every limit moves further than any balance. Even a full line thus has room for the flow that a displaced balance
-    adds.
+    Every limit moves further than any balance. A displaced balance causes extra flow, and even a full line must have
+    room for it.
     """
     balance = [_displacement_w(seed, name) for name in row_names[:balances]]
     gates = [abs(_displacement_w(seed, name)) + GATE_EXTRA_W for name in row_names[balances:]]
@@ -87,9 +87,9 @@ def _displacement_w(seed: bytes, row: str) -> int:
 class FlowgateProgram:
     """The public problem. Quantities in W, prices in micro-units per MWh, factors dimensionless.
 
-    `factors` has shape (gates, columns). `row_names` lists the balance rows, then the gates. `unpublished_more_w` and
-    `unpublished_less_w` say how much more and how much less unpublished steps could inject into each component, up to
-    `ROOM_W`.
+    `factors` has shape (gates, columns). `row_names` lists the balance rows, then the gates. Unpublished steps could
+    raise each component's injection by `unpublished_more_w`, or lower it by `unpublished_less_w`. Each region reports
+    at most `ROOM_W` for either value.
     """
 
     price_micro_per_mwh: FloatArray
@@ -272,7 +272,7 @@ class _LazyProgram:
         return np.asarray(too_little | too_much)
 
     def solve(self, shift: FloatArray) -> _LazySolution:
-        """Return the optimum with right-hand sides displaced by `shift` (W), which covers balance rows, then gates."""
+        """Solve with the right-hand sides displaced by `shift` (W). `shift` lists the balances, then the gates."""
         lower, upper = self._balance_bounds(shift)
         gate_lower, gate_upper = self._gate_bounds(self._rows, shift)
         self._model.set_row_bounds(np.concatenate([lower, gate_lower]), np.concatenate([upper, gate_upper]))

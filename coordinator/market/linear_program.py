@@ -102,7 +102,7 @@ class LinearProgram:
     def add_elastic_rows(
         self, matrix: FloatArray, row_lower: FloatArray, row_upper: FloatArray, penalty: FloatArray
     ) -> None:
-        """Append dense rows over the first columns, each with a pair of penalized slack columns."""
+        """Append dense rows that constrain the leading columns. Each row gets two slack columns with a penalty."""
         rows, columns = matrix.shape
         first = self._highs.getNumCol()
         slack = np.concatenate([penalty, penalty])
@@ -149,7 +149,7 @@ class LinearProgram:
         raise SolverError(f"no optimum was proven ({'; '.join(tried)}); check the data for contradictory limits")
 
     def search_whole(self, count: int) -> IntArray | None:
-        """Return the best whole values of the first `count` columns that a short search finds, or None."""
+        """Search briefly for integer values of the first `count` columns. Return the best values found, or None."""
         whole = np.full(count, highspy.HighsVarType.kInteger.value, dtype=np.uint8)
         self._highs.changeColsIntegrality(count, np.arange(count, dtype=np.int32), whole)
         self._set("mip_max_nodes", _SEARCH_NODES)

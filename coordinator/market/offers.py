@@ -36,7 +36,7 @@ class MarketRules:
     line only if there is no cheaper solution, and the clearing then reports the overload. `tolerance_w` is the accepted
     error of a bus balance or a limit.
 
-    The welfare gap, which is the possible distance of a clearing from the optimum, may be as large as the sum of
+    The welfare gap bounds how far a clearing is from the optimum. The largest allowed gap is the sum of
 
     * `gap_parts_per_million` of the objective,
     * `gap_floor_micro_per_h`, which matters if the objective is near zero,
@@ -306,8 +306,8 @@ class TabulatedBook:
     def accepted_by_row(self, accepted_w: IntArray) -> IntArray:
         """Divide each step's accepted quantity among the offers merged into it, pro rata, in whole watts.
 
-        The result has one entry for each step of `book`. Watts that are left after rounding go to the first of these
-        steps that have room.
+        The result has one entry for each step of `book`. Shares are rounded down. The remaining watts go to the
+        earliest offers that still have room, one watt each.
         """
         step_width = self.steps.width_w[self.step_of_row]
         accepted = accepted_w[self.step_of_row]

@@ -52,7 +52,7 @@ def values_at_sites(network: DcNetwork, per_bus: FloatArray) -> FloatArray:
 
 
 def electric_shares(network: DcNetwork) -> dict[str, float]:
-    """Return the electricity that each site injects for each W of its resources.
+    """Return the electric power that each site injects when a resource there runs at 1 W.
 
     This is 1 at buses with electricity and 0 at others. For a heat pump it is -1. For a gas turbine it is the turbine's
     efficiency.
@@ -62,7 +62,7 @@ def electric_shares(network: DcNetwork) -> dict[str, float]:
 
 
 def site_matrix(network: DcNetwork, site: IntArray) -> sp.csr_matrix:
-    """Return the power at each bus for each W of the steps at these sites; shape (buses, steps)."""
+    """Return the (buses, steps) matrix that turns accepted power into bus injections. `site` has each step's site."""
     buses, steps = network.bus_count, len(site)
     at_site = sp.csr_matrix((np.ones(steps), (site, np.arange(steps))), (len(network.site_ids), steps))
     if not network.conversions.ids:
@@ -91,7 +91,7 @@ def component_at_sites(component: IntArray, components: int, network: DcNetwork)
 
 
 def converted_steps(network: DcNetwork, site: IntArray, component: IntArray) -> ConvertedSteps:
-    """Return which of the steps at these sites inject into which components, given the component of each bus."""
+    """Return the components and ratios of the steps at converters. `site` is per step, and `component` per bus."""
     conversions = network.conversions
     if not conversions.ids:
         return NO_CONVERTED_STEPS

@@ -10,7 +10,7 @@ that component. At that price, a result is optimal only if it uses every publish
 
 One input is not exact: the constant flow that phase shifters cause on a flowgate. It comes from a matrix inverse in
 floating point, so it differs slightly between machines. `Hub.tally` checks the flows again when it counts the votes.
-The tolerance here is tighter than the one there, by `VERIFIER_MARGIN_FINE`. Otherwise one node's tally could reject a
+This module's tolerance is tighter than the tally's by `VERIFIER_MARGIN_FINE`. Otherwise one node's tally could reject a
 result that another node has adopted.
 """
 
@@ -91,7 +91,7 @@ def _check_gap(displaced: DisplacedProblem, announced: Announcement, rules: Mark
     reduced = (displaced.price_micro_per_mwh << PRICE_BITS) - displaced.balance.worth(energy)
     reduced = reduced - row_dots(displaced.factors[mu != 0].T, mu[mu != 0])
     away_w = quantity - np.where(reduced > 0, displaced.lower_w, displaced.upper_w)
-    # Converters multiply penalty prices beyond the range of `multiply`. Their steps are then at a bound.
+    # Skip steps at their optimal bound: they add no gap, and a penalty price at a converter could overflow `multiply`.
     terms = multiply(np.where(away_w == 0, 0, reduced), away_w)
     limit = np.where(mu > 0, displaced.gate_min_w, displaced.gate_max_w) << FINE_BITS
     gates = dot(mu, np.where(mu != 0, _flow_fine(displaced, quantity) - limit, 0)) >> FINE_BITS

@@ -17,9 +17,9 @@ from coordinator.market.fixed_point import ANGLE_BITS, PRICE_BITS, from_fixed, t
 from topology.arrays import FloatArray, IntArray
 
 ROUNDING_UNITS = 4
-"""An announced number may differ by this many units from this node's own, because both nodes round to whole units."""
+"""The allowed difference between an announced integer and the locally computed one, since both are rounded."""
 ROUNDING_SHARE = 2.0**-34
-"""An additional, relative tolerance. Each announced number is a sum, and this share applies to the size of its terms.
+"""An additional tolerance, as a share of `angle_magnitude` or `price_magnitude` (see `ComputedBoundary`).
 
 The share is half a million times the rounding error of one floating-point operation, because an ill-conditioned
 impedance can amplify such errors. This does no harm: for 100 GW the allowed difference is 6 W, a tenth of the bus

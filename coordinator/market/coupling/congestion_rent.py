@@ -61,7 +61,7 @@ class RegionalTransfer:
 
 @dataclass(frozen=True)
 class InterregionalSettlement:
-    """All payments of an interval. With `link_receipts` per owner and `rounding`, they sum to zero exactly.
+    """All payments of an interval. `transfers`, `link_receipts` (per owner) and `rounding` sum to exactly zero.
 
     `interface_fund` is the total that regions paid in. `tie_rent` is per tie-line. All amounts are in micro-units.
     """

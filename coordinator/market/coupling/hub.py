@@ -84,7 +84,7 @@ class Hub:
         beacon: bytes = b"",
         silent: Collection[int] = (),
     ) -> None:
-        """Close the gate: store the commitments of all regions before any of them submits.
+        """Start an interval at gate closure: store every region's commitment before any region publishes steps.
 
         `beacon` is a value that nobody could know when offers were made. On a hub chain it is the digest of the block
         that closes the gate. If several prices are optimal, a hash of the beacon and the interval decides between them

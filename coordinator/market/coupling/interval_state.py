@@ -65,9 +65,10 @@ class IntervalState:
         return np.asarray((price >= self.low_price[site]) & (price <= self.high_price[site]))
 
     def widen_to_next(self, balance: ComponentBalance, reference: FloatArray, sign: int, wanted: BoolArray) -> None:
-        """Add, in each component, the offer that reacts first if its price rises (`sign` 1) or falls (-1).
+        """Widen the window to include the next offer in each component.
 
-        Only the entries of `balance` in `wanted` count. `reference` has the last price at each site.
+        The next offer is the first to react when the component's price rises (`sign` is 1) or falls (`sign` is -1).
+        `wanted` selects the entries of `balance` to consider. `reference` has the last price at each site.
         """
         price, site = self.steps.price_micro_per_mwh[balance.column], self.steps.bus[balance.column]
         distance = sign * (price - reference[site]) / balance.coefficient

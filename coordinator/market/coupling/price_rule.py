@@ -9,7 +9,7 @@ be the duals of this displaced problem, which are normally unique. A public hash
 
 As proof, the node also announces the quantities that solve the displaced problem. These are called the witness.
 Together, the witness and the prices must satisfy the optimality conditions of that problem. The prices are unique if
-there are as many binding constraints as variables strictly between their bounds.
+the number of binding constraints equals the number of variables that are not at a bound.
 """
 
 from __future__ import annotations
@@ -141,10 +141,11 @@ def _signed_displacement(problem: DisplacedProblem, result: pb.IntervalResult) -
 
 
 def _interdependent(problem: DisplacedProblem, result: pb.IntervalResult) -> BoolArray:
-    """Return True for components whose room only a solver could tell, because it depends on other components.
+    """Return True for each component whose ability to absorb a displacement may depend on other components.
 
-    These are all components with links or converters, unless each of them can absorb its displacement with its own
-    published steps.
+    Only a solver could check such a component. The function marks either all components joined by links or converters,
+    or none. It marks none if the result balances and each of them can absorb its displacement with its own published
+    steps.
     """
     balance, accepted = problem.balance, accepted_w(problem, result).astype(np.float64)
     lower, upper = (np.where(balance.joins, accepted, bound) for bound in (problem.lower_w, problem.upper_w))

@@ -126,9 +126,9 @@ class PublicNetwork:
         return ends
 
     def component_of(self, region: int, internal: IntArray) -> IntArray:
-        """Return the AC component of the whole grid to which each connected part of a region belongs.
+        """Map each connected part of a region to its AC component in the whole grid.
 
-        `internal` says in which of these parts each of the region's boundary buses lies.
+        For each boundary bus of the region, `internal` gives the part that contains the bus.
         """
         _, first = np.unique(internal, return_index=True)
         return self.impedance.component[self.interconnection.boundary_of(region)][first]
@@ -191,7 +191,7 @@ class PublicNetwork:
         return self.tie_flow_exact(angle).rounded() + self.interconnection.tie_shift_flow_w
 
     def loaded_ties(self, angle: IntArray, active: set[int], tolerance_w: int, margin: float) -> list[int]:
-        """Return tie-lines that are not flowgates yet but exceed a limit or come within the share `margin` of it."""
+        """Return the overloaded or nearly full tie-lines that are not flowgates yet (see `loaded_lines`)."""
         public, flow = self.interconnection, self.tie_flow_w(angle)
         loaded = loaded_lines(flow, public.tie_flow_min_w, public.tie_flow_max_w, tolerance_w, margin)
         return [int(tie) for tie in np.flatnonzero(loaded) if int(tie) not in active]
@@ -249,7 +249,10 @@ def objection_margin(round_number: int) -> float:
 def loaded_lines(
     flow_w: IntArray | FloatArray, flow_min_w: IntArray, flow_max_w: IntArray, tolerance_w: int, margin: float
 ) -> BoolArray:
-    """Return True for lines that exceed a limit by more than the tolerance, or come within the share `margin` of it."""
+    """Return True for lines that are overloaded or nearly full.
+
+    Each limit is first tightened by the fraction `margin`. A flow must then exceed it by more than `tolerance_w`.
+    """
     has_most, has_least = flow_max_w < UNLIMITED_W, flow_min_w > -UNLIMITED_W
     limited = has_most | has_least
     lower_limit_w = np.minimum(np.abs(flow_max_w), np.abs(flow_min_w))

@@ -81,7 +81,7 @@ class Published:
 
     @property
     def conversions(self) -> ConvertedSteps:
-        """The components into which steps at converters inject."""
+        """The components and conversion ratios of the published steps at converters."""
         return joined_conversions(self.converted)
 
     def copy(self) -> Published:

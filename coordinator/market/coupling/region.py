@@ -207,10 +207,12 @@ class RegionAgent:
         return pb.OfferCommitment(scope=self._scope, intervals=[commitment]).SerializeToString(deterministic=True)
 
     def _widen_for_carriers(self, state: IntervalState, reference: FloatArray) -> None:
-        """Add up to four offers for each component. Carriers have few offers, so their prices jump beyond the window.
+        """Widen the window to reach up to four more offers in each component.
 
-        If the window and the links cannot balance the region's part of a component, the next offer is added. If other
-        regions share the component, they can move its price, so the next converter in each direction is added.
+        A carrier such as heat has few offers, so its price can jump out of the window. The links and the steps in the
+        window may be unable to balance the region's part of a component. The window then grows to include the next
+        offer. If other regions share the component, they can move its price up or down. The window then also includes
+        the next converter offer in each direction.
         """
         steps, network, public = state.steps, self._region.network, self._public.interconnection
         balance = self._balance(steps)
@@ -359,7 +361,7 @@ class RegionAgent:
         return pb.Submission(scope=self._scope, intervals=[message]).SerializeToString(deterministic=True)
 
     def _rest_fine(self, drawn_w: IntArray) -> list[int]:
-        """Return the power that rounding takes from each component if converters draw `drawn_w`."""
+        """Return each component's rounding error (exact minus rounded injection) when converters draw `drawn_w`."""
         if not drawn_w.size:
             return []
         ends, rest = self._region.network.conversions, np.zeros(self._public.component_count, dtype=np.int64)
@@ -369,7 +371,7 @@ class RegionAgent:
         return rest.tolist() if rest.any() else []
 
     def _unpublished_room_w(self, state: IntervalState) -> tuple[IntArray, IntArray]:
-        """Return how much more and how much less unpublished steps could inject into each component, up to `ROOM_W`."""
+        """Return how far unpublished steps could raise and lower each component's injection, capped at `ROOM_W`."""
         balance = self._balance(state.steps)
         taken_w = np.where(self._inframarginal(state), state.steps.width_w, 0).astype(np.float64)
         upper_w = np.where(state.published, 0, state.steps.width_w).astype(np.float64)
@@ -405,7 +407,7 @@ class RegionAgent:
         return blocks
 
     def inject(self, message: bytes) -> bytes:
-        """Store the round's result and return the region's injections as they act at its boundary."""
+        """Store the round's result and return the region's equivalent injections at its boundary buses."""
         state, network = self._current, self._region.network
         result = self._from_hub(pb.CouplingResult, message)
         self._check_result(result, state)
@@ -502,7 +504,7 @@ class RegionAgent:
         return np.asarray(energy + from_fixed(result.shadow_price, PRICE_BITS) @ self._factors)
 
     def _loaded_lines(self, angles: FloatArray, margin: float) -> list[int]:
-        """Return the lines that are not flowgates yet but exceed a limit or come within the share `margin` of it."""
+        """Return the overloaded or nearly full lines that are not flowgates yet (see `loaded_lines`)."""
         network = self._region.network
         drop = angles[network.from_bus] - angles[network.to_bus]
         flow = network.susceptance_w_per_rad * drop + network.shift_flow_w

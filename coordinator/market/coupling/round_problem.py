@@ -24,7 +24,7 @@ class RoundProblem:
 
     Columns are published steps, region by region, then links. `component` has the component of each published step. A
     converter belongs to no AC component, so its steps get a placeholder: the number of components.
-    `rest_w` is the power that rounding took from the base of each component.
+    `rest_w` is the rounding error in each component's fixed injection: the exact value minus the rounded one.
     """
 
     program: FlowgateProgram
@@ -112,7 +112,7 @@ class PublishedMarket:
         return np.hstack([*steps, self._link_factors()])
 
     def _link_factors(self) -> IntArray:
-        """Return the flow on each flowgate per W over each link. Links are lossless here.
+        """Return the flow that 1 W on each link causes on each flowgate. Links are lossless here.
 
         A link that carries nothing needs no factors.
         """

@@ -16,7 +16,7 @@ from topology.arrays import FloatArray, IntArray
 
 _NEGLIGIBLE_MICRO_PER_H = 10.0
 _MOVES_W = 16
-"""The most that `cost_preserved` moves in total, so that the gap stays small in large markets."""
+"""`cost_preserved` adjusts quantities by at most this many watts in total, to keep the gap small in large markets."""
 _MISS_W = 2.5
 """The error that `cost_preserved` may cause in a balance or a flow."""
 
@@ -76,11 +76,13 @@ def _move_link(
 
 
 def cost_preserved(problem: RoundProblem, optimum: Optimum, rounded_w: IntArray) -> IntArray:
-    """Move marginal steps and used links by a few watts, so that the schedule costs as much as the optimum.
+    """Adjust partly accepted steps and link flows by a few watts to bring the schedule's cost closer to the optimum.
 
-    Converters deliver fractions of a watt, so whole watts cannot balance their components exactly. With independent
-    rounding, the costs of these errors add up. A small integer program lets them cancel. It keeps such components
-    within `_MISS_W` of their balance and all others balanced. If it finds no better schedule, `rounded_w` remains.
+    Converters deliver fractions of a watt, so whole watts cannot balance their components exactly. If each quantity is
+    rounded separately, the costs of the rounding errors add up. A small integer program finds adjustments that make
+    these costs cancel out. A component with converters may be out of balance by `_MISS_W`, or by its previous error if
+    that is larger. All other components stay balanced. If the search finds no better schedule, the function returns
+    `rounded_w` unchanged.
     """
     program, error_w = problem.program, rounded_w - optimum.quantity_w
     balance, price = program.balance, program.price_micro_per_mwh / MICRO
@@ -92,7 +94,8 @@ def cost_preserved(problem: RoundProblem, optimum: Optimum, rounded_w: IntArray)
     rows = np.vstack([balance.matrix_with_slacks()[:, free].toarray(), program.factors[:, free]])
     missed_w = np.append(balance.sums(error_w), program.factors @ error_w)
     allowed_w = np.maximum(np.abs(missed_w), _MISS_W)
-    # The checks round each output of a converter, which adds up to half a watt. Their sum is a whole number.
+    # The checks round each converter output, so reserve half a watt per output. The imbalance that they compute is an
+    # integer, so an extra 0.9 W cannot push it above `rounding_w`.
     outputs = np.bincount(balance.row, balance.coefficient % 1 != 0, balance.components)
     allowed_w[: balance.components] = np.minimum(
         allowed_w[: balance.components], balance.rounding_w + 0.9 - outputs / 2
