@@ -63,7 +63,7 @@ def input_files(case: Path, regions: str) -> tuple[Path, ...]:
 
 
 def regions_file(choice: str) -> Path | None:
-    """Return the file that a choice of regions names, or None for 'area' and for a number."""
+    """Return `choice` as the path of a regions file, or None if it is 'area' or a number."""
     return None if choice == BY_AREA or choice.isdecimal() else Path(choice)
 
 

@@ -18,7 +18,7 @@ from typing import NamedTuple
 from topology.grid import INSIDE, LINK_LOSSES, Bus, ControllableLink, Converter, Output, Resource
 
 BACK = ":back"
-"""The id of the reverse direction of a link with losses ends with this."""
+"""The id suffix that marks the reverse direction of a link with losses."""
 
 
 class Mix(NamedTuple):

@@ -43,7 +43,7 @@ class Conversions:
     """The converters of a network as integer arrays.
 
     `converter`, `bus` and `ratio` have an entry for each bus at which a converter draws or delivers power. `ratio` is
-    the power that the bus gets for each W that the converter draws, in 2**-24. At the input bus, the ratio is negative.
+    the power that the bus gets per W that the converter draws, in units of 2**-24. It is negative at the input bus.
     """
 
     ids: tuple[str, ...]

@@ -38,9 +38,11 @@ LINK_LOSSES = "link losses"
 
 
 def resource_name(prefix: str, element: str, longest: int = 38) -> str:
-    """Return the name of an element in runs. The names of its meters are longer, and ledgers allow 48 characters.
+    """Return the name that an element has in a run.
 
-    An id that is too long or has other characters, as is usual in PyPSA, is simplified and gets a part of its hash.
+    Ledgers allow names of 48 characters. `longest` is lower, because the names of meters extend the element's name.
+    PyPSA's ids are often too long or contain unsupported characters, such as spaces. Such a name is shortened if
+    necessary, and those characters become underscores. A short hash is appended to keep the name unique.
     """
     name = prefix + element
     plain = re.sub(r"[^A-Za-z0-9._:-]", "_", name)
@@ -50,7 +52,7 @@ def resource_name(prefix: str, element: str, longest: int = 38) -> str:
 
 
 def load_name(bus: str) -> str:
-    """Return the name of the demand at a bus in runs. It leaves room for the numbers of the households' meters."""
+    """Return the name that a bus's load has in a run. It is kept short so that household meters can add a number."""
     return resource_name("load-", bus, longest=31)
 
 
@@ -279,9 +281,9 @@ class SeriesRow(NamedTuple):
 
 
 class StoreRow(NamedTuple):
-    """A store of any carrier. Its powers count at the bus, except for `inflow_mw`, which goes into the store.
+    """A store of any carrier. Charging and discharging are measured at the bus; `inflow_mw` enters the store directly.
 
-    `loss_per_h` is the share of its content that it loses in an hour.
+    `loss_per_h` is the share of the stored energy that is lost each hour.
     """
 
     id: str

@@ -1,6 +1,6 @@
 """Writes a case as a PyPSA network, so that a study can continue there. PyPSA has to be installed.
 
-The network has the linear model of the market, so `n.optimize()` finds the dispatch that `gridaccord clear` finds.
+The network uses the same linear model as the market, so `n.optimize()` finds the same dispatch as `gridaccord clear`.
 """
 
 from __future__ import annotations

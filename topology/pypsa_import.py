@@ -206,7 +206,7 @@ class _Reader:
                 id=name,
                 bus=row["bus"],
                 max_mwh=power_mw * row["max_hours"],
-                # Reservoirs without a pump often have the efficiency zero.
+                # Reservoirs without a pump often have a charging efficiency of zero.
                 charge_mw=-power_mw * units.number(name, "p_min_pu") if gained else 0.0,
                 discharge_mw=power_mw * units.number(name, "p_max_pu"),
                 charge_efficiency=gained or 1.0,
@@ -217,7 +217,7 @@ class _Reader:
             )
 
     def _stores(self, grid: Grid) -> Iterator[StoreRow]:
-        """Yield PyPSA's stores. They have no limit of power, so they can fill or empty in one snapshot."""
+        """Yield PyPSA's stores. Each can fill or empty in one snapshot, unless converters limit its power."""
         stores, hours = self._kinds["stores"], self._step / timedelta(hours=1)
         for name, row in stores.rows.items():
             size_mwh, (fed_mw, drawn_mw) = stores.capacity(name, "e_nom"), self._through_links_mw(grid, row["bus"])
@@ -233,7 +233,10 @@ class _Reader:
             )
 
     def _through_links_mw(self, grid: Grid, bus: str) -> tuple[float, float]:
-        """Return the most that chargers feed into a bus and dischargers draw. Other buses have no such limits."""
+        """Return the maximum power that converters can feed into a store's bus, and the maximum that they can draw.
+
+        Both are infinite if the bus also has a load, a generator, a branch or a link.
+        """
         lines: tuple[Branch | ControllableLink, ...] = (*grid.branches, *grid.links)
         others = {row["bus"] for kind in ("loads", "generators") for row in self._kinds[kind].rows.values()}
         if bus in others or any(bus in (line.from_bus, line.to_bus) for line in lines):

@@ -34,7 +34,7 @@ def tie_name(branch_id: str) -> str:
 
 
 def link_name(link_id: str) -> str:
-    """Return the name of a link in outages. Both directions of a link with losses have the same name."""
+    """Return the name by which outages refer to a link. Both directions of a link with losses share this name."""
     return f"link-{link_id.removesuffix(BACK)}"
 
 
@@ -76,7 +76,7 @@ class Interconnection:
 
     @property
     def joining_links(self) -> dict[str, tuple[str, str]]:
-        """The two regions of each link between regions, by its `link_name`."""
+        """Maps the `link_name` of each inter-regional link to the two regions that it joins."""
         ends = zip(self.link_ids, self.link_from_region.tolist(), self.link_to_region.tolist(), strict=True)
         names = self.region_names
         return {link_name(link): (names[near], names[far]) for link, near, far in ends if near != far}
@@ -86,7 +86,7 @@ class Interconnection:
         return np.array([link_name(link) in names for link in self.link_ids], dtype=np.bool_)
 
     def without_ties(self, names: Collection[str]) -> Interconnection:
-        """Return the interconnection with these tie-lines and links open. An open link has the limits zero.
+        """Return the interconnection with these tie-lines and links open. Both limits of an open link are zero.
 
         Boundary buses keep their positions, even if they are islands now. Raise GridError for a name that is not in
         `tie_names` or `joining_links`.
@@ -333,7 +333,7 @@ def regions_automatic(network: DcNetwork, count: int) -> tuple[str, ...]:
 
 
 def _converter_groups(network: DcNetwork) -> IntArray:
-    """Return a number for each bus. Buses that converters join have the same number."""
+    """Return a group number for each bus. Buses that are joined by converters are in the same group."""
     ends, sites = network.conversions, len(network.site_ids)
     joins = sp.csr_matrix((np.ones(len(ends.bus)), (ends.bus, network.bus_count + ends.converter)), (sites, sites))
     return np.asarray(connected_components(joins, directed=False)[1][: network.bus_count], dtype=np.int64)

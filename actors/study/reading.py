@@ -208,7 +208,7 @@ def _conversions(cut: RegionCut, site_w: IntArray) -> tuple[LinkFlow, ...]:
 def _violations(coupled: CoupledInterval, flows: Sequence[BranchFlow], flow_w: IntArray) -> tuple[NamedPower, ...]:
     """Return every limit that a flow exceeds.
 
-    Respecting such a limit would be impossible, or cost more than the penalty for overloading the line.
+    The market overloads a line only if that is unavoidable, or if avoiding it would cost more than the penalty.
     """
     network = coupled.cut.network
     excess_w = np.maximum(flow_w - network.flow_max_w, network.flow_min_w - flow_w)

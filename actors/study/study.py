@@ -82,7 +82,7 @@ class Study:
 
     @property
     def warnings(self) -> tuple[str, ...]:
-        """The warnings about the case, about its stores, and about another number of regions than requested."""
+        """The case's warnings, plus a warning if stores stay idle or the number of regions is not as requested."""
         choice, count, found = self.settings.regions, len(self.region_names), self.case.warnings
         if stores := [store.id for store in self.case.stores]:
             found += (counted("stores that stay idle, because only `run` and `sweep` plan ahead", stores),)

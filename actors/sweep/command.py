@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 _INTERRUPTED = 130
 _SHOWN_MOST = 20
 GAP_MOST = 1e-6
-"""Largest accepted relative difference between the objectives of a coupled interval and of its central optimum."""
+"""The objective of a coupled interval may differ from the central optimum by at most this fraction."""
 
 
 def sweep(
@@ -87,7 +87,7 @@ def _show(summary: dict[str, object]) -> None:
 
 
 def comparison(keys: Sequence[str], rows: Sequence[Mapping[str, Any]]) -> Iterator[str]:
-    """Yield the lines of a table of the combinations with results, cheapest first. Savings refer to the first row."""
+    """Yield a table of the successful combinations, cheapest first. Savings are relative to combination 0."""
     ranked = sorted((row for row in rows if not row["error"]), key=lambda row: round(row["net_cost"], 2))
     if not ranked:
         return

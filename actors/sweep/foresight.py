@@ -139,7 +139,7 @@ def _fuel_per_mwh(stores: Sequence[PlannedStore]) -> list[float]:
 
 
 def _by_column(values: FloatArray, length: int) -> FloatArray:
-    """Return the values for the five columns of each interval and store, in the order of the columns."""
+    """Reorder the stores' values to match the program's columns: by interval, then by variable, then by store."""
     return values.reshape(length, -1, 5).transpose(0, 2, 1).reshape(-1)
 
 
