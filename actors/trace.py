@@ -26,7 +26,8 @@ from coordinator.interval.chain.hub_books import Ended
 from coordinator.interval.chain.region import DISPATCH_EVENT, OFFERS, RegionIntervals
 from coordinator.interval.chain.region_records import Position
 from coordinator.interval.chain.sealing import OPEN, counted_offers
-from coordinator.interval.metering.energy import devices, meters, parse_register_name
+from coordinator.interval.conduct.meter_names import parse_register_name
+from coordinator.interval.metering.energy import devices, meters
 from coordinator.interval.statements.decisions import Agreed, decode_hub_message
 from coordinator.interval.statements.schedules import Bill, Curve, Dispatch, Offers
 from coordinator.interval.statements.signed import Statement, statements_in

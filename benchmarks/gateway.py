@@ -1,272 +1,252 @@
 """Does a gateway with 10,000 meters lose or double readings if it is killed, or its node, broker or disk fails?
 
-    python -m benchmarks.gateway [--meters 10000] [--seed 1]
+    python -m benchmarks.gateway [--meters 10000] [--minutes 60] [--seed 1]
 
-For an hour, the gateway reads, signs, stores and delivers the registers of its meters every minute. It runs in a
-process of its own, which is killed and starts again. Its clock, its meters and its node are simulated. The node stores
-readings in a real ledger file, and checks everything except signatures.
+`gridaccord gateway`, `gridaccord serve` and Mosquitto run as processes, and end by SIGKILL. This program publishes the
+register of each meter in the middle of every minute. The clock skips the time in which everybody waits.
 """
 
 from __future__ import annotations
 
-import asyncio
+import json
+import os
 import resource
+import sqlite3
+import subprocess
+import sys
 import tempfile
 import time
-from collections import Counter
-from collections.abc import Awaitable, Callable, Iterator
-from contextlib import suppress
-from dataclasses import dataclass
+from collections import defaultdict
+from collections.abc import Callable, Iterator
+from contextlib import closing
+from datetime import UTC, datetime
 from enum import StrEnum
-from multiprocessing import get_context
-from multiprocessing.connection import Connection
 from pathlib import Path
 from random import Random
-from signal import ITIMER_PROF, SIGPROF, setitimer
-from types import SimpleNamespace
-from typing import Annotated, Any, cast
-from unittest.mock import patch
+from typing import Annotated, Any
 
 import typer
+from paho.mqtt import publish
 
-from actors.gateway.adapter import DeviceError
-from actors.gateway.ledger import RegionLedger
-from actors.gateway.metering import Meter, Metering
-from actors.gateway.store import Store
+from actors.runner.ports import free_ports
 from benchmarks.cases import Column, Criterion, Row, conclude, print_table, progress, values
-from coordinator.consensus.signing import Ed25519Signer
-from coordinator.interval.chain.region_records import Parameters
-from coordinator.ledger.errors import InvalidReadings, StoreError
-from coordinator.ledger.machine.readings import MeterBatch, PendingReadings, ReadingRules, check_places, decode_batch
-from coordinator.ledger.storage.database import create_database, transaction
-from coordinator.ledger.storage.reading_store import StoredReadings
-from coordinator.node.setup.errors import CallFailed, ServiceError
-from coordinator.node.setup.log import Log
-from protos.gridaccord.v1 import service_pb2 as pb
+from benchmarks.process_clocks import clocks, peak_mb
+from benchmarks.processes import ROOT, environment
+from benchmarks.skipping_clock import SkippingClock
+from coordinator.ledger.storage.keys import create_key
+from coordinator.node.setup.consortium import Consortium, create_consortium
 
-MINUTE_S, MINUTES = 60, 60
-OPENS_S = 1_800_000_000
-END_S = OPENS_S + (MINUTES + 1) * MINUTE_S
-CHAIN = bytes(32)
-PARAMETERS = Parameters("EUR", bytes(32), "", "", OPENS_S, MINUTE_S, 0, 0, 10, 0)
-_RESTART_S = 5
-_WORK_S = 0.0002
-"""CPU seconds that the gateway needs for a reading, roughly. It is killed during this work."""
+MINUTE_S, _HALF_S, _POLL_S, _PATIENCE_S = 60, 30, 0.1, 120
+_IDLE_S = 1.2
+"""A gateway that does nothing for this time has no work, because it looks for work every second."""
+_PREFIX, _WH_PER_METER = "load-town.withdrawn.", 1000
+"""The register of a meter is its number times `_WH_PER_METER`, plus the minute."""
 
 
 class Part(StrEnum):
     """A thing that can fail."""
 
-    BROKER = "broker lost"
-    NODE = "node lost"
-    DISK = "disk full"
-    GATEWAY = "gateway killed"
-
-
-@dataclass(frozen=True, slots=True)
-class Failure:
-    """A part fails at the end of a minute, for some seconds. A killed gateway starts again at once."""
-
-    part: Part
-    minute: int
-    lasts_s: int = 0
-
-    def is_on(self, time_s: float) -> bool:
-        """Return True if the part fails at this time."""
-        return 0 <= time_s - OPENS_S - self.minute * MINUTE_S < self.lasts_s
+    BROKER = "broker"
+    NODE = "node"
+    GATEWAY = "gateway"
+    DISK = "disk"
 
 
 FAILURES = (
-    *(Failure(Part.GATEWAY, minute) for minute in (1, 3, 5, 7, 9, 12)),
-    Failure(Part.BROKER, 16, 45),
-    Failure(Part.NODE, 22, 600),
-    Failure(Part.GATEWAY, 26),
-    Failure(Part.DISK, 38, 300),
-    Failure(Part.BROKER, 50, 240),
+    (Part.GATEWAY, 2, 0),
+    (Part.NODE, 4, 1),
+    (Part.DISK, 6, 1),
+    (Part.BROKER, 8, 1),
+    *((Part.GATEWAY, minute, 0) for minute in (12, 14, 16, 18)),
+    (Part.NODE, 22, 10),
+    (Part.GATEWAY, 26, 0),
+    (Part.DISK, 38, 5),
+    (Part.BROKER, 50, 4),
 )
+"""The part, the minute after which it fails, and the minutes until it is back."""
 
 
-def _fails(part: Part, time_s: float) -> bool:
-    return any(one.part is part and one.is_on(time_s) for one in FAILURES)
+def create_files(folder: Path, meters: int) -> int:
+    """Write the files of a node, its gateway and the broker. Genesis has the meters. Return the broker's port."""
+    (node_port, port), keys = free_ports(2), folder / "keys"
+    keys.mkdir()
+    public = {name: create_key(keys / f"{name}.key").public_key for name in (f"{_PREFIX}{n}" for n in range(meters))}
+    devices = [{"name": name, "owner": "a", "account": "a", "public_key": key.hex()} for name, key in public.items()]
+    hub = {"name": "hub", "role": "hub", "assets": [{"name": "EUR", "issuer": "a"}]}
+    region = {**hub, "role": "region", "limits": {"EUR": 10**12}}
+    intervals = {"grid": "examples/five_buses/grid", "opens": "2025-01-01T00:00:00Z", "duration_s": MINUTE_S}
+    consortium = {
+        "name": "gateway",
+        "organizations": [{"name": "a", "address": f"127.0.0.1:{node_port}"}],
+        "chains": [hub, {**region, "name": "coast"}, {**region, "name": "valley", "devices": devices}],
+        "intervals": {**intervals, "gate_closure_s": 20, "opening_s": 5, "collateral": 10**11},
+    }
+    create_consortium(Consortium.model_validate(consortium), folder / "homes", datetime.now(UTC), ROOT)
+    (folder / "homes/a/gateway/valley").mkdir(parents=True, mode=0o700)
+    keys.rename(folder / "homes/a/gateway/valley/keys")
+    broker = {"address": f"127.0.0.1:{port}"}
+    topics = {f"withdrawn.{n}": {"mqtt": {"broker": broker, "topic": f"meter/{n}"}} for n in range(meters)}
+    settings = {"home": "homes/a", "chain": "valley", "devices": {"load-town": {"meters": topics}}}
+    (folder / "gateway.yaml").write_text(json.dumps(settings, indent=1), encoding="utf-8")
+    lines = (f"listener {port} 127.0.0.1", "allow_anonymous true", "max_queued_messages 0", "log_type subscribe")
+    (folder / "broker.conf").write_text("\n".join(lines) + "\n", encoding="utf-8")
+    return port
 
 
-@dataclass(frozen=True, slots=True)
-class Register:
-    """A meter that publishes its register every minute, `phase_s` after the full minute. It grows by 1 Wh a second."""
-
-    phase_s: int
-
-    def read(self) -> int:
-        """Return the last message that the broker has not lost, unless it is too old."""
-        now_s = int(time.time())
-        last_s = now_s - (now_s - self.phase_s) % MINUTE_S
-        for published_s in (last_s, last_s - MINUTE_S):
-            if now_s - published_s <= MINUTE_S and not _fails(Part.BROKER, published_s):
-                return published_s - OPENS_S + MINUTE_S
-        raise DeviceError(f"no message within {MINUTE_S} s")
-
-    def write(self, power_w: int) -> None: ...
+def _wait(is_done: Callable[[], object], what: str) -> None:
+    deadline_s = time.monotonic() + _PATIENCE_S
+    while not is_done():
+        if time.monotonic() > deadline_s:
+            raise TimeoutError(f"waited {_PATIENCE_S} s for {what}")
+        time.sleep(_POLL_S)
 
 
-class LedgerFile(RegionLedger):
-    """The ledger of a node without a chain."""
+class Site:
+    """The processes of a utility. `cpu_s` and `peak_mb` count those that have ended."""
 
-    def __init__(self, path: Path) -> None:
-        self._path = path
+    def __init__(self, folder: Path, meters: int) -> None:
+        self.folder, self.meters, self._port = folder, meters, create_files(folder, meters)
+        self.clock, self.down = SkippingClock(folder / "clock"), set(Part)
+        self.cpu_s, self.peak_mb = defaultdict[Part, float](float), defaultdict[Part, float](float)
+        self._processes: dict[Part, subprocess.Popen[bytes]] = {}
 
+    def log(self, part: Part) -> str:
+        return (self.folder / f"{part}.log").read_text(encoding="utf-8")
 
-class NodeCalls:
-    """Sends batches to the node, which is in the other process."""
+    def query(self, file: str, statement: str) -> list[Any]:
+        """Return rows of a database in the node's folder."""
+        with closing(sqlite3.connect(f"file:{self.folder}/homes/a/{file}?mode=ro", uri=True)) as connection:
+            return connection.execute(statement).fetchall()
 
-    genesis = SimpleNamespace(chain_id=CHAIN)
+    def start(self, part: Part) -> None:
+        """Start a part, and wait until it works."""
+        self.down.remove(part)
+        if part is Part.DISK:
+            self._limit_files(resource.RLIM_INFINITY)
+            return
+        python = (sys.executable, "-m", "benchmarks.skipping_clock", f"{self.folder}/clock")
+        command = {
+            Part.BROKER: ("mosquitto", "-c", f"{self.folder}/broker.conf"),
+            Part.NODE: (*python, "serve", f"{self.folder}/homes/a"),
+            Part.GATEWAY: (*python, "gateway", f"{self.folder}/gateway.yaml"),
+        }[part]
+        variables = {**environment(), "PATH": f"{os.environ['PATH']}:/usr/sbin"}
+        with (self.folder / f"{part}.log").open("ab") as log:
+            witness, sign = (part, '"started"') if part is Part.NODE else (Part.BROKER, f"meter/{self.meters - 1}\n")
+            before = self.log(witness).count(sign)
+            self._processes[part] = subprocess.Popen(command, cwd=ROOT, env=variables, stdout=log, stderr=log)
+        if part is Part.NODE or Part.GATEWAY not in self.down:
+            _wait(lambda: self.log(witness).count(sign) > before, f"the {part}")
 
-    def __init__(self, connection: Connection) -> None:
-        self._connection = connection
+    def fail(self, part: Part) -> None:
+        """Kill a process, or let all writes of the gateway fail."""
+        self.down.add(part)
+        if part is Part.DISK:
+            self._limit_files(0)
+            return
+        with self._processes.pop(part) as process:
+            self.cpu_s[part] += sum(clocks(process.pid).values())
+            self.peak_mb[part] = max(self.peak_mb[part], peak_mb(process.pid))
+            process.kill()
 
-    async def deliver(self, batch: MeterBatch) -> pb.SubmitReply:
-        """Deliver a batch. Raises CallFailed."""
-        self._connection.send_bytes(batch.encode())
-        problem = self._connection.recv_bytes().decode()
-        if problem:
-            raise CallFailed(problem, is_transient=problem == Part.NODE)
-        return pb.SubmitReply()
+    def close(self) -> None:
+        for part in list(self._processes):
+            self.fail(part)
 
+    def _limit_files(self, size: int) -> None:
+        resource.prlimit(self._processes[Part.GATEWAY].pid, resource.RLIMIT_FSIZE, (size, resource.RLIM_INFINITY))
 
-def signer_of(number: int) -> Ed25519Signer:
-    """Return the key of a meter."""
-    return Ed25519Signer(number.to_bytes(32))
+    def publish(self, minute: int) -> None:
+        """Publish the registers, and wait until the gateway has received them."""
+        publish.multiple([(f"meter/{n}", n * _WH_PER_METER + minute) for n in range(self.meters)], port=self._port)
+        self._wait_until_idle(2 * _POLL_S)
 
+    def _wait_until_idle(self, idle_s: float) -> None:
+        def is_idle() -> bool:
+            before_s = sum(clocks(self._processes[Part.GATEWAY].pid).values())
+            time.sleep(idle_s)
+            return sum(clocks(self._processes[Part.GATEWAY].pid).values()) - before_s < idle_s / 10
 
-def run_gateway(connection: Connection, now_s: Any, folder: Path, meters: int, seed: int) -> None:
-    """Run the gateway's metering until the end of the hour. `now_s` is the simulated time, shared with the parent."""
-    with patch("time.time", lambda: now_s.value), (folder / "gateway.log").open("a", encoding="utf-8") as stream:
-        registers = [Meter(f"m{number}", Register(number % MINUTE_S), signer_of(number)) for number in range(meters)]
-        store, calls = Store(folder / "gateway.sqlite"), NodeCalls(connection)
-        metering = Metering(registers, PARAMETERS, LedgerFile(folder / "ledger.sqlite"), store, cast(Any, calls))
-        log = Log(stream)
+        _wait(is_idle, "an idle gateway")
 
-        async def attempt(part: Callable[[Log], Awaitable[None]]) -> None:
-            try:
-                await part(log)
-            except (ServiceError, StoreError, OSError) as error:
-                log.warning("trying again", reason=str(error))
-
-        async def run() -> None:
-            while now_s.value < END_S:
-                minute, second = divmod(int(now_s.value) - OPENS_S, MINUTE_S)
-                if not second and Failure(Part.GATEWAY, minute) in FAILURES:
-                    # Without a handler, this signal ends the process at once, after a random amount of work.
-                    setitimer(ITIMER_PROF, Random(f"{seed} {minute}").uniform(0.001, _WORK_S * meters))
-                _, most = resource.getrlimit(resource.RLIMIT_FSIZE)
-                resource.setrlimit(resource.RLIMIT_FSIZE, (0 if _fails(Part.DISK, now_s.value) else most, most))
-                await attempt(metering.read)
-                if not second or not _fails(Part.NODE, now_s.value):  # A real call waits until a node answers.
-                    await attempt(metering.deliver)
-                now_s.value += 1
-
-        asyncio.run(run())
-
-
-class Node:
-    """Checks and stores readings."""
-
-    def __init__(self, folder: Path) -> None:
-        self._connection = create_database(folder / "ledger.sqlite")
-        self._stored = StoredReadings(self._connection)
-        self._batches = 0
-        self.final = Counter[int]()
-        """The number of final readings in each minute."""
-        self.latest_s: dict[int, float] = {}
-        """The seconds from the end of each minute until its last reading was final."""
-
-    def receive(self, data: bytes, time_s: float) -> str:
-        """Return the reason for which a batch is refused, or an empty string.
-
-        A node that fails can still store a batch in its first minute, but the gateway does not learn of it.
-        """
-        is_lost, batch = _fails(Part.NODE, time_s), decode_batch(data)
-        if is_lost and _fails(Part.NODE, time_s - MINUTE_S):
-            return Part.NODE
-        try:
-            check_places(batch, PendingReadings(self._stored), ReadingRules(), int(time_s))
-        except InvalidReadings as error:
-            return str(error)
-        self._batches += 1
-        with transaction(self._connection):
-            self._stored.add(self._batches, 0, batch)
-        for reading in batch.readings():
-            minute = (reading.end_s - OPENS_S) // MINUTE_S
-            self.final[minute] += 1
-            self.latest_s[minute] = time_s - reading.end_s
-        return Part.NODE if is_lost else ""
+    def work(self, end_s: int, until_s: int) -> None:
+        """Let the gateway work on the interval that ends at `end_s`, but not after `until_s`."""
+        if Part.DISK in self.down:
+            self._wait_until_idle(_IDLE_S)
+            return
+        statement = f"SELECT total(start_s = {end_s - MINUTE_S}), count(refusal) FROM readings"
+        while self.clock.now_s() < until_s:
+            ((stored, waiting),) = self.query("gateway/valley/gateway.sqlite", statement)
+            if stored == self.meters and (not waiting or Part.NODE in self.down):
+                return
+            time.sleep(2 * _POLL_S)
 
 
-def run_hour(folder: Path, meters: int, seed: int) -> Node:
-    """Run the gateway for an hour, and start it again after each kill. Return the node."""
-    node, context = Node(folder), get_context("fork")
-    now_s = context.RawValue("d", OPENS_S + MINUTE_S)
-    while True:
-        mine, other = context.Pipe()
-        gateway = context.Process(target=run_gateway, args=(other, now_s, folder, meters, seed))
-        gateway.start()
-        other.close()
-        with suppress(EOFError, ConnectionError):
-            while True:
-                mine.send_bytes(node.receive(mine.recv_bytes(), now_s.value).encode())
-        gateway.join()
-        if gateway.exitcode != -SIGPROF:
-            assert not gateway.exitcode, "the gateway has failed"
-            return node
-        progress(f"minute {(now_s.value - OPENS_S) / MINUTE_S:.1f}: the gateway was killed")
-        now_s.value += _RESTART_S
+def run(site: Site, minutes: int, chance: Random) -> int:
+    """Run the minutes with their failures. Return the time at which the first one begins."""
+    for part in Part:
+        site.start(part)
+    opens_s, work_s, has_messages = (int(site.clock.now_s()) // MINUTE_S + 1) * MINUTE_S, 0.0, True
+    site.clock.skip_to(opens_s + _HALF_S)
+    site.publish(0)
+    site.work(opens_s, opens_s + MINUTE_S)
+    for minute in range(1, minutes + 1):
+        end_s = opens_s + minute * MINUTE_S
+        site.clock.skip_to(end_s)
+        for part, first, length in FAILURES:
+            if minute == first:
+                time.sleep(0 if part is Part.DISK else chance.uniform(0, work_s))
+                site.fail(part)
+            if minute == min(first + length, minutes) and part in site.down and first <= minute:
+                site.start(part)
+                has_messages &= part is not Part.GATEWAY
+        if has_messages:
+            site.work(end_s, end_s + _HALF_S)
+        work_s = work_s or site.clock.now_s() - end_s
+        site.clock.skip_to(end_s + _HALF_S)
+        if has_messages := Part.BROKER not in site.down:
+            site.publish(minute)
+            site.work(end_s, end_s + (MINUTE_S if minute < minutes else _PATIENCE_S))
+        progress(f"minute {minute} of {minutes}")
+    return opens_s
 
 
-def _is_readable(minute: int) -> bool:
-    """Return False if the broker has lost all messages from which the gateway could read the end of this minute."""
-    end_s = OPENS_S + minute * MINUTE_S
-    outages = [one for one in FAILURES if one.part is Part.BROKER]
-    return not any(one.is_on(end_s - MINUTE_S) and one.is_on(end_s + MINUTE_S - 1) for one in outages)
+def rows(site: Site, opens_s: int, minutes: int) -> Iterator[Row]:
+    """Yield the readings in the node's ledger, from each failure until the next one."""
+    minute = f"(start_s + duration_s - {opens_s}) / {MINUTE_S}"
+    age = f"{minute} + substr(device, {len(_PREFIX) + 1}) * {_WH_PER_METER} - register_wh"
+    counts = f"count(DISTINCT device), count(*) - count(DISTINCT device), sum({age} NOT IN (0, 1))"
+    found = site.query("chains/valley/ledger.sqlite", f"SELECT {minute}, {counts} FROM readings GROUP BY 1")
+    begins = {1: "no failure"} | {
+        first: f"{part} lost for {length} min" if length else f"{part} killed"
+        for part, first, length in FAILURES
+        if first <= minutes
+    }
+    outages = [range(at + 1, min(at + length, minutes)) for part, at, length in FAILURES if part is Part.BROKER]
+    for (first, name), until in zip(begins.items(), [*begins, minutes + 1][1:], strict=True):
+        final, doubled, wrong = (sum(row[n] for row in found if first <= row[0] < until) for n in (1, 2, 3))
+        unsent = site.meters * sum(len(outage) for outage in outages if outage.start == first + 1)
+        lost = (until - first) * site.meters - unsent - final
+        yield {"failure": name, "final": final, "unsent": unsent, "lost": lost, "doubled": doubled, "wrong": wrong}
 
 
-def rows(node: Node, meters: int) -> Iterator[Row]:
-    """Yield the result of each failure. It includes the minutes until the next failure."""
-    ends = [*(one.minute for one in FAILURES[1:]), MINUTES + 1]
-    for one, until in zip(FAILURES, ends, strict=True):
-        minutes = [minute for minute in range(one.minute, until) if _is_readable(minute)]
-        expected = len(minutes) * meters
-        yield {
-            "failure": f"{one.part}, {one.lasts_s} s" if one.lasts_s else one.part,
-            "expected": expected,
-            "lost": expected - sum(node.final[minute] for minute in minutes),
-            "latest_s": max(node.latest_s.get(minute, 0.0) for minute in minutes),
-        }
-
-
-COLUMNS = (
-    Column("", "failure"),
-    Column("readings", "expected", ",.0f"),
-    Column("lost", "lost", ",.0f"),
-    Column("final after s, at most", "latest_s", ",.0f"),
-)
-
-
-def main(meters: Annotated[int, typer.Option(min=1)] = 10_000, seed: int = 1) -> None:
-    """Count the readings of an hour, and measure the CPU time and memory of the gateway."""
+def main(
+    meters: Annotated[int, typer.Option(min=1)] = 10_000,
+    minutes: Annotated[int, typer.Option(min=1, max=60)] = 60,
+    seed: int = 1,
+) -> None:
+    """Count the final readings, and measure the CPU time and memory of the processes."""
     with tempfile.TemporaryDirectory() as folder:
-        node = run_hour(Path(folder), meters, seed)
-        log = (Path(folder) / "gateway.log").read_text(encoding="utf-8")
-    found = list(rows(node, meters))
-    print_table(f"A gateway with {meters:,} meters", COLUMNS, found)
-    used = resource.getrusage(resource.RUSAGE_CHILDREN)
-    print(f"{used.ru_utime + used.ru_stime:.0f} s of CPU, {used.ru_maxrss / 1e3:.0f} MB of memory")
-    lost = sum(values(found, "lost"))
-    refused = log.count('"readings refused"') + log.count('"another reading is final"')
-    conclude(
-        [
-            Criterion("no reading is lost", not lost, f"{lost:,.0f} lost"),
-            Criterion("no reading is doubled", not refused, f"{refused:,} refused or different"),
-        ]
-    )
+        with closing(Site(Path(folder), meters)) as site:
+            opens_s = run(site, minutes, Random(seed))
+        found, log = list(rows(site, opens_s, minutes)), site.log(Part.GATEWAY)
+    columns = [Column("", "failure"), *(Column(key, key, ",.0f") for key in list(found[0])[1:])]
+    print_table(f"A gateway with {meters:,} meters", columns, found)
+    for part, cpu_s in site.cpu_s.items():
+        print(f"{part}: {cpu_s:.0f} s of CPU, {site.peak_mb[part]:.0f} MB of memory")
+    sums = {key: sum(map(abs, values(found, key))) for key in ("lost", "doubled", "wrong")}
+    sums["refused"] = log.count('"readings refused"') + log.count('"another reading is final"')
+    conclude([Criterion(f"no reading is {key}", not count, f"{count:,.0f}") for key, count in sums.items()])
 
 
 if __name__ == "__main__":

@@ -10,6 +10,7 @@ from collections import Counter
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from functools import cache
+from math import isnan
 from pathlib import Path
 from typing import Annotated
 
@@ -27,8 +28,9 @@ from benchmarks.ac_flows import branch_wh, feeder_wh
 from benchmarks.cases import Criterion, conclude
 from benchmarks.meters import FEEDER_CLASS, HOUSEHOLD_CLASS, LOSSES, TOLERANCES, upper_bound
 from coordinator.interval.chain.region_records import Resource
+from coordinator.interval.conduct.meter_names import FEEDER, INJECTED, parse_register_name
 from coordinator.interval.conduct.suspects import Bearer, Substitute, SuspectRules
-from coordinator.interval.metering.energy import FEEDER, INJECTED, Point, Register, behind, parse_register_name
+from coordinator.interval.metering.energy import Point, Register, behind
 from coordinator.interval.metering.grid_check import Blame, GridCheck, Misfit
 from coordinator.interval.metering.slow_meters import BusReadings, find_slow_meters
 from coordinator.interval.party.dispatch import offered, scheduled
@@ -42,7 +44,7 @@ EXAMPLE = Path(__file__).parents[1] / "examples" / "rts_gmlc" / "2020-01-27"
 HOURS, WEEK_H, DAY_H = 336, 168, 24
 RULES = SuspectRules(86_400, 3600 * WEEK_H, 25, Substitute.FEEDER, Bearer.EVERYONE, ())
 Series = dict[str, FloatArray]
-"""The energy of each device in each hour, in Wh."""
+"""The energy of each device in each hour, in Wh. It is NaN if a reading is missing."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -156,9 +158,10 @@ def misfits(truth: Truth, shown: list[Series], region: int) -> Iterator[dict[str
     check.set_meters(truth.bus_of, meters, _areas(own))
     others = [series for series in shown if series is not own]
     far = {tie: series[tie + INJECTED] for tie in public.tie_names for series in others if tie + INJECTED in series}
-    for hour, row in enumerate(np.column_stack(list(own.values())).astype(np.int64).tolist()):
+    for hour, row in enumerate(np.column_stack(list(own.values())).tolist()):
+        read_wh = {name: int(wh) for name, wh in zip(own, row, strict=True) if not isnan(wh)}
         far_wh = {tie: int(wh[hour]) for tie, wh in far.items()}
-        found = check.misfits(Interval(3600 * hour, 3600), dict(zip(own, row, strict=True)), far_wh)
+        found = check.misfits(Interval(3600 * hour, 3600), read_wh, far_wh)
         yield {one.place: one for one in found}
 
 

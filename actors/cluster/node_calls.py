@@ -149,9 +149,9 @@ class NodeCalls:
                 await self._next_node(client)
 
     async def statements(
-        self, is_wanted: Callable[[Topic], bool], from_height: int
+        self, is_wanted: Callable[[Topic], bool], from_height: int, until_height: int | None = None
     ) -> AsyncIterator[tuple[Statement, pb.ReceiptProof, int]]:
-        """Yield the accepted statements on the requested topics, as they arrive.
+        """Yield the accepted statements on the requested topics, as they arrive, up to the block `until_height`.
 
         Each comes with the proof of its receipt and the height of its block.
         """
@@ -165,6 +165,13 @@ class NodeCalls:
                     proof = await self.receipt(signed.digest(self.genesis.chain_id))
                     if Receipt.decode(proof.receipt).code == DONE:
                         yield statement, proof, block.header.height
+            if until_height is not None and block.header.height >= until_height:
+                return
+
+    async def last_height(self) -> int:
+        """Return the height of the chain's last block. Raises CallFailed."""
+        reply: pb.StatusReply = await self.again(lambda client: client.call("GetStatus", pb.StatusRequest()))
+        return next(chain.height for chain in reply.chains if chain.name == self.genesis.name)
 
     def _connected(self) -> Client:
         if self._client is None:

@@ -26,7 +26,7 @@ from coordinator.interval.chain.hub_books import NAME as HUB
 from coordinator.interval.chain.region import DISPATCH_EVENT, NAME, OUTAGE, TARGET
 from coordinator.interval.chain.region_records import read_resources
 from coordinator.interval.chain.sealing import OPEN, SEAL
-from coordinator.interval.metering.energy import INJECTED
+from coordinator.interval.conduct.meter_names import INJECTED
 from coordinator.interval.statements.decisions import Agreed, decode_hub_message
 from coordinator.interval.statements.outages import Outage
 from coordinator.interval.statements.schedules import Schedule
@@ -134,16 +134,22 @@ class TieFlows:
         await self._calls.close()
 
     async def scheduled_w(self, schedule: Topic) -> dict[str, int]:
-        """Return the region's import over each tie-line, or an empty dict if the region cleared its own market."""
-        if schedule.attempt == ALONE:
-            return {}
-        wanted = replace(schedule, step=Step.DECISION)
-        async for statement, _, height in self._calls.statements(lambda topic: topic == wanted, self._height):
+        """Return the region's import over each tie-line, or an empty dict if no regions were coupled.
+
+        The tie-lines of an excluded region carry the power on which the other regions have agreed.
+        """
+        is_alone, wanted = schedule.attempt == ALONE, replace(schedule, step=Step.DECISION)
+
+        def is_wanted(topic: Topic) -> bool:
+            return (topic.interval, topic.step) == (wanted.interval, wanted.step) if is_alone else topic == wanted
+
+        until_height = await self._calls.last_height() if is_alone else None
+        async for statement, _, height in self._calls.statements(is_wanted, self._height, until_height):
             decision, self._height = decode_hub_message(statement.message), height
-            assert isinstance(decision, Agreed), "a schedule follows an agreement"
-            pairs = zip(self._signs, decision.ties, strict=True)
-            return {name: sign * tie.power_w for (name, sign), tie in pairs if sign}
-        raise AssertionError("the stream of blocks never ends")
+            if isinstance(decision, Agreed):
+                pairs = zip(self._signs, decision.ties, strict=True)
+                return {name: sign * tie.power_w for (name, sign), tie in pairs if sign}
+        return {}
 
 
 class RegionGateway:

@@ -20,7 +20,7 @@ from actors.fleet.households import Households
 from actors.fleet.plan import FleetPlan
 from coordinator.consensus.signing import Ed25519Signer
 from coordinator.escrow.protocol.netting import WATT_SECONDS_PER_WH
-from coordinator.interval.metering.energy import FEEDER, INJECTED, WITHDRAWN
+from coordinator.interval.conduct.meter_names import FEEDER, INJECTED, WITHDRAWN
 from coordinator.interval.statements.topics import Interval
 from topology.arrays import IntArray
 

@@ -16,7 +16,7 @@ from enum import IntEnum
 from functools import cached_property
 
 from actors.fleet.errors import FleetError
-from coordinator.interval.metering.energy import INJECTED, WITHDRAWN
+from coordinator.interval.conduct.meter_names import INJECTED, WITHDRAWN
 from coordinator.interval.statements.schedules import Curve
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.formats.codec import INT64_MAX

@@ -22,13 +22,12 @@ from coordinator.consensus.signing import Ed25519Signer
 from coordinator.interval.statements.topics import Step, Topic
 from coordinator.ledger.errors import StoreError
 from coordinator.ledger.formats.envelope import Holder, KeyClaim, prove_possession
+from coordinator.ledger.formats.records import Device
 from coordinator.ledger.storage.keys import create_key, load_key
-from coordinator.node.network.client import Client
 from coordinator.node.setup.errors import CallFailed, ConfigurationError, ServiceError
 from coordinator.node.setup.home import Home
 from coordinator.node.setup.log import Log
 from protos.gridaccord.v1 import ledger_pb2 as ledger_pb
-from protos.gridaccord.v1 import service_pb2 as pb
 
 _PAUSE_S = 1.0
 _Part = Callable[[Log], Awaitable[None]]
@@ -125,7 +124,7 @@ class Gateway:
         """Follow the chain: open offers when their gate closes, and accept the instructions of each schedule."""
         height = self._store.height
         if height is None:
-            height = await self._calls.again(self._last_height)
+            height = await self._calls.last_height()
 
         def is_wanted(topic: Topic) -> bool:
             return topic.step in (Step.GATE, Step.SCHEDULE)
@@ -139,25 +138,21 @@ class Gateway:
                     self._dispatching.accept(order, log)
             self._store.set_height(found_at)
 
-    async def _last_height(self, client: Client) -> int:
-        """Return the height of the region's last block."""
-        reply: pb.StatusReply = await client.call("GetStatus", pb.StatusRequest())
-        return next(chain.height for chain in reply.chains if chain.name == self._calls.genesis.name)
-
     async def _deliver(self, log: Log) -> None:
         """Register new meters, then deliver readings."""
+        known = self._ledger.devices([meter.device for meter in self._unregistered]) if self._unregistered else {}
         while self._unregistered:
-            await self._register(self._unregistered[-1], log)
+            meter = self._unregistered[-1]
+            await self._register(meter, known.get(meter.device), log)
             self._unregistered.pop()
         await self._metering.deliver(log)
 
-    async def _register(self, meter: Meter, log: Log) -> None:
+    async def _register(self, meter: Meter, known: Device | None, log: Log) -> None:
         """Register a meter's key, unless the chain has it already.
 
         If the chain has a different key for the meter, that key is replaced only with `--new-keys`.
         """
         device, owner, key = meter.device, self._calls.organization, meter.public_key
-        known = self._ledger.device(device)
         if known is not None and (known.owner, known.public_key) == (owner, key):
             return
         if known is not None and (known.owner != owner or not self._has_new_keys):

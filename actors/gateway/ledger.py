@@ -5,9 +5,10 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 
 from actors.results.run_ledgers import LEDGER, is_region, open_view, reading
-from coordinator.interval.chain.region import RegionIntervals
+from coordinator.interval.chain.region import RegionIntervals, check_meter_name
 from coordinator.interval.chain.region_records import Parameters, Resource
 from coordinator.interval.statements.topics import Interval
+from coordinator.ledger.errors import Rejected
 from coordinator.ledger.formats.records import Device
 from coordinator.ledger.machine.readings import Reading
 from coordinator.ledger.machine.registry import device_of
@@ -42,10 +43,20 @@ class RegionLedger:
         with open_view(self._path) as view:
             return RegionIntervals.of(view).resources()
 
-    def device(self, name: str) -> Device | None:
-        """Return a registered device, or None."""
+    def devices(self, names: Collection[str]) -> dict[str, Device]:
+        """Return those of these devices that are registered."""
         with open_view(self._path) as view:
-            return device_of(view, name)
+            return {name: device for name in names if (device := device_of(view, name))}
+
+    def check_meter_names(self, names: Collection[str], organization: str) -> None:
+        """Raise ConfigurationError unless an organization may register these meters."""
+        with open_view(self._path) as view:
+            books = RegionIntervals.of(view)
+            try:
+                for name in names:
+                    check_meter_name(books, name, organization)
+            except Rejected as error:
+                raise ConfigurationError(f"devices: {error.detail}; correct its name, or remove it") from None
 
     def final_readings(self, places: Collection[tuple[str, int]]) -> dict[tuple[str, int], Reading]:
         """Return those readings that are final, by device and start of the interval."""

@@ -16,6 +16,8 @@ from coordinator.node.setup.errors import ConfigurationError
 from coordinator.node.setup.home import File, Strict
 
 _PUBLISHED_WITHIN_S, _KEEP_ALIVE_S = 5.0, 20
+_RECONNECT_S = 4
+"""Longest pause between attempts to connect. With the library's two minutes, the gateway would miss readings."""
 
 
 class Broker(Strict):
@@ -85,6 +87,7 @@ class BrokerConnection:
             self._client.tls_set()
         if broker.user:
             self._client.username_pw_set(broker.user, self._password)
+        self._client.reconnect_delay_set(max_delay=_RECONNECT_S)
         self._client.on_connect = self._on_connect
         self._client.on_message = self._on_message
         self._client.connect_async(*host_and_port(broker.address), keepalive=_KEEP_ALIVE_S)

@@ -8,7 +8,7 @@ from pathlib import Path
 
 from actors.gateway.ledger import RegionLedger
 from actors.gateway.offering import checked_curve, next_open, own_resource
-from actors.gateway.settings import DeviceSettings, GatewaySettings
+from actors.gateway.settings import DeviceSettings, GatewaySettings, MeterConnection
 from coordinator.interval.chain.region_records import Resource
 from coordinator.interval.statements.topics import Interval
 from coordinator.node.setup.errors import ConfigurationError
@@ -22,10 +22,20 @@ def plan(settings: GatewaySettings, folder: Path) -> list[str]:
     resources, interval = ledger.resources(), next_open(ledger.parameters, time.time())
     lines: list[str] = []
     for name, device in settings.devices.items():
-        resource = own_resource(name, resources, home.settings.organization)
+        found = [_describe_meter(register, connection, interval) for register, connection in device.meters.items()]
+        if device.control or device.offer:
+            resource = own_resource(name, resources, home.settings.organization)
+            found += _describe(name, device, resource, interval, folder)
         _check_keys(name, device, ledger, home)
-        lines += [f"{name}  {line}" for line in _describe(name, device, resource, interval, folder)]
+        lines += [f"{name}  {line}" for line in found]
+    meters = [f"{name}.{register}" for name, device in settings.devices.items() for register in device.meters]
+    ledger.check_meter_names(meters, home.settings.organization)
     return lines
+
+
+def _describe_meter(register: str, connection: MeterConnection, interval: Interval) -> str:
+    work = "reads and signs" if connection.public_key is None else "forwards the signed readings of"
+    return f"{work} {register} every {interval.duration_s} s"
 
 
 def _check_keys(name: str, device: DeviceSettings, ledger: RegionLedger, home: Home) -> None:
@@ -33,7 +43,8 @@ def _check_keys(name: str, device: DeviceSettings, ledger: RegionLedger, home: H
     for register, connection in device.meters.items():
         if connection.public_key is None:
             continue
-        known, wanted = ledger.device(f"{name}.{register}"), (home.settings.organization, connection.public_key)
+        meter = f"{name}.{register}"
+        known, wanted = ledger.devices([meter]).get(meter), (home.settings.organization, connection.public_key)
         if known is None or (known.owner, known.public_key.hex()) != wanted:
             remedy = f"register it with `gridaccord submit {home.path} register_device`"
             raise ConfigurationError(f"devices.{name}.meters.{register}: the chain does not have this key; {remedy}")
@@ -44,9 +55,6 @@ def _describe(name: str, device: DeviceSettings, resource: Resource, interval: I
     if control is not None and not resource.lowest_w <= control.lowest_w <= control.highest_w <= resource.highest_w:
         limits = f"its connection allows {resource.lowest_w} to {resource.highest_w} W"
         raise ConfigurationError(f"devices.{name}.control: {limits}; correct lowest_w and highest_w")
-    for register, connection in device.meters.items():
-        work = "reads and signs" if connection.public_key is None else "forwards the signed readings of"
-        yield f"{work} {register} every {interval.duration_s} s"
     if device.offer is not None:
         curve = checked_curve(name, device, resource, interval, folder)
         yield f"offers {curve.lowest_w:,} to {curve.highest_w:,} W"

@@ -12,7 +12,7 @@ from actors.gateway.adapter import Adapter, MessageSource
 from actors.gateway.csv_file import CsvSettings
 from actors.gateway.mqtt import MqttSettings
 from actors.gateway.sunspec import SunSpecSettings
-from coordinator.interval.metering.energy import parse_register_name
+from coordinator.interval.conduct.meter_names import CHECK, FEEDER, parse_register_name
 from coordinator.interval.statements.schedules import STEPS_MAX, Curve
 from coordinator.interval.statements.topics import Interval
 from coordinator.market.offers import MICRO, Step
@@ -120,9 +120,9 @@ class DeviceSettings(Strict):
     @classmethod
     def _check_registers(cls, meters: dict[str, MeterConnection]) -> dict[str, MeterConnection]:
         for register in meters:
-            parsed = parse_register_name(f"resource.{register}")
-            if parsed is None or parsed[0] != "resource":
-                raise ValueError(f"{register} is not a register; use injected, withdrawn, or withdrawn.POINT")
+            parsed = parse_register_name(f"resource.{register}".removesuffix(CHECK))
+            if f".{register}" != FEEDER and (parsed is None or parsed[0] != "resource"):
+                raise ValueError(f"{register} is not a register; use injected, withdrawn, withdrawn.POINT, or feeder")
         return meters
 
 

@@ -23,6 +23,7 @@ from coordinator.interval.chain.hub import END_EVENT
 from coordinator.interval.chain.hub_books import Ended, HubIntervals, Parameters
 from coordinator.interval.chain.hub_exchange import EXCHANGE_EVENT, AmountsDue, Exchanges
 from coordinator.interval.chain.hub_shipments import shipments_nonce
+from coordinator.interval.chain.hub_totals import Unbilled, unbilled_in
 from coordinator.interval.party.hub_duty import HubDuty
 from coordinator.interval.party.transcript import Transcript
 from coordinator.interval.statements.decisions import Agreed, HubMessage, decode_hub_message
@@ -121,6 +122,7 @@ class HubHistory:
     exchanges: list[AmountsDue] = field(default_factory=list)
     tie_meters: dict[Interval, dict[str, tuple[Metered, ...]]] = field(default_factory=dict)
     """Metered energy at each region's ends of tie-lines, according to the statements of the regions."""
+    unbilled: list[Unbilled] = field(default_factory=list)
     tie_rules: TieRules | None = None
     payments: dict[SettlementId, tuple[Leg, ...]] = field(default_factory=dict)
     """The committed payments between accounts. Each leg changes one account."""
@@ -171,6 +173,7 @@ class _HubReader:
                 self.record.shipped += [(sender, one) for one in Batch.decode(statement.message).shipments]
             elif statement.topic.step is not Step.OUTAGE:  # Outages do not belong to the rounds of an interval.
                 self._add_region_statement(entry, statement, receipt)
+        self.record.unbilled += unbilled_in(applied.receipts)
         for receipt in applied.receipts:
             for event in receipt.events:
                 self._add_event(entry, event, books)

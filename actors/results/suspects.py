@@ -25,6 +25,10 @@ def misfit_rows(
     registers_wh: RegistersWh, region: RegionHistory, grid: RegionGrid, public: Interconnection, hub: HubHistory
 ) -> Iterator[Row]:
     """Yield the rows of the table `misfits` for a region."""
+    for unbilled in hub.unbilled:
+        if unbilled.region == region.name:
+            missing_mwh = None if unbilled.missing_wh is None else unbilled.missing_wh / _WH_PER_MWH
+            yield (1000 * unbilled.interval.start_s, region.name, "bills", None, missing_mwh, None, None)
     rules = RegionIntervals.of(region.view).suspects.rules
     if rules is None:
         return

@@ -316,7 +316,7 @@ MISFITS = Table(
     (
         _INTERVAL,
         _REGION,
-        Column("place", _TEXT, "", "a feeder meter, a tie-line, or `grid` for the whole island of the bus"),
+        Column("place", _TEXT, "", "a feeder meter, a tie-line, `grid` for the bus's island, or the region's `bills`"),
         _BUS,
         Column("missing_mwh", _REAL, "MWh", "energy unaccounted for, after losses; negative for a surplus"),
         Column("significance", _REAL, "", "this energy, in standard deviations of normal metering error"),
@@ -324,7 +324,7 @@ MISFITS = Table(
             "blame",
             _TEXT,
             "",
-            "likely cause: `feeder meter`, `households`, or a tie-line's `own end` or `other end`; null if unclear",
+            "likely cause: `feeder meter`, `households`, `silent meters`, `own end` or `other end`; null if unclear",
         ),
     ),
 )

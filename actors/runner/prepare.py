@@ -15,7 +15,7 @@ from actors.runner.run_folder import RUNNING, RunFolder
 from actors.scenario.case_plan import case_intervals
 from actors.scenario.consortium import write_consortium
 from actors.scenario.market import ScenarioMarket, market_of, stores_of
-from actors.scenario.scenario import FaultKind, Scenario
+from actors.scenario.scenario import FaultKind, Scenario, meters_ties
 from coordinator.node.setup.errors import ConfigurationError
 from topology.case_files import read_case
 from topology.errors import suggestion
@@ -91,9 +91,9 @@ def _joining(market: ScenarioMarket, region: str | None, lines: Sequence[Branch 
 
 
 def _metered_ties(scenario: Scenario, market: ScenarioMarket, region: str) -> tuple[PlannedTie, ...]:
-    """Return the region's meter on each of its tie-lines. These exist only in runs with a `slow_tie_meter` fault."""
+    """Return the meters at a region's ends of tie-lines, or none if no fault of the run needs them."""
     slow = {(one.region, one.line): one for one in scenario.faults if one.kind is FaultKind.SLOW_TIE_METER}
-    if not slow:
+    if not meters_ties(scenario.faults):
         return ()
     starts, found = [*(interval.start_s for interval in market.intervals), market.intervals[-1].end_s], []
     for line in _joining(market, region, market.case.grid.branches):

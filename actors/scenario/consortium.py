@@ -10,10 +10,10 @@ from actors.fleet.plan import BATTERY, LOAD, drawn
 from actors.scenario.agreements import contracts_of
 from actors.scenario.case_plan import case_intervals
 from actors.scenario.cases import MarketInterval, price_seed
-from actors.scenario.scenario import FaultKind, Scenario
+from actors.scenario.scenario import Scenario, meters_ties
 from actors.scenario.stores import Store
 from coordinator.consensus.signing import Ed25519Signer
-from coordinator.interval.metering.energy import parse_register_name
+from coordinator.interval.conduct.meter_names import parse_register_name
 from coordinator.market.fixed_point import PRICE_BITS
 from coordinator.market.offers import MICRO
 from coordinator.node.setup.consortium import (
@@ -86,7 +86,7 @@ def _interval_settings(
         fallback=market.fallback,
         suspects=market.suspects,
         contracts=contracts,
-        tie_meters=TieMeters() if any(one.kind is FaultKind.SLOW_TIE_METER for one in scenario.faults) else None,
+        tie_meters=TieMeters() if meters_ties(scenario.faults) else None,
         price_seed=price_seed(scenario.seed).hex(),
         imbalance_spread=round(market.imbalance_spread_per_mwh * MICRO) << PRICE_BITS,
     )

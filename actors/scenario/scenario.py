@@ -392,6 +392,11 @@ def _with_code(entry: OwnClass, base: Path) -> OwnClass:
         raise ConfigurationError(f"{file}: {error}; save it as UTF-8 text") from None
 
 
+def meters_ties(faults: Sequence[Fault]) -> bool:
+    """Return True if a run needs meters at its tie-lines, because they reveal one of its faults."""
+    return any(one.kind in (FaultKind.SLOW_TIE_METER, FaultKind.FALSE_BILLS) for one in faults)
+
+
 def faults_at(faults: Sequence[Fault], interval: int) -> list[Fault]:
     """Return the faults that begin in an interval."""
     return [fault for fault in faults if fault.interval == interval]

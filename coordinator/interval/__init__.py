@@ -31,6 +31,7 @@ Steps
     After the interval:
     METERED    region   region       metered energy, from which the chain computes or corrects the bill
     TIES       region   both         meter readings at the region's ends of tie-lines
+    TOTALS     region   hub          the sums of the region's bills, which must fit these readings
     ACCEPT     region   both         the region's consent to the amount that it receives or pays for metered exchange
     REPAY      region   both         the region's consent to settle the balance of its collateral account at the hub
     SUSPECTS   region   region       the meters that are suspected of showing too little; checked once a day

@@ -58,17 +58,21 @@ def billed_wh(street: Street, rules: SuspectRules) -> dict[str, int | None]:
     suspects = [meter for meter in billed if meter in street.missing and meter not in street.check_wh]
     if rules.substitute is Substitute.SCHEDULE:
         billed |= dict.fromkeys(suspects)
-    if street.feeder_wh is None or None in billed.values():
+    if street.feeder_wh is None:
         return billed
     known = {meter: shown for meter, shown in billed.items() if shown is not None}
     parts = {}
     if suspects and rules.substitute is Substitute.FEEDER:
-        parts = {meter: known[meter] * street.missing[meter] + Fraction(1, 1000) for meter in suspects}
-    elif street.is_short and rules.unaccounted is Bearer.EVERYONE:
+        parts = {
+            meter: known[meter] * street.missing[meter] + Fraction(1, 1000) for meter in suspects if meter in known
+        }
+    elif street.is_short and known == billed and rules.unaccounted is Bearer.EVERYONE:
         parts = {meter: Fraction(known[meter] + 1) for meter in known if meter not in street.check_wh}
     hidden_wh = floor(Fraction(street.feeder_wh * (1000 - rules.losses_per_mille), 1000)) - sum(known.values())
+    if known != billed:
+        hidden_wh = min(hidden_wh, floor(sum(known[meter] * street.missing[meter] for meter in parts)))
     shares = {meter: round(hidden_wh * part / sum(parts.values())) for meter, part in parts.items() if hidden_wh > 0}
-    return {meter: shown + shares.get(meter, 0) for meter, shown in known.items()}
+    return billed | {meter: shown + shares.get(meter, 0) for meter, shown in known.items()}
 
 
 def energy_wh(points_wh: Sequence[int | None], scheduled_w: int, duration_s: int, distrust_per_mille: int = 0) -> int:

@@ -8,6 +8,7 @@ exchange        rules for metered exchange over tie-lines
 hub_outages     the hub's records of tie-lines that are out of service
 hub_books       the hub's records of intervals
 hub_claims      repayments between a region and the hub after a netting that excluded the region
+hub_totals      compares the sums of a region's bills with the meters of its tie-lines
 hub_exchange    the settlement of metered exchange
 hub_shipments   forwards money and certificates between regions
 hub_genesis     reads the rules for intervals from the hub's genesis document

@@ -46,13 +46,15 @@ class TieRules(Record):
 
     Once the first region has stated its readings, the hub waits `patience_s` seconds for the others. The payments for
     metered exchange are unknown at first, so the hub reserves a flat amount (`collateral`, in micro-units) from each
-    region. Once the payments are known, the hub reserves exactly what each region owes.
+    region. Once the payments are known, the hub reserves exactly what each region owes. A grid may lose
+    `unbilled_per_mille` of the energy that passes through it.
     """
 
     lines: tuple[TieLine, ...]
     meters: MeterRules
     patience_s: Uint32
     collateral: Int64 = 0
+    unbilled_per_mille: Uint32 = 80
 
     def ties_of(self, region: str) -> tuple[str, ...]:
         """Return the names of the tie-lines that end in a region."""
@@ -66,6 +68,7 @@ class Exchange(Record):
     The current deadline is measured from the block `since`, which is None until a region has stated its readings.
     `amounts` are the sums that regions receive, in micro-units. This tuple is empty while the hub waits for readings.
     `accepted` are the numbers of the regions that have agreed to their amounts.
+    `scheduled` are the numbers of the regions that have set the schedule of the coupling.
     """
 
     interval: Interval
@@ -73,6 +76,7 @@ class Exchange(Record):
     since: Moment | None = None
     amounts: tuple[Int64, ...] = ()
     accepted: Numbers = ()
+    scheduled: Numbers = ()
 
     @property
     def pending(self) -> tuple[int, ...]:
@@ -134,7 +138,8 @@ def read_tie_rules(section: Mapping[str, object], module: str) -> TieRules | Non
     lines = tuple(_read_line(tie, module) for tie in ties)
     tolerance_wh, collateral = (number_of(meters, name, module, least=0) for name in ("tolerance_wh", "collateral"))
     meter_rules = MeterRules(tolerance_wh, choice_of(meters, "disagreement", MeterRule, module))
-    return TieRules(lines, meter_rules, number_of(meters, "patience_s", module, most=SMALL), collateral)
+    unbilled = number_of(meters, "unbilled_per_mille", module, least=0, most=1000)
+    return TieRules(lines, meter_rules, number_of(meters, "patience_s", module, most=SMALL), collateral, unbilled)
 
 
 def _read_line(tie: Mapping[str, object], module: str) -> TieLine:

@@ -22,7 +22,7 @@ from coordinator.escrow.protocol.hub_record import open_netting
 from coordinator.escrow.protocol.records import HubTransition
 from coordinator.escrow.protocol.renetting import without
 from coordinator.escrow.protocol.types import AMOUNT_MAX, HUB, NEUTRAL, ROUNDING, Kind, Leg, Open, seal
-from coordinator.interval.chain import hub_claims, hub_exchange, hub_shipments
+from coordinator.interval.chain import hub_claims, hub_exchange, hub_shipments, hub_totals
 from coordinator.interval.chain.exchange import max_amount
 from coordinator.interval.chain.hub_books import NAME, HubIntervals, Ready
 from coordinator.interval.chain.hub_exchange import Exchanges
@@ -85,6 +85,9 @@ def _on_region_message(books: HubIntervals, topic: Topic, number: int, message: 
         return
     if topic.step is Step.SHIPMENTS:
         hub_shipments.forward(books, number, message)
+        return
+    if topic.step is Step.TOTALS:
+        hub_totals.on_totals(books, hub_exchange.Exchanges(books).rules, topic, number, message)
         return
     if topic.step in SETTLEMENT_STEPS:
         handler = hub_claims.on_repayment if topic.step is Step.REPAY else hub_exchange.on_statement

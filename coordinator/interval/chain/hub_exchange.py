@@ -32,6 +32,7 @@ from coordinator.escrow.protocol.hub_record import open_netting
 from coordinator.escrow.protocol.records import HubTransition
 from coordinator.escrow.protocol.renetting import without
 from coordinator.escrow.protocol.types import NEUTRAL, Leg
+from coordinator.interval.chain import hub_totals
 from coordinator.interval.chain.exchange import Exchange, TieRules, amounts_due
 from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.statements.decisions import Numbers, TieSchedule
@@ -138,7 +139,7 @@ def add_exchange(books: HubIntervals, interval: Interval, ties: tuple[TieSchedul
     exchanges = Exchanges(books)
     if not ties:
         return
-    exchanges.put(Exchange(interval, ties))
+    exchanges.put(Exchange(interval, ties, scheduled=tuple(sorted(books.received_from()))))
     waiting = [exchange.interval for exchange in exchanges.all() if not exchange.since]
     for old in islice(waiting, max(0, len(waiting) - _KEPT)):
         release_collateral(books, old)
@@ -203,6 +204,7 @@ def _compute_amounts(exchanges: Exchanges, exchange: Exchange) -> None:
     rules, regions = exchanges.rules, exchanges.books.parameters.regions
     assert rules is not None, "an exchange exists only if there are tie rules"
     stated = {regions[number]: rows for number, rows in exchanges.stated(exchange.interval).items()}
+    hub_totals.expect(exchanges.books, rules, exchange, stated)
     uncovered: set[str] = set()
     amounts = amounts_due(rules, exchange, stated, regions)
     while lacking := _reserve_debits(exchanges, exchange.interval, amounts):

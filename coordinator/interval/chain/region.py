@@ -64,12 +64,14 @@ from coordinator.interval.chain.region_records import (
     read_resources,
 )
 from coordinator.interval.chain.region_ties import RegionTies
+from coordinator.interval.conduct.meter_names import CHECK, FEEDER, parse_register_name
 from coordinator.interval.conduct.scores import PPM, RegionScores, resource_entry
 from coordinator.interval.conduct.suspects import RegionSuspects
 from coordinator.interval.statements.outages import Outage
 from coordinator.interval.statements.schedules import (
     RESOURCE_MAX_W,
     Bill,
+    BillTotals,
     Curve,
     Dispatch,
     Offers,
@@ -77,6 +79,7 @@ from coordinator.interval.statements.schedules import (
     Scheduled,
     check_curve,
     credit,
+    scheduled_wh,
     setpoints,
 )
 from coordinator.interval.statements.shipments import Channel
@@ -93,7 +96,9 @@ from coordinator.interval.statements.topics import (
 )
 from coordinator.ledger.errors import GenesisError, Rejected
 from coordinator.ledger.formats.codec import Int64, Int128, Record, Uint32
+from coordinator.ledger.formats.envelope import PAYLOAD_MAX
 from coordinator.ledger.formats.merkle import MerkleTree, leaf_hash
+from coordinator.ledger.formats.messages import parse
 from coordinator.ledger.formats.records import VALIDATOR, Asset, checked_name
 from coordinator.ledger.machine import accounts
 from coordinator.ledger.machine.misconduct import EVENT as MISCONDUCT_EVENT
@@ -104,6 +109,7 @@ from coordinator.ledger.machine.state import Module
 from coordinator.ledger.machine.view import Context, Records, View, reading_context
 from coordinator.market.errors import OfferError
 from coordinator.market.offers import MarketRules
+from protos.gridaccord.v1 import ledger_pb2 as pb
 
 NAME = "interval_region"
 OFFERS, TARGET, OUTAGE, MANDATE = "interval_offers", "interval_target", "tie_outage", "mandate"
@@ -222,6 +228,17 @@ class RegionIntervals:
         """Return the schedules and bills of an interval, by resource."""
         prefix = _SCHEDULE + interval.encode()
         return {key[len(prefix) :].decode(): Position.decode(value) for key, value in self.records.items(prefix)}
+
+    def bill_totals(self, interval: Interval) -> BillTotals | None:
+        """Return the sums of an interval's bills, or None while a bill is missing."""
+        deviation_wh = energy_wh = 0
+        for _, value in self.records.items(_SCHEDULE + interval.encode()):
+            position = Position.decode(value)
+            if not position.version:
+                return None
+            deviation_wh += position.metered_wh - scheduled_wh(position.power_w, interval.duration_s)
+            energy_wh += abs(position.metered_wh)
+        return BillTotals(deviation_wh, energy_wh)
 
     def scheduled(self) -> list[Interval]:
         """Return the intervals that have schedules, in chronological order. This reads all schedules."""
@@ -583,6 +600,31 @@ def _on_conviction(context: Context, payload: bytes) -> None:
     RegionIntervals(context).scores.convict(owner)
 
 
+# Meters.
+
+
+def check_meter_name(books: RegionIntervals, device: str, signer: str) -> None:
+    """Raise Rejected if a device has the name of a meter that the signer may not register."""
+    if device.endswith(CHECK):
+        rules = books.suspects.rules
+        is_allowed, holder = rules is not None and signer in rules.accredited, "an accredited participant"
+    elif device.endswith(FEEDER):
+        is_allowed, holder = signer == books.parameters.operator, "the operator of the grid"
+    elif parsed := parse_register_name(device):
+        resource = books.resource(parsed[0])
+        owner = books.ties.owners().get(parsed[0]) if resource is None else resource.owner
+        is_allowed, holder = signer == owner, f"the owner of an existing resource or tie-line {parsed[0]}"
+    else:
+        return
+    if not is_allowed:
+        raise Rejected("not_owner", f"only {holder} can register the meter {device}")
+
+
+def _guard_device(context: Context, content: bytes) -> None:
+    device = checked_name(parse(pb.NewDevice, content, PAYLOAD_MAX).device)
+    check_meter_name(RegionIntervals(context), device, context.signer)
+
+
 # Changes.
 
 
@@ -685,6 +727,7 @@ INTERVAL_REGION = Module(
         MANDATE: _on_mandate,
         STATEMENT: _on_statement,
     },
+    guards={"register_device": _guard_device},
     changes={RULES: _change_rules, RESOURCE: _change_resource},
     agreements={CONNECTION: _connect},
     genesis=_genesis,

@@ -12,6 +12,7 @@ from dataclasses import dataclass
 
 from coordinator.interval.chain.region import BILLING_PREFIXES, RESOURCES_PREFIX, RegionIntervals
 from coordinator.interval.chain.region_records import Position
+from coordinator.interval.conduct.meter_names import CHECK
 from coordinator.interval.metering.energy import (
     Meters,
     Point,
@@ -24,7 +25,7 @@ from coordinator.interval.metering.energy import (
     meters_of_owners,
     point_energies_wh,
 )
-from coordinator.interval.metering.suspicion import CHECK, estimated, suspicion
+from coordinator.interval.metering.suspicion import estimated, suspicion
 from coordinator.interval.statements.schedules import Metered
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.formats.records import DEVICE

@@ -31,14 +31,11 @@ from dataclasses import dataclass
 
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.chain.region_records import Position
+from coordinator.interval.conduct.meter_names import FEEDER, parse_register_name
 from coordinator.interval.statements.schedules import Metered, is_plausible, scheduled_wh
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.formats.records import DEVICE, Device
 from coordinator.ledger.machine.view import View
-
-INJECTED, WITHDRAWN, FEEDER = ".injected", ".withdrawn", ".feeder"
-_SIGNS = {INJECTED[1:]: 1, WITHDRAWN[1:]: -1}
-_ONLY = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,15 +53,6 @@ Meters = Mapping[str, Sequence[Point]]
 """The metering points of each resource or tie-line that has any."""
 
 
-def parse_register_name(device: str) -> tuple[str, str, int] | None:
-    """Return the resource, the metering point and the sign of a register. Return None for other device names."""
-    head, _, last = device.rpartition(".")
-    if last in _SIGNS:
-        return head, _ONLY, _SIGNS[last]
-    resource, _, direction = head.rpartition(".")
-    return (resource, last, _SIGNS[direction]) if last and direction in _SIGNS else None
-
-
 def meters(view: View) -> Meters:
     """Return the meters of all resources and tie-lines."""
     return meters_of_owners(RegionIntervals.of(view), meters_by_owner(view))
@@ -73,7 +61,7 @@ def meters(view: View) -> Meters:
 def meters_of_owners(books: RegionIntervals, found: Mapping[tuple[str, str], Sequence[Point]]) -> Meters:
     """Return the meters in `found` that belong to the current owner of their resource.
 
-    Anyone can register a device under any name. A device therefore counts as a meter of a resource only if both have
+    A former owner keeps its devices. A device therefore counts as a meter of a resource only if both have
     the same owner. For a tie-line, genesis names the participant whose devices count.
     """
     owners = {name: resource.owner for name, resource in books.resources().items()} | books.ties.owners()

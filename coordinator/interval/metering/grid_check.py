@@ -18,7 +18,8 @@ import numpy as np
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.conduct.suspects import PER_MILLE, SuspectRules
 from coordinator.interval.metering.energy import Meters, Register, behind, feeders, meters
-from coordinator.interval.metering.state_estimate import UNKNOWN, Calibration, Difference, bad_readings
+from coordinator.interval.metering.recent_theft import RecentTheft
+from coordinator.interval.metering.state_estimate import UNKNOWN, Calibration, Difference, Residual, bad_readings
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.machine.view import View
 from topology.arrays import FloatArray
@@ -36,7 +37,7 @@ fluctuate.
 """
 _GROUPS = 64
 """The check learns separate losses for up to this many households per feeder. Beyond that, households are grouped."""
-_MOST_LOAD = 10
+_MOST_LOAD, _AGREEING = 10, 0.8
 _IDLE_RAD = 0.03
 """Reactive power causes losses even in an idle tie-line.
 
@@ -50,6 +51,7 @@ class Blame(StrEnum):
 
     FEEDER = "feeder meter"
     HOUSEHOLDS = "households"
+    SILENT = "silent meters"
     OWN_END = "own end"
     OTHER_END = "other end"
 
@@ -100,6 +102,7 @@ class GridCheck:
     rules: SuspectRules
     places: Sequence[Place] = ()
     _calibrations: dict[tuple[str | int, int], Calibration] = field(default_factory=dict)
+    _thefts: dict[str, RecentTheft] = field(default_factory=dict)
     _usual_wh: dict[str, int] = field(default_factory=dict)
     _groups: dict[str, dict[str, int]] = field(default_factory=dict)
 
@@ -155,7 +158,17 @@ class GridCheck:
             pairs = [(place, difference) for place, difference in both if difference is not None]
             balance = self._balance(places, interval, increase_wh) if island in self._closed_islands else None
             found += self._judge(places, pairs, balance, interval.start_s)
-        return found
+        return [*found, *self._with_silent_meters(increase_wh)]
+
+    def _with_silent_meters(self, increase_wh: Mapping[str, int]) -> Iterator[Misfit]:
+        """Yield each feeder at which only some households have readings, so that silence cannot hide a theft."""
+        for place in self.places:
+            shown_wh = [increase_wh[name] for name in place.households if name in increase_wh]
+            if 0 < len(shown_wh) < len(place.households) and (own_wh := place.energy_wh(increase_wh)):
+                losses_wh = abs(own_wh) * self.rules.losses_per_mille / PER_MILLE
+                found = self._expected(-own_wh - sum(shown_wh), own_wh, losses_wh, 0)
+                bus, significance = self.grid.network.bus_ids[place.bus], found.missing_wh / hypot(*found.lasting_wh)
+                yield Misfit(place.name, bus, found.missing_wh, abs(significance), Blame.SILENT)
 
     def _judge(
         self,
@@ -167,12 +180,11 @@ class GridCheck:
         """Yield the misfits of an island, and learn from the places that fit."""
         network, first = self.grid.network, min(place.bus for place in places)
         island = int(network.components[first])
-        residuals = [self._calibration(place.name, one).residual(one, start_s) for place, one in pairs]
+        residuals = [self._residual(place, one, start_s) for place, one in pairs]
         unbalanced = UNKNOWN if balance is None else self._calibration(island, balance).residual(balance, start_s)
         bad, rest = bad_readings(residuals, unbalanced)
         doubtful = {place.name for place in places if place.susceptance_w_per_rad}
-        for number, ((place, difference), residual) in enumerate(zip(pairs, residuals, strict=True)):
-            self._calibration(place.name, difference).learn(difference, residual, start_s)
+        for number, ((place, _), residual) in enumerate(zip(pairs, residuals, strict=True)):
             if number not in bad:
                 doubtful.discard(place.name)
                 continue
@@ -185,6 +197,18 @@ class GridCheck:
         # tie-line would come to look normal, and the check would blame the honest end.
         if balance is not None and not doubtful and 0 not in bad.values():
             self._calibration(island, balance).learn(balance, unbalanced, start_s)
+
+    def _residual(self, place: Place, found: Difference, start_s: int) -> Residual:
+        """Return the unexplained energy of a place, and learn from it unless a theft is under way."""
+        calibration = self._calibration(place.name, found)
+        sudden, theft = calibration.residual(found, start_s), None
+        if place.households:
+            theft = self._thefts.setdefault(place.name, RecentTheft()).residual(found, start_s)
+        is_sudden = sudden.is_significant and sudden.energy_wh > 0
+        if theft is None or is_sudden:
+            calibration.learn(found, sudden, start_s)
+        # The calibration shows too little if it has learned from intervals with the theft.
+        return sudden if theft is None or (is_sudden and sudden.energy_wh > _AGREEING * theft.energy_wh) else theft
 
     def _calibration(self, name: str | int, found: Difference) -> Calibration:
         key = name, len(found.lasting_wh)
@@ -213,7 +237,9 @@ class GridCheck:
         groups = self._groups[place.name]
         groups_wh = np.bincount([groups[name] for name in place.households], np.array(shown_wh, float), _GROUPS)
         uneven_wh = groups_wh * hypot(lost, self.rules.tolerance_per_mille / PER_MILLE)
-        return replace(found, lasting_wh=np.concatenate([found.lasting_wh, uneven_wh]))
+        return replace(
+            found, lasting_wh=np.concatenate([found.lasting_wh, uneven_wh]), groups_wh=groups_wh.astype(float)
+        )
 
     def _expected(self, missing_wh: float, energy_wh: float, losses_wh: float, rounding_wh: float) -> Difference:
         gain_wh = energy_wh * self.rules.tolerance_per_mille / PER_MILLE

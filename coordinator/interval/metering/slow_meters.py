@@ -28,6 +28,8 @@ Judging the households' total requires `_LEAST_INTERVALS`. Accusing a single met
 `_LEAST_PER_HOUSEHOLD` times the number of households. With fewer intervals, the wrong meter could be accused.
 """
 _UNEVEN_LOSSES = 0.8
+_DOUBTS = (0.03, 0.1, 0.25, 0.5, 0.75)
+"""Possible errors of the substitute for a missing reading, as shares of the substitute."""
 _ROUNDING_WH = 1.0
 _ITERATIONS_PER_METER = 100
 
@@ -81,7 +83,7 @@ def find_slow_meters(readings: BusReadings, tolerances: Tolerances) -> list[Slow
 
     If the households' total is much too small, the list starts with an entry whose `number` is None. Single meters are
     named only if there are enough intervals. A missing reading is replaced by the mean of the other households, and its
-    meter is never accused.
+    meter is judged by its other readings.
     """
     used = (readings.feeder_wh > 0) & ~np.isnan(readings.households_wh).all(axis=1)
     if np.count_nonzero(used) < _LEAST_INTERVALS:
@@ -89,14 +91,21 @@ def find_slow_meters(readings: BusReadings, tolerances: Tolerances) -> list[Slow
     feeder_wh, given_wh = readings.feeder_wh[used], readings.households_wh[used]
     absent, mean_wh = np.isnan(given_wh), np.nanmean(given_wh, axis=1, keepdims=True)
     shown_wh, estimated_wh = np.where(absent, mean_wh, given_wh), np.where(absent, mean_wh, 0.0)
-    errors = _Errors.of(feeder_wh, shown_wh, estimated_wh, tolerances)
-    difference = errors.whiten((feeder_wh - shown_wh.sum(axis=1))[:, np.newaxis])[:, 0]
+    read_wh, difference_wh = shown_wh - estimated_wh, (feeder_wh - shown_wh.sum(axis=1))[:, np.newaxis]
+    judged = np.flatnonzero(np.count_nonzero(~absent, axis=0) * read_wh.any(axis=0) >= _LEAST_TO_NAME)
+    can_name = len(judged) > 0 and len(feeder_wh) >= _LEAST_PER_HOUSEHOLD * shown_wh.shape[1]
+    gaps = absent.any(axis=1)
+    # A thief could hide behind silent meters that measure nothing, so the readings decide how much these matter.
+    for doubt in (*(_DOUBTS if can_name and gaps.sum() > _LEAST_TO_NAME + len(judged) else ()), 1.0):
+        errors = _Errors.of(feeder_wh, shown_wh, estimated_wh, tolerances, doubt)
+        shown, difference = errors.whiten(read_wh[:, judged]), errors.whiten(difference_wh)[:, 0]
+        if doubt < 1 and _scatter(shown[gaps], difference[gaps]) <= 1:
+            break
     found = _together(feeder_wh, errors, difference)
-    judged = np.flatnonzero(~absent.any(axis=0) & (shown_wh.sum(axis=0) > 0))
-    if len(judged) and len(feeder_wh) >= max(_LEAST_TO_NAME, _LEAST_PER_HOUSEHOLD * shown_wh.shape[1]):
-        for place, ratio, significance in _significant(errors.whiten(shown_wh[:, judged]), difference):
+    if can_name:
+        for place, ratio, significance in _significant(shown, difference):
             number = int(judged[place])
-            missing_wh = ratio * float(shown_wh[:, number].sum())
+            missing_wh = ratio * float(read_wh[:, number].sum())
             found.append(SlowMeter(number, ratio / (1 + ratio), missing_wh, significance))
     return found
 
@@ -115,9 +124,11 @@ class _Errors:
     kept: FloatArray
 
     @staticmethod
-    def of(feeder_wh: FloatArray, shown_wh: FloatArray, estimated_wh: FloatArray, tolerances: Tolerances) -> _Errors:
+    def of(
+        feeder_wh: FloatArray, shown_wh: FloatArray, estimated_wh: FloatArray, tolerances: Tolerances, doubt: float
+    ) -> _Errors:
         rounding = _ROUNDING_WH**2 * shown_wh.shape[1]
-        variance = (tolerances.chance * feeder_wh) ** 2 + (estimated_wh**2).sum(axis=1) + rounding
+        variance = (tolerances.chance * feeder_wh) ** 2 + ((doubt * estimated_wh) ** 2).sum(axis=1) + rounding
         # A household at the end of a cable causes more losses than others, which looks like a slow meter.
         own = np.hypot(tolerances.household, _UNEVEN_LOSSES * tolerances.losses * feeder_wh / feeder_wh.mean())
         common_wh = np.column_stack(
@@ -138,6 +149,12 @@ class _Errors:
         removed = (1 - self.kept)[:, np.newaxis] * (self.directions.T @ scaled)
         whitened: FloatArray = scaled - self.directions @ removed
         return whitened
+
+
+def _scatter(shown: FloatArray, difference: FloatArray) -> float:
+    """Return the variance of the part of the difference that no meter can explain."""
+    rest = difference - shown @ np.linalg.lstsq(shown, difference)[0]
+    return float(rest @ rest) / (len(rest) - shown.shape[1])
 
 
 def _together(feeder_wh: FloatArray, errors: _Errors, difference: FloatArray) -> list[SlowMeter]:

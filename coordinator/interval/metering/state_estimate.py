@@ -8,7 +8,7 @@ which takes linear time. See Abur and Gomez Exposito, Power System State Estimat
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from math import inf, sqrt
 
 import numpy as np
@@ -36,13 +36,14 @@ class Difference:
 
     The expected line losses are already subtracted from `missing_wh`. `lasting_wh` has a standard deviation for each
     persistent source of error, such as the error of a meter or the resistance of a cable. `chance_wh` is the standard
-    deviation of the random errors in this interval.
+    deviation of the random errors in this interval. `groups_wh` has the readings of a feeder's households.
     """
 
     missing_wh: float
     lasting_wh: FloatArray
     chance_wh: float
     rounding_wh: float
+    groups_wh: FloatArray = field(default_factory=lambda: np.zeros(0))
 
 
 @dataclass(frozen=True, slots=True)

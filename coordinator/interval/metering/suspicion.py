@@ -11,9 +11,9 @@ reproduce them:
    minus all readings behind that meter. Each suspect's share is proportional to its own estimated shortfall.
 4. If the households' total is too low but no single meter is suspected, the setting `unaccounted` says who pays.
 
-Unaccounted energy is billed only once all meters behind the feeder meter have readings. If one feeder meter is behind
-another, the meters behind the inner one are corrected first. Later readings can correct every bill in which something
-is estimated.
+While a meter behind the feeder meter has no reading, only named suspects pay for unaccounted energy, and at most for
+their missing share. If one feeder meter is behind another, the meters behind the inner one are corrected first. Later
+readings can correct every bill in which something is estimated.
 """
 
 from __future__ import annotations
@@ -27,6 +27,7 @@ import numpy as np
 from coordinator.escrow.protocol.netting import recovery_shares
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.chain.region_records import Position
+from coordinator.interval.conduct.meter_names import CHECK
 from coordinator.interval.conduct.suspects import (
     PER_MILLE,
     SUSPECTS_MAX,
@@ -51,7 +52,6 @@ from coordinator.ledger.machine.registry import device_of
 from coordinator.ledger.machine.view import View
 from topology.arrays import FloatArray
 
-CHECK = ".check"
 _SAMPLES_MAX = 192
 _MISSING_MAX = 10**6
 
@@ -135,10 +135,13 @@ def _estimate(
     elif feeder in missing and rules.unaccounted is Bearer.EVERYONE:
         weights = {name: believed.get(name, 0) + 1 for name in registers if not is_checked[name]}
     added |= dict.fromkeys([*named, *weights], 0)
-    if not weights or any(name not in believed for name in (feeder, *registers)):
+    if not weights or feeder not in believed:
         return
-    shown_wh = sum(believed[name] for name in registers)
+    shown_wh = sum(believed.get(name, 0) for name in registers)
     unaccounted_wh = believed[feeder] * (PER_MILLE - rules.losses_per_mille) // PER_MILLE - shown_wh
+    if any(name not in believed for name in registers):
+        weights = {name: weights[name] for name in named if name in believed and rules.substitute is Substitute.FEEDER}
+        unaccounted_wh = min(unaccounted_wh, sum(believed[name] * missing[name] for name in weights) // PER_MILLE)
     if unaccounted_wh > 0:
         shares_wh, _ = recovery_shares(unaccounted_wh, [*weights.values()])
         for name, share_wh in zip(weights, shares_wh, strict=True):

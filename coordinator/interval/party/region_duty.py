@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from coordinator.escrow.protocol.types import NEUTRAL
+from coordinator.interval.chain import hub_totals
 from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.chain.hub_claims import amount_to_repay, due_repayment
 from coordinator.interval.chain.hub_exchange import Exchanges
@@ -179,6 +180,9 @@ class RegionDuty:
             rows = here.ties.stated(interval)
             if rows is not None:
                 drafts[Topic(interval, Step.TIES)] = rows
+        for interval in hub_totals.awaited(on_hub, self._number, 1):
+            if totals := here.bill_totals(interval):
+                drafts[Topic(interval, Step.TOTALS)] = totals.encode()
         drafts |= here.shipments.due(channel(on_hub, self._number))
         numbered = here.outages.after(on_hub.outages.last_statement(self._number))
         if numbered is not None:

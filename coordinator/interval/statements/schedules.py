@@ -13,7 +13,18 @@ from typing import Annotated
 
 from coordinator.escrow.protocol.netting import WATT_SECONDS_PER_MWH, WATT_SECONDS_PER_WH
 from coordinator.interval.statements.topics import Interval
-from coordinator.ledger.formats.codec import Form, Hash, Height, Int64, Record, Salt, Size, Uint32, check_ascending
+from coordinator.ledger.formats.codec import (
+    Form,
+    Hash,
+    Height,
+    Int64,
+    Int128,
+    Record,
+    Salt,
+    Size,
+    Uint32,
+    check_ascending,
+)
 from coordinator.ledger.formats.state_tree import salt_of
 from coordinator.market.errors import OfferError
 from coordinator.market.fixed_point import PRICE_BITS, divide_half_even
@@ -149,6 +160,14 @@ class TieMeters(Record):
     def check(self) -> None:
         """Raise DecodeError unless tie-lines are in ascending order."""
         check_ascending([row.resource for row in self.rows], "tie-lines")
+
+
+@dataclass(frozen=True, slots=True)
+class BillTotals(Record):
+    """TOTALS: billed minus scheduled injection of all resources, and the sum of their billed energy without signs."""
+
+    deviation_wh: Int128
+    energy_wh: Int128
 
 
 def credit(power_w: int, price: int, metered_wh: int, duration_s: int, imbalance_spread: int) -> int:

@@ -52,6 +52,8 @@ class Step(IntEnum):
     """Region, on its own chain: the meters that show too little, based on readings up to this interval's end."""
     SHIPMENTS = 16
     """Region, on either chain: the next shipments from the other chain's queue."""
+    TOTALS = 17
+    """Region, on the hub: the sums of its bills, which the hub compares with the meters of its tie-lines."""
 
 
 HUB_STEPS = (Step.RESULT, Step.STATE, Step.DECISION)

@@ -89,6 +89,7 @@ class Module:
     `handlers` carry out transactions, by kind. If a handler raises Rejected or DecodeError, its writes are undone.
     `listeners` react to other modules' events, by kind. A listener gets the event's payload as soon as the emitting
     transaction or end-of-block rule has finished. If a listener raises Rejected, only its own writes are undone.
+    `guards` see the transactions of other modules first, by kind. They raise Rejected to refuse one.
     `changes` carry out a `Change` that a quorum has signalled, by kind. They run with `QUORUM` as the signer.
     `agreements` are the handlers for each kind of `Agreement`. They take effect once all `parties` have accepted.
     `end_of_block` runs after the transactions of each block, in the order of the modules. It must not raise.
@@ -102,6 +103,7 @@ class Module:
     genesis: GenesisRule | None = None
     check: Check | None = None
     listeners: Mapping[str, Handler] = field(default_factory=dict)
+    guards: Mapping[str, Handler] = field(default_factory=dict)
     changes: Mapping[str, Handler] = field(default_factory=dict)
     agreements: Mapping[str, Handler] = field(default_factory=dict)
 
@@ -348,6 +350,9 @@ class Machine:
                 events = self._agree(view, block, accept(view, block, transaction.signer, transaction.content))
             else:
                 found = _find(self._handlers, transaction.kind, "transactions")
+                for module in self.modules:
+                    if guard := module.guards.get(transaction.kind):
+                        _call((module, guard), view, block, transaction.signer, transaction.content, is_trial=True)
                 events = _call(found, view, block, transaction.signer, transaction.content)
         except (Rejected, DecodeError) as error:
             view.tree = before

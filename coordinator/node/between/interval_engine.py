@@ -17,6 +17,7 @@ from dataclasses import asdict, dataclass, field
 
 from coordinator.consensus.signing import Ed25519Scheme, Signer
 from coordinator.interval.chain.hub_books import HubIntervals
+from coordinator.interval.chain.hub_totals import unbilled_in
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.metering.billing import Billing
 from coordinator.interval.metering.suspicion import SuspectSearch
@@ -174,6 +175,9 @@ class IntervalEngine:
     def _on_hub_blocks(self, finalized: Sequence[Finalized]) -> None:
         blocks = [(final.block, final.applied.receipts) for final in finalized]
         self._hub_blocks.append((blocks, finalized[-1].applied.state))
+        for one in unbilled_in(receipt for _, receipts in blocks for receipt in receipts):
+            start_s = one.interval.start_s
+            self._log.warning("bills do not fit", region=one.region, start_s=start_s, missing_wh=one.missing_wh)
 
     async def _read_earlier_blocks(self) -> None:
         """Read the hub's blocks of the current interval that became final before this node started."""

@@ -103,6 +103,8 @@ class TieMeters(Strict):
     disagreement: Literal["mean", "smaller", "larger", "from_end", "to_end", "schedule"] = "schedule"
     patience_s: Seconds = 600
     collateral: Micro = 0
+    unbilled_per_mille: Annotated[int, Field(ge=0, le=1000)] = 80
+    """The part of a region's energy that its grid may lose. The hub reports bills that miss the tie-lines by more."""
 
 
 class SuspectSettings(Strict):

@@ -13,7 +13,7 @@ from actors.fleet.plan import FleetPlan, Limits, PlannedStore, shards
 from actors.scenario.case_plan import FleetParameters, StoreSite, plans_of_case
 from actors.scenario.cases import run_intervals
 from coordinator.interval.chain.region import DISPATCH_EVENT, RegionIntervals
-from coordinator.interval.metering.energy import FEEDER
+from coordinator.interval.conduct.meter_names import FEEDER
 from coordinator.interval.statements.schedules import Curve, Scheduled
 from coordinator.ledger.machine.readings import SignedColumn
 from coordinator.market.central import solve_central

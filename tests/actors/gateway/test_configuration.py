@@ -52,7 +52,8 @@ def test_the_example_fits_its_chain(consortium: Path) -> None:
         ("/beta", "/alpha", "there is no ledger yet; start the node"),
         ("chain: valley", "chain: hub", "the chain hub is not a region"),
         ("chain: valley", "chain: hill", "does not validate the chain hill, so it has no readings; choose one of hub"),
-        ("injected:", "produced:", "produced is not a register; use injected, withdrawn, or withdrawn.POINT"),
+        ("injected:", "produced:", "produced is not a register; use injected, withdrawn, withdrawn.POINT, or feeder"),
+        ("injected:", "withdrawn.1.check:", "only an accredited participant can register the meter"),
         (
             '{mqtt: {broker: {address: "127.0.0.1:7883"}, topic: town/register}}',
             "{}",
@@ -75,6 +76,10 @@ def test_a_wrong_configuration_is_explained(consortium: Path, old: str, new: str
     code, line = check(consortium, old, new)
     assert code == 1
     assert problem in line
+
+
+def test_the_operator_of_the_grid_reads_feeder_meters(consortium: Path) -> None:
+    assert check(consortium, "withdrawn:", "feeder:")[0] == 0
 
 
 def test_a_missing_library_is_named(consortium: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -29,7 +29,13 @@ from topology.region_files import write_interconnection, write_region
 ORGANIZATIONS = ("alpha", "beta")
 LOAD, ENERGY_WH = "load-101", 40_000_000
 METER = f"{LOAD}.withdrawn"
-TIE_METERS = {"tolerance_wh": 1000, "disagreement": "mean", "patience_s": 8, "collateral": 10**9}
+TIE_METERS = {
+    "tolerance_wh": 1000,
+    "disagreement": "mean",
+    "unbilled_per_mille": 80,
+    "patience_s": 8,
+    "collateral": 10**9,
+}
 TARIFF = Terms(
     "tariff", "alice", "bob", (LOAD,), 0, 2**32, "billed + (withdrawn_wh * (hour % 2 + 3) + month_withdrawn_wh) / 1000",
     covers_ppm=900_000,

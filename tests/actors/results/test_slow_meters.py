@@ -56,3 +56,15 @@ def test_exact_meters_are_not_accused() -> None:
     whole = readings(some())
     exact = replace(whole, feeder_wh=whole.households_wh.sum(axis=1))
     assert find_slow_meters(exact, Tolerances()) == []
+
+
+def test_a_thief_cannot_hide_by_holding_readings_back() -> None:
+    whole = readings(some(7))
+    whole.households_wh[::12, 7] = np.nan
+    assert [one.number for one in find_slow_meters(whole, TOLERANCES)] == [7]
+
+
+def test_a_thief_cannot_hide_behind_silent_meters_that_measure_nothing() -> None:
+    whole = readings(some(7))
+    with_silent = replace(whole, households_wh=np.pad(whole.households_wh, ((0, 0), (0, 5)), constant_values=np.nan))
+    assert [one.number for one in find_slow_meters(with_silent, TOLERANCES)] == [7]

@@ -32,7 +32,7 @@ def test_five_carriers_are_traded_although_a_meter_is_slow_and_a_region_silent(t
     assert json.loads((tmp_path / "run.out").read_text(encoding="utf-8"))["verified"]
     tables = {name: table.to_pylist() for name, table in read_tables(tmp_path / "run" / FOLDER).items()}
     # Only an electric grid without converters can tell which end is wrong, so nobody is accused.
-    disputed = next(row for row in tables["tie_lines"] if row["disputed"])
+    (disputed,) = (row for row in tables["tie_lines"] if row["disputed"])
     assert (disputed["branch"], disputed["suspect"]) == ("heat-main", None)
     assert {"unit-offshore", "unit-digester", "unit-wood"} <= {row["resource"] for row in tables["certificates"]}
     left_mw = defaultdict[str, float](float)

@@ -181,7 +181,7 @@ def test_a_run_names_the_bus_whose_meters_show_half_and_bills_the_missing_energy
     assert {row["score"] for row in tables["scores"].to_pylist() if row["region"] == "north"} == {1000}
 
 
-def test_false_bills_of_a_whole_region_show_in_its_own_ledger_but_not_to_its_neighbours(tmp_path: Path) -> None:
+def test_neighbours_notice_false_bills_but_only_the_regions_ledger_names_them(tmp_path: Path) -> None:
     faults = [{"kind": "false_bills", "interval": 0, "region": "south", "factor": 0.5}]
     process = start_run(scenario_file(tmp_path, intervals=2, faults=faults), tmp_path / "run", "--in-process", "--json")
     assert process.wait(timeout=WITHIN_S) == 1, "the verification finds the bills"
@@ -193,6 +193,12 @@ def test_false_bills_of_a_whole_region_show_in_its_own_ledger_but_not_to_its_nei
     assert south.code == 1
     assert "region south, load-b: off by" in south.err
     assert [one.code for one in others] == [0, 0]
+    tables = read_tables(tmp_path / "run" / FOLDER)
+    misfits, billed = tables["misfits"].to_pylist(), tables["bills"].to_pylist()
+    assert {(row["region"], row["place"]) for row in misfits} == {("south", "bills")}
+    half_mwh = -next(row["metered_mwh"] for row in billed if row["resource"] == "load-b")
+    assert misfits[0]["missing_mwh"] == pytest.approx(half_mwh)
+    assert any("bills do not fit" in log.read_text(encoding="utf-8") for log in (tmp_path / "run/logs").glob("*.log"))
 
 
 def test_regions_trade_over_the_other_tie_line_during_an_outage_while_its_meter_lies(tmp_path: Path) -> None:

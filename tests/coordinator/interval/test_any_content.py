@@ -25,7 +25,7 @@ from coordinator.interval.chain.region import CONNECTION
 from coordinator.interval.chain.region_records import Mandate, NamedResource
 from coordinator.interval.statements.decisions import Committed
 from coordinator.interval.statements.outages import Outage
-from coordinator.interval.statements.schedules import Bill, Offers, Schedule, TieMeters
+from coordinator.interval.statements.schedules import Bill, BillTotals, Offers, Schedule, TieMeters
 from coordinator.interval.statements.sealed import OpenedOffers, SealedOffers
 from coordinator.interval.statements.topics import Amount, Interval, Step, Topic
 from coordinator.ledger.formats.codec import Hash, Record, Signature
@@ -102,6 +102,7 @@ STATEMENTS: dict[Step, type[Record]] = {
     Step.SCHEDULE: Schedule,
     Step.METERED: Bill,
     Step.TIES: TieMeters,
+    Step.TOTALS: BillTotals,
     Step.ACCEPT: Amount,
     Step.REPAY: Amount,
     Step.OUTAGE: Outage,

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from functools import cache
+from itertools import islice
 
 import numpy as np
 import pytest
@@ -43,7 +44,9 @@ def found(region: int, lies: Mapping[tuple[int, str], float]) -> dict[str, Blame
     for (liar, prefix), factor in lies.items():
         for name in (name for name in shown[liar] if name.startswith(prefix)):
             shown[liar][name][WEEK_H:] *= factor
-    return {place: one.blame for place, one in list(misfits(truth(), shown, region))[WEEK_H].items()}
+    return {
+        place: one.blame for place, one in list(islice(misfits(truth(), shown, region), WEEK_H, WEEK_H + 1))[0].items()
+    }
 
 
 @pytest.mark.parametrize(
@@ -96,3 +99,19 @@ def test_the_closed_form_equals_the_textbook_estimate() -> None:
     spread = np.linalg.inv(weight) - model @ np.linalg.inv(model.T @ weight @ model) @ model.T
     expected = np.abs(spread @ weight @ readings) / np.sqrt(np.diag(spread))
     assert _normalized_residuals(shown, weights, balance).ravel() == pytest.approx(expected[:-1])
+
+
+def test_a_theft_from_the_first_hour_is_located_until_it_ends() -> None:
+    shown = honest_readings(truth(), 0.4)
+    shown[SOUTH]["b.withdrawn.1"][:100] *= 0.5
+    is_located = ["b.feeder" in one and one["b.feeder"].missing_wh > 0 for one in misfits(truth(), shown, SOUTH)]
+    assert not is_located[0], "in one hour, it looks like losses"
+    assert all(is_located[24:100])
+    assert not any(is_located[110:])
+
+
+def test_a_silent_meter_makes_its_feeder_a_misfit() -> None:
+    shown = honest_readings(truth(), 0.1)
+    shown[SOUTH]["b.withdrawn.1"][5] = np.nan
+    hours = [{place: one.blame for place, one in hour.items()} for hour in islice(misfits(truth(), shown, SOUTH), 4, 7)]
+    assert hours == [{}, {"b.feeder": Blame.SILENT}, {}]

@@ -70,7 +70,7 @@ class Net:
             lines = self.ties.items()
             on_hub["ties"] = [{"name": n, "from": a, "to": b, "limit_w": TIE_LIMIT_W} for n, (a, b) in lines]
         if self.ties and self.meters_ties:
-            rules = {"tolerance_wh": 10, "disagreement": self.disagreement, "patience_s": 5}
+            rules = {"tolerance_wh": 10, "disagreement": self.disagreement, "unbilled_per_mille": 80, "patience_s": 5}
             on_hub["tie_meters"] = {**rules, "collateral": TIE_COLLATERAL}
         windows = {"window_min": 1, "window_max": 20, "netting_window": 4}
         self.hub = IntervalChain(

@@ -10,7 +10,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from coordinator.interval.chain.region_records import Position
-from coordinator.interval.metering.energy import Meters, Register, metered, meters, parse_register_name
+from coordinator.interval.conduct.meter_names import parse_register_name
+from coordinator.interval.metering.energy import Meters, Register, metered, meters
 from coordinator.interval.statements.schedules import Metered
 from coordinator.ledger.machine.registry import add_device
 from tests.coordinator.interval.test_interval_hub import HOUR, Net

@@ -5,18 +5,22 @@ from __future__ import annotations
 import hashlib
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from fractions import Fraction
 from itertools import pairwise
 
 import pytest
 
+from actors.results.checks import bill_rules
 from coordinator.interval.conduct.suspects import Suspect, Suspects
 from coordinator.interval.metering.billing import Billing, DueBill
 from coordinator.interval.metering.suspicion import SuspectSearch
 from coordinator.interval.statements.schedules import Bill, Metered, Schedule, Scheduled
 from coordinator.interval.statements.topics import Interval, Step, Topic
 from coordinator.ledger.errors import GenesisError
+from coordinator.ledger.formats.envelope import Holder, KeyClaim, prove_possession
 from coordinator.ledger.machine.readings import Column, MeterBatch, SignedColumn
 from coordinator.ledger.machine.registry import add_device
+from protos.gridaccord.v1.ledger_pb2 import NewDevice
 from tests.coordinator.interval.interval_chain import IntervalChain
 from tests.coordinator.interval.test_interval_region import FIRST, LOAD, PRICE, SECOND, books, offer, region, state
 from tests.coordinator.ledger.support import MILLION
@@ -174,3 +178,34 @@ def test_validators_state_suspects_once_a_day_and_only_if_they_have_changed() ->
     ((hour, (last, suspects)),) = found
     assert (hour, last) == (hours[24], hours[23])
     assert suspects.missing_per_mille == {"load.feeder": 278, "load.withdrawn.1": 1000}
+
+
+@pytest.mark.parametrize(("feeder_wh", "added_wh"), [(900, 100), (230, 30)])
+def test_a_silent_meter_does_not_spare_a_suspect(feeder_wh: int, added_wh: int) -> None:
+    street, third = Street(), 8 * MILLION // 3 + 1
+    street.suspect(h1=1000)
+    assert state(street.chain, Topic(Interval(THIRD.end_s, 3600), Step.GATE), b"") == ""
+    assert energy(street.read(feeder=feeder_wh, h1=100, h2=100)).energy_wh == -200 - added_wh - third
+    rules = books(street.chain).suspects.rules
+    assert rules is not None
+    audited = bill_rules.Street(feeder_wh, {"1": 100, "2": 100, "3": None}, {}, {"1": Fraction(1)}, is_short=False)
+    assert bill_rules.billed_wh(audited, rules) == {"1": 100 + added_wh, "2": 100, "3": None}
+
+
+@pytest.mark.parametrize(
+    ("device", "holder"),
+    [
+        ("load.withdrawn.7", "bob"),
+        ("load.feeder", "alice"),
+        ("load.withdrawn.check", "carol"),
+        ("tie-1.injected", "alice"),
+        ("planned.injected", ""),
+    ],
+)
+def test_nobody_can_take_the_name_of_anothers_meter(device: str, holder: str) -> None:
+    chain = region(suspects=RULES, operator="alice", ties=[{"name": "tie-1", "owner": "alice"}])
+    for signer in sorted(("alice", "bob", "carol"), key=lambda name: name == holder):
+        claim = KeyClaim(Holder.DEVICE, device, signer, signer)
+        possession = prove_possession(chain.signer(device), chain.chain_id, claim)
+        content = NewDevice(device=device, public_key=chain.key(device), possession=possession).SerializeToString()
+        assert chain.block(("register_device", content), signer=signer) == ["" if signer == holder else "not_owner"]

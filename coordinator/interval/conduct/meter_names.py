@@ -1,0 +1,16 @@
+"""The names of meters. A name says what a device measures; `metering/energy.py` describes the forms."""
+
+from __future__ import annotations
+
+INJECTED, WITHDRAWN, FEEDER, CHECK = ".injected", ".withdrawn", ".feeder", ".check"
+_SIGNS = {INJECTED[1:]: 1, WITHDRAWN[1:]: -1}
+_ONLY = ""
+
+
+def parse_register_name(device: str) -> tuple[str, str, int] | None:
+    """Return the resource, the metering point and the sign of a register. Return None for other device names."""
+    head, _, last = device.rpartition(".")
+    if last in _SIGNS:
+        return head, _ONLY, _SIGNS[last]
+    resource, _, direction = head.rpartition(".")
+    return (resource, last, _SIGNS[direction]) if last and direction in _SIGNS else None

@@ -1,0 +1,69 @@
+"""Finds the energy that slow meters hide at a feeder now, from its last intervals.
+
+One interval cannot tell a small theft from losses, unless the feeder was honest before. But a theft rises and falls
+with the readings of one household. Stepwise regression looks for such households, and for the intervals in which their
+meters changed. This is the generalized likelihood ratio test of Willsky and Jones (1976).
+"""
+
+from __future__ import annotations
+
+import numpy as np
+
+from coordinator.interval.metering.state_estimate import Difference, Residual
+from topology.arrays import FloatArray
+
+_INTERVALS, _CHANGES = 48, 8
+_LIMIT = 3.0
+"""The limit in standard deviations. These follow from the tolerances of genesis, which honest meters rarely reach."""
+_TINY = 1e-9
+
+
+class RecentTheft:
+    """The last intervals of one feeder."""
+
+    def __init__(self) -> None:
+        self._rows: dict[int, FloatArray] = {}
+
+    def residual(self, found: Difference, start_s: int) -> Residual | None:
+        """Add an interval. Return the energy that slow meters hide in it, or None if there is no sign of any."""
+        chance_wh = float(np.hypot(found.chance_wh, found.rounding_wh))
+        self._rows[start_s] = np.concatenate([[found.missing_wh], found.lasting_wh, found.groups_wh]) / chance_wh
+        rows = np.array([self._rows[at_s] for at_s in sorted(self._rows) if at_s <= start_s])
+        if len(self._rows) >= _INTERVALS:
+            del self._rows[min(self._rows)]
+        missing, lasting, shown = rows[:, 0], *np.hsplit(rows[:, 1:], [len(found.lasting_wh)])
+        common = lasting @ lasting.T
+        weights = np.linalg.inv(common + np.diag(1 + _TINY * np.diag(common)))
+        changes = _changes(missing, shown, weights)
+        if not changes.size:
+            return None
+        now = changes[:, -1] * chance_wh
+        gain = now @ np.linalg.pinv(changes @ weights @ changes.T, hermitian=True)
+        variance = abs(float(gain @ now)) + found.rounding_wh**2
+        theft = Residual(float(gain @ changes @ weights @ missing), variance, _LIMIT)
+        return theft if theft.energy_wh > 0 and theft.is_significant else None
+
+
+def _changes(missing: FloatArray, shown: FloatArray, weights: FloatArray) -> FloatArray:
+    """Return a row for each change of a meter that explains missing energy: its readings, and zeros before the change.
+
+    `weights` is the inverse covariance of honest errors. Only a slow meter can change for the better.
+    """
+    found: list[FloatArray] = []
+    is_slow = np.zeros(shown.shape[1], dtype=np.bool_)
+    while len(found) < _CHANGES and missing @ weights @ missing >= _LIMIT**2:
+        explained = _sums_from(shown * (weights @ missing)[:, np.newaxis])
+        variance = _sums_from(shown * ((np.triu(weights) + np.triu(weights, 1)) @ shown))
+        levels = np.where(is_slow, np.abs(explained), explained) / np.sqrt(np.maximum(variance, 1e-3))
+        first, group = divmod(int(levels.argmax()), shown.shape[1])
+        if levels[first, group] < _LIMIT or variance[first, group] <= 0:
+            break
+        found.append(shown[:, group] * (np.arange(len(shown)) >= first))
+        is_slow[group], weighted = True, weights @ found[-1]
+        weights = weights - np.outer(weighted, weighted / variance[first, group])
+    return np.array(found)
+
+
+def _sums_from(rows: FloatArray) -> FloatArray:
+    """Return the sums from each row to the last one."""
+    return np.cumsum(rows[::-1], axis=0)[::-1]
