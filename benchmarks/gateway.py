@@ -11,6 +11,7 @@ from __future__ import annotations
 import json
 import os
 import resource
+import socket
 import sqlite3
 import subprocess
 import sys
@@ -26,7 +27,6 @@ from random import Random
 from typing import Annotated, Any
 
 import typer
-from paho.mqtt import publish
 
 from actors.runner.ports import free_ports
 from benchmarks.cases import Column, Criterion, Row, conclude, print_table, progress, values
@@ -39,6 +39,7 @@ from coordinator.node.setup.consortium import Consortium, create_consortium
 MINUTE_S, _HALF_S, _POLL_S, _PATIENCE_S = 60, 30, 0.1, 120
 _IDLE_S = 1.2
 """A gateway that does nothing for this time has no work, because it looks for work every second."""
+_CONNECT, _DISCONNECT = b"\x10\x0c\x00\x04MQTT\x04\x02\x00\x3c\x00\x00", b"\xe0\x00"
 _PREFIX, _WH_PER_METER = "load-town.withdrawn.", 1000
 """The register of a meter is its number times `_WH_PER_METER`, plus the minute."""
 
@@ -93,6 +94,12 @@ def create_files(folder: Path, meters: int) -> int:
     return port
 
 
+def _packet(topic: str, value: int) -> bytes:
+    """Return a short PUBLISH packet of MQTT 3.1.1. A client library would need as much CPU time as the receiver."""
+    body = len(topic).to_bytes(2) + f"{topic}{value}".encode()
+    return bytes((0x30, len(body))) + body
+
+
 def _wait(is_done: Callable[[], object], what: str) -> None:
     deadline_s = time.monotonic() + _PATIENCE_S
     while not is_done():
@@ -132,7 +139,7 @@ class Site:
         }[part]
         variables = {**environment(), "PATH": f"{os.environ['PATH']}:/usr/sbin"}
         with (self.folder / f"{part}.log").open("ab") as log:
-            witness, sign = (part, '"started"') if part is Part.NODE else (Part.BROKER, f"meter/{self.meters - 1}\n")
+            witness, sign = (part, '"serving"') if part is Part.NODE else (Part.BROKER, f"meter/{self.meters - 1}\n")
             before = self.log(witness).count(sign)
             self._processes[part] = subprocess.Popen(command, cwd=ROOT, env=variables, stdout=log, stderr=log)
         if part is Part.NODE or Part.GATEWAY not in self.down:
@@ -158,7 +165,11 @@ class Site:
 
     def publish(self, minute: int) -> None:
         """Publish the registers, and wait until the gateway has received them."""
-        publish.multiple([(f"meter/{n}", n * _WH_PER_METER + minute) for n in range(self.meters)], port=self._port)
+        packets = b"".join(_packet(f"meter/{n}", n * _WH_PER_METER + minute) for n in range(self.meters))
+        with socket.create_connection(("127.0.0.1", self._port)) as connection:
+            connection.sendall(_CONNECT + packets + _DISCONNECT)
+            while connection.recv(16):
+                pass
         self._wait_until_idle(2 * _POLL_S)
 
     def _wait_until_idle(self, idle_s: float) -> None:

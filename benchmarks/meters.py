@@ -30,16 +30,21 @@ HOUSEHOLD_CLASS, FEEDER_CLASS, _CHANCE, LOSSES = 0.01, 0.005, 0.002, (0.005, 0.0
 
 @dataclass(frozen=True, slots=True)
 class Variant:
-    """The lies to find: a share of the meters shows `factor` of the energy, for a number of days."""
+    """The lies to find: a share of the meters shows `factor` of the energy, for a number of days.
+
+    One household of each bus lacks the share `gaps` of its readings. It is a thief if there is one, unless it lacks all.
+    """
 
     share: float
     factor: float
     days: int
+    gaps: float = 0.0
 
 
 VARIANTS = (
     *(Variant(0.01, factor, days) for factor, days in product((0.5, 0.7, 0.8, 0.9), (3, 7, 14))),
     *(Variant(share, factor, 7) for share, factor in product((0.001, 0.1), (0.5, 0.9))),
+    *(Variant(0.01, 0.5, 7, gaps) for gaps in (0.1, 0.5, 1.0)),
 )
 
 
@@ -79,7 +84,11 @@ def measured(chance: np.random.Generator, slow: BoolArray, variant: Variant) -> 
     gain = 1 + chance.uniform(-FEEDER_CLASS, FEEDER_CLASS) + chance.normal(0, _CHANCE, len(total_wh))
     shown = np.where(slow, variant.factor, 1) * (1 + chance.uniform(-HOUSEHOLD_CLASS, HOUSEHOLD_CLASS, HOUSEHOLDS))
     registers_wh = np.floor(np.cumsum(true_wh * shown, axis=0))
-    return BusReadings(total_wh * gain, np.diff(registers_wh, axis=0, prepend=0))
+    shown_wh = np.diff(registers_wh, axis=0, prepend=0)
+    if variant.gaps:
+        silent = slow.argmax() if variant.gaps < 1 else slow.argmin()
+        shown_wh[chance.random(len(shown_wh)) < variant.gaps, silent] = np.nan
+    return BusReadings(total_wh * gain, shown_wh)
 
 
 def judged(readings: BusReadings, slow: BoolArray, tolerances: Tolerances) -> Score:
@@ -109,14 +118,15 @@ def main(
 ) -> None:
     """Print the share of slow meters that are found, and the share of honest ones that are accused."""
     started, total = time.process_time(), Score()
-    print("| Slow meters | They show | Days | Seed | Found | Honest meters accused |")
-    print("|---|---|---|---|---|---|")
+    print("| Slow meters | They show | Days | Gaps | Seed | Found | Honest meters accused |")
+    print("|---|---|---|---|---|---|---|")
     for number, one in enumerate(VARIANTS, seed):
         result = score(one, buses, number)
         total += result
         found = f"{result.found / max(1, result.slow):.1%} of {result.slow}"
         accused = f"{result.accused} of {result.honest:,}"
-        print(f"| {one.share:.1%} | {one.factor:.0%} | {one.days} | {number} | {found} | {accused} |", flush=True)
+        lies = f"{one.share:.1%} | {one.factor:.0%} | {one.days} | {one.gaps:.0%}"
+        print(f"| {lies} | {number} | {found} | {accused} |", flush=True)
     bound = upper_bound(total.accused, total.honest)
     print(f"{total.accused} of {total.honest:,} honest meters accused: at most 1 in {1 / bound:,.0f} (95 % confidence)")
     print(f"{time.process_time() - started:.0f} s of CPU")

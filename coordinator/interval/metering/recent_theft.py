@@ -13,7 +13,7 @@ from coordinator.interval.metering.state_estimate import Difference, Residual
 from topology.arrays import FloatArray
 
 _INTERVALS, _CHANGES = 48, 8
-_LIMIT = 3.0
+_LIMIT = 4.0
 """The limit in standard deviations. These follow from the tolerances of genesis, which honest meters rarely reach."""
 _TINY = 1e-9
 

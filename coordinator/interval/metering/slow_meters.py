@@ -15,7 +15,8 @@ import numpy as np
 
 from topology.arrays import FloatArray
 
-_LEAST_SIGNIFICANCE = 5.0
+_LEAST_SIGNIFICANCE, _LEAST_WITH_GAPS = 5.0, 6.0
+"""The second limit applies if most intervals lack a reading, because a silent household can resemble an honest one."""
 _LEAST_RATIO = 0.05
 """Smallest ratio of missing to shown energy for which a meter is accused.
 
@@ -92,21 +93,22 @@ def find_slow_meters(readings: BusReadings, tolerances: Tolerances) -> list[Slow
     absent, mean_wh = np.isnan(given_wh), np.nanmean(given_wh, axis=1, keepdims=True)
     shown_wh, estimated_wh = np.where(absent, mean_wh, given_wh), np.where(absent, mean_wh, 0.0)
     read_wh, difference_wh = shown_wh - estimated_wh, (feeder_wh - shown_wh.sum(axis=1))[:, np.newaxis]
-    judged = np.flatnonzero(np.count_nonzero(~absent, axis=0) * read_wh.any(axis=0) >= _LEAST_TO_NAME)
-    can_name = len(judged) > 0 and len(feeder_wh) >= _LEAST_PER_HOUSEHOLD * shown_wh.shape[1]
-    gaps = absent.any(axis=1)
+    errors = _Errors.of(feeder_wh, shown_wh, estimated_wh, tolerances, 1.0)
+    found = _together(feeder_wh, errors, errors.whiten(difference_wh)[:, 0])
+    judged = np.flatnonzero(((~absent).sum(axis=0) >= _LEAST_TO_NAME) & read_wh.any(axis=0))
+    if not len(judged) or len(feeder_wh) < _LEAST_PER_HOUSEHOLD * shown_wh.shape[1]:
+        return found
+    gaps, judged_wh = absent.any(axis=1), read_wh[:, judged]
     # A thief could hide behind silent meters that measure nothing, so the readings decide how much these matter.
-    for doubt in (*(_DOUBTS if can_name and gaps.sum() > _LEAST_TO_NAME + len(judged) else ()), 1.0):
-        errors = _Errors.of(feeder_wh, shown_wh, estimated_wh, tolerances, doubt)
-        shown, difference = errors.whiten(read_wh[:, judged]), errors.whiten(difference_wh)[:, 0]
-        if doubt < 1 and _scatter(shown[gaps], difference[gaps]) <= 1:
+    for doubt in _DOUBTS if gaps.sum() > _LEAST_TO_NAME + len(judged) else ():
+        smaller = _Errors.of(feeder_wh, shown_wh, estimated_wh, tolerances, doubt)
+        if _scatter(smaller.whiten(judged_wh)[gaps], smaller.whiten(difference_wh)[gaps, 0]) <= 1:
+            errors = smaller
             break
-    found = _together(feeder_wh, errors, difference)
-    if can_name:
-        for place, ratio, significance in _significant(shown, difference):
-            number = int(judged[place])
-            missing_wh = ratio * float(read_wh[:, number].sum())
-            found.append(SlowMeter(number, ratio / (1 + ratio), missing_wh, significance))
+    least = _LEAST_WITH_GAPS if 2 * gaps.sum() > len(gaps) else _LEAST_SIGNIFICANCE
+    for place, ratio, significance in _significant(errors.whiten(judged_wh), errors.whiten(difference_wh)[:, 0], least):
+        missing_wh = ratio * float(judged_wh[:, place].sum())
+        found.append(SlowMeter(int(judged[place]), ratio / (1 + ratio), missing_wh, significance))
     return found
 
 
@@ -184,7 +186,7 @@ def _significant(shown: FloatArray, difference: FloatArray) -> list[tuple[int, f
         rest = difference - fitted @ ratios
         variance = max(1.0, float(rest @ rest) / max(1, len(rest) - len(chosen)))
         levels = ratios / np.sqrt(np.diag(inverse) * variance)
-        convincing = np.minimum(levels / _LEAST_SIGNIFICANCE, ratios / _LEAST_RATIO)
+        convincing = np.minimum(levels / least, ratios / _LEAST_RATIO)
         if convincing.min() >= 1:
             return list(zip(chosen.tolist(), ratios.tolist(), levels.tolist(), strict=True))
         chosen = np.delete(chosen, convincing.argmin())

@@ -45,7 +45,7 @@ def found(region: int, lies: Mapping[tuple[int, str], float]) -> dict[str, Blame
         for name in (name for name in shown[liar] if name.startswith(prefix)):
             shown[liar][name][WEEK_H:] *= factor
     return {
-        place: one.blame for place, one in list(islice(misfits(truth(), shown, region), WEEK_H, WEEK_H + 1))[0].items()
+        place: one.blame for place, one in next(islice(misfits(truth(), shown, region), WEEK_H, None)).items()
     }
 
 
