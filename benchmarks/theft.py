@@ -57,6 +57,11 @@ class Theft:
     share: float = 0.01
 
 
+THEFTS = (Theft(0.5, 0, 0.4), Theft(0.5, 0), Theft(chance=0.4), Theft(0.8, 0, 0.4), Theft(0.9, 0, 0.4))
+"""The first theft runs with all seeds, and decides the criteria."""
+_OTHER_SEEDS = 3
+
+
 @dataclass(frozen=True, slots=True)
 class Truth:
     """The true energy in each region. One register with a sign stands for both registers of a tie-line."""
@@ -170,21 +175,19 @@ def slow_households(truth: Truth, theft: Theft) -> Counter[str]:
     shown, chance, sums = honest_readings(truth, theft.chance), np.random.default_rng([truth.seed, 2]), Counter[str]()
     for region, series in enumerate(shown):
         stolen_wh: Series = {}
-        marked_from_h: dict[str, int] = {}
         for feeder, area in _areas(series).items():
             slow, stolen_wh[feeder] = {name for name in area if chance.random() < theft.share}, np.zeros(HOURS)
             for name in sorted(slow):
                 stolen_wh[feeder][theft.from_h :] += (1 - theft.factor) * series[name][theft.from_h :]
                 series[name][theft.from_h :] *= theft.factor
             named = _named_at_h(series, feeder, area)
-            marked_from_h[feeder] = 1 + min((named[name] for name in slow & named.keys()), default=HOURS)
             found = sum(theft.from_h < named.get(name, 0) <= theft.from_h + WEEK_H for name in slow)
             sums.update(slow=len(slow), named=found, honest=len(area) - len(slow), accused=len(named.keys() - slow))
         for hour, places in enumerate(misfits(truth, shown, region)):
             robbed = {feeder: int(wh[hour]) for feeder, wh in stolen_wh.items() if wh[hour]}
             located = {name: one.missing_wh for name, one in places.items() if name in robbed and one.missing_wh > 0}
             sums.update(stolen=sum(robbed.values()), located=sum(robbed[name] for name in located))
-            sums.update(known=sum(wh for name, wh in robbed.items() if name in located or hour >= marked_from_h[name]))
+            sums.update(covered=sum(min(int(wh), robbed[name]) for name, wh in located.items()))
             sums.update(error=sum(abs(int(wh) - robbed[name]) for name, wh in located.items()))
             sums.update(clean=len(stolen_wh) - len(robbed), alarms=len(places.keys() - robbed.keys()))
     return sums
@@ -219,13 +222,14 @@ def main(
 ) -> None:
     """Print how much of a theft is found, and how often honest meters are blamed."""
     truths, results = [truth_of(seed) for seed in range(first, first + seeds)], []
-    print("| They show | From day | Scatter | Located | Or already named | Error | False alarms | Named | Accused |")
-    for theft in (Theft(), Theft(0.8), Theft(0.9), Theft(chance=0.4), Theft(from_h=0)):
-        sums = sum((slow_households(truth, theft) for truth in truths), Counter[str]())
+    print("| They show | From day | Scatter | Located | Covered | Error | False alarms | Named | Accused |")
+    for theft in THEFTS:
+        chosen = truths[:_OTHER_SEEDS] if results else truths
+        sums = sum((slow_households(truth, theft) for truth in chosen), Counter[str]())
         results.append(sums)
         print(
             f"| {theft.factor:.0%} | {theft.from_h // DAY_H + 1} | {theft.chance} "
-            f"| {sums['located'] / sums['stolen']:.1%} | {sums['known'] / sums['stolen']:.1%} "
+            f"| {sums['located'] / sums['stolen']:.1%} | {sums['covered'] / sums['stolen']:.1%} "
             f"| {sums['error'] / max(1, sums['located']):.0%} "
             f"| {sums['alarms'] / sums['clean']:.2%} | {sums['named']} of {sums['slow']} "
             f"| {sums['accused']} of {sums['honest']:,} |",
@@ -233,7 +237,7 @@ def main(
         )
     print("\n| The end of a tie-line shows | Noticed | Right end blamed | Wrong end blamed |")
     for factor in (0.5, 0.9, 0.99):
-        sums = sum((slow_tie(truth, factor) for truth in truths), Counter[str]())
+        sums = sum((slow_tie(truth, factor) for truth in truths[:_OTHER_SEEDS]), Counter[str]())
         shares = (f"{sums[key] / sums['hidden']:.1%}" for key in ("noticed", Blame.OTHER_END, Blame.OWN_END))
         print(f"| {factor:.0%} | {' | '.join(shares)} |")
     sums = results[0]

@@ -15,7 +15,9 @@ from topology.arrays import FloatArray
 _INTERVALS, _CHANGES = 48, 8
 _LIMIT = 4.0
 """The limit in standard deviations. These follow from the tolerances of genesis, which honest meters rarely reach."""
-_TINY = 1e-9
+_TINY, _LEAST_VARIANCE = 1e-9, 1e-3
+_ENDED = 8.0
+"""A theft counts as ended only if this lowers the sum of squared residuals by so much."""
 
 
 class RecentTheft:
@@ -45,25 +47,23 @@ class RecentTheft:
 
 
 def _changes(missing: FloatArray, shown: FloatArray, weights: FloatArray) -> FloatArray:
-    """Return a row for each change of a meter that explains missing energy: its readings, and zeros before the change.
+    """Return a row for each change of a meter that explains missing energy: its readings before or after the change.
 
     `weights` is the inverse covariance of honest errors. Only a slow meter can change for the better.
     """
     found: list[FloatArray] = []
-    is_slow = np.zeros(shown.shape[1], dtype=np.bool_)
+    is_slow, until = np.zeros(shown.shape[1], dtype=np.bool_), np.tri(len(shown))
+    periods, pairs = np.vstack([until, until.T]), 2 * until - np.eye(len(shown))
     while len(found) < _CHANGES and missing @ weights @ missing >= _LIMIT**2:
-        explained = _sums_from(shown * (weights @ missing)[:, np.newaxis])
-        variance = _sums_from(shown * ((np.triu(weights) + np.triu(weights, 1)) @ shown))
-        levels = np.where(is_slow, np.abs(explained), explained) / np.sqrt(np.maximum(variance, 1e-3))
-        first, group = divmod(int(levels.argmax()), shown.shape[1])
-        if levels[first, group] < _LIMIT or variance[first, group] <= 0:
+        explained = (periods * (weights @ missing)) @ shown
+        earlier = weights * pairs
+        variance = np.vstack([until @ (shown * (earlier @ shown)), until.T @ (shown * (earlier.T @ shown))])
+        levels = np.where(is_slow, np.abs(explained), explained) / np.sqrt(np.maximum(variance, _LEAST_VARIANCE))
+        gains = levels * np.abs(levels) - _ENDED * (1 - periods[:, -1:])
+        period, group = divmod(int(gains.argmax()), shown.shape[1])
+        if levels[period, group] < _LIMIT or variance[period, group] <= 0:
             break
-        found.append(shown[:, group] * (np.arange(len(shown)) >= first))
+        found.append(shown[:, group] * periods[period])
         is_slow[group], weighted = True, weights @ found[-1]
-        weights = weights - np.outer(weighted, weighted / variance[first, group])
+        weights = weights - np.outer(weighted, weighted / variance[period, group])
     return np.array(found)
-
-
-def _sums_from(rows: FloatArray) -> FloatArray:
-    """Return the sums from each row to the last one."""
-    return np.cumsum(rows[::-1], axis=0)[::-1]

@@ -15,8 +15,7 @@ import numpy as np
 
 from topology.arrays import FloatArray
 
-_LEAST_SIGNIFICANCE, _LEAST_WITH_GAPS = 5.0, 6.0
-"""The second limit applies if most intervals lack a reading, because a silent household can resemble an honest one."""
+_LEAST_SIGNIFICANCE = 5.0
 _LEAST_RATIO = 0.05
 """Smallest ratio of missing to shown energy for which a meter is accused.
 
@@ -105,8 +104,14 @@ def find_slow_meters(readings: BusReadings, tolerances: Tolerances) -> list[Slow
         if _scatter(smaller.whiten(judged_wh)[gaps], smaller.whiten(difference_wh)[gaps, 0]) <= 1:
             errors = smaller
             break
-    least = _LEAST_WITH_GAPS if 2 * gaps.sum() > len(gaps) else _LEAST_SIGNIFICANCE
-    for place, ratio, significance in _significant(errors.whiten(judged_wh), errors.whiten(difference_wh)[:, 0], least):
+    shown, difference = errors.whiten(judged_wh), errors.whiten(difference_wh)[:, 0]
+    slow = _significant(shown, difference)
+    if slow and gaps.any():
+        # A silent household can have its peak together with an honest one, so one interval must not decide.
+        peaks = [int((shown[:, place] * difference).argmax()) for place, _, _ in slow]
+        again = {place for place, _, _ in _significant(np.delete(shown, peaks, 0), np.delete(difference, peaks))}
+        slow = [one for one in slow if one[0] in again]
+    for place, ratio, significance in slow:
         missing_wh = ratio * float(judged_wh[:, place].sum())
         found.append(SlowMeter(int(judged[place]), ratio / (1 + ratio), missing_wh, significance))
     return found
@@ -186,7 +191,7 @@ def _significant(shown: FloatArray, difference: FloatArray) -> list[tuple[int, f
         rest = difference - fitted @ ratios
         variance = max(1.0, float(rest @ rest) / max(1, len(rest) - len(chosen)))
         levels = ratios / np.sqrt(np.diag(inverse) * variance)
-        convincing = np.minimum(levels / least, ratios / _LEAST_RATIO)
+        convincing = np.minimum(levels / _LEAST_SIGNIFICANCE, ratios / _LEAST_RATIO)
         if convincing.min() >= 1:
             return list(zip(chosen.tolist(), ratios.tolist(), levels.tolist(), strict=True))
         chosen = np.delete(chosen, convincing.argmin())
