@@ -32,7 +32,7 @@ HOUSEHOLD_CLASS, FEEDER_CLASS, _CHANCE, LOSSES = 0.01, 0.005, 0.002, (0.005, 0.0
 class Variant:
     """The lies to find: a share of the meters shows `factor` of the energy, for a number of days.
 
-    One household of each bus lacks the share `gaps` of its readings. It is a thief if there is one, unless it lacks all.
+    One household of each bus lacks the share `gaps` of its readings. If `gaps` is below 1, it is the first thief.
     """
 
     share: float

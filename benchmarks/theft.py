@@ -221,7 +221,7 @@ def main(
     first: Annotated[int, typer.Option(help="The first seed.")] = 1,
 ) -> None:
     """Print how much of a theft is found, and how often honest meters are blamed."""
-    truths, results = [truth_of(seed) for seed in range(first, first + seeds)], []
+    truths, results = [truth_of(seed) for seed in range(first, first + seeds)], list[Counter[str]]()
     print("| They show | From day | Scatter | Located | Covered | Error | False alarms | Named | Accused |")
     for theft in THEFTS:
         chosen = truths[:_OTHER_SEEDS] if results else truths

@@ -2,7 +2,6 @@
 
 These modules do not know the grids. The computations that need a grid are in `party/`.
 
-moment          measures waiting times by a chain's blocks
 hub_state       the steps of the interval under way on the hub
 exchange        rules for metered exchange over tie-lines
 hub_outages     the hub's records of tie-lines that are out of service

@@ -17,8 +17,8 @@ from coordinator.escrow.protocol.netting import (
     TieReading,
     exchange_settlement,
 )
-from coordinator.interval.chain.moment import Moment
 from coordinator.interval.statements.decisions import Numbers, TieSchedule
+from coordinator.interval.statements.moment import Moment
 from coordinator.interval.statements.schedules import RESOURCE_MAX_W, Metered
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.errors import GenesisError

@@ -26,8 +26,8 @@ from coordinator.escrow.ledger.books import HubLedger
 from coordinator.escrow.ledger.handlers import ESCROW_HUB
 from coordinator.interval.chain.hub_outages import HubOutages
 from coordinator.interval.chain.hub_state import Running, Session
-from coordinator.interval.chain.moment import Moment
 from coordinator.interval.statements.decisions import Agreed, Numbers
+from coordinator.interval.statements.moment import Moment
 from coordinator.interval.statements.topics import Interval, Step, Topic, netting_nonce
 from coordinator.ledger.formats.codec import Hash, Height, Int64, Record, Uint32
 from coordinator.ledger.machine.view import Context, Records, View, reading_context

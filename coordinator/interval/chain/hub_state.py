@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass, replace
 
-from coordinator.interval.chain.moment import Moment
 from coordinator.interval.statements.decisions import Numbers
+from coordinator.interval.statements.moment import Moment
 from coordinator.interval.statements.topics import REGION_STEPS, Interval, Step, Topic
 from coordinator.ledger.formats.codec import Hash, Height, Record, Uint32
 

@@ -33,9 +33,9 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 
-from coordinator.interval.chain.moment import Moment
 from coordinator.interval.chain.region import SEALED, SEALING_NAME, Paid, RegionIntervals, check_open, pay, put_offers
 from coordinator.interval.conduct.scores import BEST
+from coordinator.interval.statements.moment import Moment
 from coordinator.interval.statements.schedules import Offers
 from coordinator.interval.statements.sealed import OpenedOffers, SealedOffers
 from coordinator.interval.statements.topics import INTERVAL_BYTES, Interval

@@ -161,7 +161,7 @@ class _Errors:
 def _scatter(shown: FloatArray, difference: FloatArray) -> float:
     """Return the variance of the part of the difference that no meter can explain."""
     rest = difference - shown @ np.linalg.lstsq(shown, difference)[0]
-    return float(rest @ rest) / (len(rest) - shown.shape[1])
+    return float(rest @ rest / (len(rest) - shown.shape[1]))
 
 
 def _together(feeder_wh: FloatArray, errors: _Errors, difference: FloatArray) -> list[SlowMeter]:

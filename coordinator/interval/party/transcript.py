@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 
-from coordinator.interval.chain.moment import Moment
 from coordinator.interval.statements.decisions import HubMessage, decode_hub_message
+from coordinator.interval.statements.moment import Moment
 from coordinator.interval.statements.signed import Statement, statements_in
 from coordinator.interval.statements.topics import REGION_STEPS, Topic
 from coordinator.ledger.formats.block import Block

@@ -1,5 +1,6 @@
 """Statements: messages about an interval that a quorum of a chain's validators has signed.
 
+moment     measures waiting times by a chain's blocks
 topics     the subject of a statement: interval, step, attempt and round
 signed     a message with the signatures of a quorum
 schedules  statements of a region on its own chain: offers, schedules and metered energy

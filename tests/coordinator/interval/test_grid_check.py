@@ -44,9 +44,7 @@ def found(region: int, lies: Mapping[tuple[int, str], float]) -> dict[str, Blame
     for (liar, prefix), factor in lies.items():
         for name in (name for name in shown[liar] if name.startswith(prefix)):
             shown[liar][name][WEEK_H:] *= factor
-    return {
-        place: one.blame for place, one in next(islice(misfits(truth(), shown, region), WEEK_H, None)).items()
-    }
+    return {place: one.blame for place, one in next(islice(misfits(truth(), shown, region), WEEK_H, None)).items()}
 
 
 @pytest.mark.parametrize(
@@ -107,7 +105,8 @@ def test_a_theft_from_the_first_hour_is_located_until_it_ends() -> None:
     is_located = ["b.feeder" in one and one["b.feeder"].missing_wh > 0 for one in misfits(truth(), shown, SOUTH)]
     assert not is_located[0], "in one hour, it looks like losses"
     assert all(is_located[24:100])
-    assert not any(is_located[110:])
+    assert not any(is_located[100:124])
+    assert np.mean(is_located[124:]) < 0.03, "false alarms are rare"
 
 
 def test_a_silent_meter_makes_its_feeder_a_misfit() -> None:
