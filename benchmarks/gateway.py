@@ -187,6 +187,7 @@ class Site:
             return
         statement = f"SELECT total(start_s = {end_s - MINUTE_S}), count(refusal) FROM readings"
         while self.clock.now_s() < until_s:
+            assert self._processes[Part.GATEWAY].poll() is None, self.log(Part.GATEWAY)[-2000:]
             ((stored, waiting),) = self.query("gateway/valley/gateway.sqlite", statement)
             if stored == self.meters and (not waiting or Part.NODE in self.down):
                 return

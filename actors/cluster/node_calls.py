@@ -7,7 +7,8 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from typing import TypeVar
 
@@ -33,6 +34,18 @@ _PATIENCE_S = 180.0
 _GATHER_S = 20.0
 """How long to wait for the remaining nodes to connect if the chain is already finalizing blocks."""
 _T = TypeVar("_T")
+
+
+@contextmanager
+def _broken_calls_fail() -> Iterator[None]:
+    """Raise CallFailed if gRPC cancels a call because its connection has ended, although nobody cancelled the task."""
+    try:
+        yield
+    except asyncio.CancelledError:
+        task = asyncio.current_task()
+        if task is None or task.cancelling():
+            raise
+        raise CallFailed("the connection to the node has ended; try again", is_transient=True) from None
 
 
 class NodeCalls:
@@ -66,7 +79,8 @@ class NodeCalls:
         while True:
             client = self._connected()
             try:
-                return await call(client)
+                with _broken_calls_fail():
+                    return await call(client)
             except CallFailed as error:
                 if not error.is_transient or time.monotonic() > deadline:
                     raise
@@ -142,9 +156,11 @@ class NodeCalls:
         while True:
             client = self._connected()
             try:
-                async for reply in client.stream(pb.StreamRequest(chain_id=self.genesis.chain_id, from_height=height)):
-                    height += 1
-                    yield reply.block
+                request = pb.StreamRequest(chain_id=self.genesis.chain_id, from_height=height)
+                with _broken_calls_fail():
+                    async for reply in client.stream(request):
+                        height += 1
+                        yield reply.block
             except CallFailed:
                 await self._next_node(client)
 
