@@ -166,8 +166,7 @@ def _combination(scenario: Scenario, point: Mapping[str, JsonValue], base: Path)
         of_study = error.title == Study.__name__
         problem = f"{_STUDY}.{explain(error, Study, study)}" if of_study else explain(error, Scenario, document)
         raise ConfigurationError(f"sweep: {problem} (with {_shown(point)})") from None
-    varied = {"case", "regions", "strategies"} & set(point)
-    return Combination(point, resolved_paths(made.scenario, base, varied), made.study)
+    return Combination(point, resolved_paths(made.scenario, base, point.keys()), made.study)
 
 
 def _put(document: JsonValue, key: str, value: JsonValue) -> None:
