@@ -46,8 +46,8 @@ class TieRules(Record):
 
     Once the first region has stated its readings, the hub waits `patience_s` seconds for the others. The payments for
     metered exchange are unknown at first, so the hub reserves a flat amount (`collateral`, in micro-units) from each
-    region. Once the payments are known, the hub reserves exactly what each region owes. A grid may lose
-    `unbilled_per_mille` of the energy that passes through it.
+    region. Once the payments are known, the hub reserves exactly what each region owes. `unbilled_per_mille` is the
+    share of the energy passing through a region that may go unbilled, to allow for losses.
     """
 
     lines: tuple[TieLine, ...]

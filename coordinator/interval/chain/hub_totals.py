@@ -1,7 +1,8 @@
 """Compares the sums of a region's bills with the meters of its tie-lines, so that neighbours notice false bills.
 
-A region that uses less than its schedule must import less too. Bills are private, so the region states only two sums
-(TOTALS). If these do not fit or do not come, the hub emits the event `unbilled`. No payment depends on it.
+If a region's bills show less consumption than scheduled, its tie-lines must show less import too. Bills are private, so
+the region states only two sums (TOTALS). The hub emits the event `unbilled` if the sums contradict the meters or never
+arrive. This event does not affect any payment.
 
 Key                         entry
 inflow/<region><interval>   Inflow, until the region with this number has stated its sums
@@ -28,9 +29,10 @@ _PATIENCE_S, _OVERDUE_AT_ONCE = 2 * 86_400, 4
 
 @dataclass(frozen=True, slots=True)
 class Inflow(Record):
-    """The metered minus the scheduled import of a region, and the scheduled energy of its tie-lines without signs.
+    """The energy that a region imported beyond its schedule, according to the meters of its tie-lines.
 
-    Each tie-line has two meters, so the import is a range. A neighbour's false meter can only widen this range.
+    The two meters of a tie-line may disagree, so the result is a range from `least_wh` to `most_wh`. A neighbour's
+    false reading can only widen this range. `energy_wh` adds up the absolute values of the tie-lines' scheduled energy.
     """
 
     least_wh: Int128
@@ -51,7 +53,7 @@ class Unbilled(Record):
 
 
 def unbilled_in(receipts: Iterable[Receipt]) -> list[Unbilled]:
-    """Return the findings in a block of the hub."""
+    """Return the `unbilled` events in the receipts of a hub block."""
     return [Unbilled.decode(event.payload) for one in receipts for event in one.events if event.kind == _EVENT]
 
 

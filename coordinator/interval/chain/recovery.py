@@ -7,7 +7,8 @@ an interval's income and payments as soon as the interval is billed, even if the
 A deficit above `threshold` is shared among the resources of the interval, in proportion to the energy that they
 injected or withdrew. A surplus stays on the account. The surplus is the congestion rent of the region's lines and
 covers later deficits. Transmission rights are paid from this rent, and the event `rent_paid` reports the sum paid.
-Penalties for unopened offers count only if they are paid at once. Otherwise empty accounts could fake a surplus.
+A penalty for unopened offers counts as income only if the owner pays it at once. Otherwise owners with empty accounts
+could fake a surplus by running up penalties that they never pay.
 
 Key                  entry
 threshold            the largest deficit that is not recovered, in micro-units, from genesis

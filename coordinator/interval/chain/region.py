@@ -118,7 +118,10 @@ DISPATCH_EVENT, BILLED_EVENT, EXCHANGED_EVENT, NEW_OWNER_EVENT = "dispatch", "bi
 DELIVERED_EVENT = "delivered"
 HORIZON_MAX = 10_000
 SEALING_NAME, SEALED = "sealing", b"sealed/"
-"""The module for sealed offers, and the prefix of its unopened offers. Mandates and schedules wait for these."""
+"""The name of the module for sealed offers, and the key prefix of offers that are still sealed.
+
+After gate closure, the schedule and any change of a mandate must wait until no such offer remains for the interval.
+"""
 _PARAMETERS, _RESOURCE, _GATE, _TARGET = b"parameters", b"resource/", b"gate", b"target"
 _OFFER, _SCHEDULED, _SCHEDULE, _OWED, _STATED = b"offer/", b"scheduled", b"schedule/", b"owed/", b"stated/"
 
@@ -737,4 +740,4 @@ INTERVAL_REGION = Module(
 BILLING_PREFIXES = tuple(INTERVAL_REGION.prefix + key for key in (_GATE, _SCHEDULE))
 """Prefixes of the entries that decide which bill is due. The decision also depends on meters and readings."""
 RESOURCES_PREFIX = INTERVAL_REGION.prefix + _RESOURCE
-"""Prefix of the resource entries. A device counts as a resource's meter only if both have the same owner."""
+"""Prefix of the resource entries. Billing watches them, because a resource's owner determines which meters count."""

@@ -40,7 +40,7 @@ def resource_entry(resource: str) -> str:
 
 @dataclass(frozen=True, slots=True)
 class LeastScore(Record):
-    """Owners with a lower score cannot sell energy."""
+    """The minimum score that an owner needs to sell energy."""
 
     score: Uint32
 
@@ -106,7 +106,7 @@ class RegionScores:
         self._put(owner, max(self._lost_ppm(owner), CONVICTED_PPM))
 
     def hand_over(self, old: str, new: str) -> None:
-        """Give a new pseudonym the lower of its own score and the old pseudonym's. Both then share that score."""
+        """Merge the scores of an old and a new pseudonym. Both names then share the lower of the two scores."""
         self._put(new, max(self._lost_ppm(old), self._lost_ppm(new)))
         self.records.delete(_LOST + old.encode())
 
@@ -123,8 +123,8 @@ class RegionScores:
         """Return the key of a score.
 
         If a pseudonym has been replaced, its score is stored under the new pseudonym. This method looks for a
-        replacement only if the given name has no score. The order matters when the state comes from a proof, because
-        such a proof cannot show that no replacement exists.
+        replacement only if the given name has no score. This order matters to clients that read a score from a proof.
+        Their proof cannot show that the pseudonym was never replaced.
         """
         own = _LOST + owner.encode()
         is_own = not is_pseudonym(owner) or self.records.get(own) is not None

@@ -55,7 +55,7 @@ class SuspectRules(Record):
     Validators look for slow meters every `period_s` seconds, in the readings of the last `window_s` seconds. Lines
     behind a feeder meter may lose `losses_per_mille` of the energy that it measures. If an `accredited` participant has
     installed a check meter, its readings replace those of the suspected meter. `tolerance_per_mille` is the accuracy
-    class of the operator's meters, and `resistance_per_mille` the usual ratio of resistance to reactance in the grid.
+    class of the operator's meters. `resistance_per_mille` is the usual ratio of resistance to reactance in the grid.
     """
 
     period_s: Uint32

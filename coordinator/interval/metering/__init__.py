@@ -2,7 +2,7 @@
 
 energy          the energy of each resource and tie-line in an interval
 state_estimate  weighted least squares, and the test for readings that do not fit
-recent_theft    the energy that slow meters hide at a feeder, from its last intervals
+recent_theft    uses a feeder's recent intervals to estimate the energy that slow meters hide
 grid_check      compares the readings of one interval with the region's grid
 witness         decides when a validator makes this comparison
 slow_meters     finds meters that show too little, by comparing them with the feeder meter of their bus

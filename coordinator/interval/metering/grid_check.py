@@ -161,7 +161,7 @@ class GridCheck:
         return [*found, *self._with_silent_meters(increase_wh)]
 
     def _with_silent_meters(self, increase_wh: Mapping[str, int]) -> Iterator[Misfit]:
-        """Yield each feeder at which only some households have readings, so that silence cannot hide a theft."""
+        """Yield a misfit for each feeder where only some households have readings. Missing ones could hide a theft."""
         for place in self.places:
             shown_wh = [increase_wh[name] for name in place.households if name in increase_wh]
             if 0 < len(shown_wh) < len(place.households) and (own_wh := place.energy_wh(increase_wh)):
@@ -207,7 +207,7 @@ class GridCheck:
         is_sudden = sudden.is_significant and sudden.energy_wh > 0
         if theft is None or is_sudden:
             calibration.learn(found, sudden, start_s)
-        # The calibration shows too little if it has learned from intervals with the theft.
+        # The calibration may have learned part of the theft as normal. `sudden` then underestimates the theft.
         return sudden if theft is None or (is_sudden and sudden.energy_wh > _AGREEING * theft.energy_wh) else theft
 
     def _calibration(self, name: str | int, found: Difference) -> Calibration:

@@ -1,8 +1,9 @@
-"""Finds the energy that slow meters hide at a feeder now, from its last intervals.
+"""Uses a feeder's recent intervals to estimate how much energy slow meters are hiding there now.
 
-One interval cannot tell a small theft from losses, unless the feeder was honest before. But a theft rises and falls
-with the readings of one household. Stepwise regression looks for such households, and for the intervals in which their
-meters changed. This is the generalized likelihood ratio test of Willsky and Jones (1976).
+In a single interval, a small theft looks like line losses, unless earlier honest readings have shown the true losses.
+Over several intervals, however, the stolen energy rises and falls with the readings of one household. Stepwise
+regression looks for such households, and for the intervals in which their meters changed. This is the generalized
+likelihood ratio test of Willsky and Jones (1976).
 """
 
 from __future__ import annotations
@@ -14,10 +15,13 @@ from topology.arrays import FloatArray
 
 _INTERVALS, _CHANGES = 48, 8
 _LIMIT = 4.0
-"""The limit in standard deviations. These follow from the tolerances of genesis, which honest meters rarely reach."""
+"""A theft is reported if it reaches this many standard deviations.
+
+The standard deviation is computed from the tolerances in genesis. Honest meters usually stay well within them.
+"""
 _TINY, _LEAST_VARIANCE = 1e-9, 1e-3
 _ENDED = 8.0
-"""A theft counts as ended only if this lowers the sum of squared residuals by so much."""
+"""The fit assumes that a theft continues, unless an earlier end lowers the sum of squared residuals by this amount."""
 
 
 class RecentTheft:
@@ -47,9 +51,12 @@ class RecentTheft:
 
 
 def _changes(missing: FloatArray, shown: FloatArray, weights: FloatArray) -> FloatArray:
-    """Return a row for each change of a meter that explains missing energy: its readings before or after the change.
+    """Find the changes in meter accuracy that explain the missing energy, and return one row for each.
 
-    `weights` is the inverse covariance of honest errors. Only a slow meter can change for the better.
+    A row holds the meter's readings on one side of the change (before or after it), and zeros on the other side.
+
+    `weights` is the inverse covariance of the errors of honest meters. A row may explain a drop in the missing energy
+    only if its meter was already found to be slow.
     """
     found: list[FloatArray] = []
     is_slow, until = np.zeros(shown.shape[1], dtype=np.bool_), np.tri(len(shown))

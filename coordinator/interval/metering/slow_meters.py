@@ -29,7 +29,7 @@ Judging the households' total requires `_LEAST_INTERVALS`. Accusing a single met
 """
 _UNEVEN_LOSSES = 0.8
 _DOUBTS = (0.03, 0.1, 0.25, 0.5, 0.75)
-"""Possible errors of the substitute for a missing reading, as shares of the substitute."""
+"""The relative errors to try for the estimate that replaces a missing reading, smallest first."""
 _ROUNDING_WH = 1.0
 _ITERATIONS_PER_METER = 100
 
@@ -82,8 +82,8 @@ def find_slow_meters(readings: BusReadings, tolerances: Tolerances) -> list[Slow
     """Return the slow meters at a bus.
 
     If the households' total is much too small, the list starts with an entry whose `number` is None. Single meters are
-    named only if there are enough intervals. A missing reading is replaced by the mean of the other households, and its
-    meter is judged by its other readings.
+    named only if there are enough intervals. The mean of the other households replaces a missing reading. Each meter is
+    judged only by the readings that it did send.
     """
     used = (readings.feeder_wh > 0) & ~np.isnan(readings.households_wh).all(axis=1)
     if np.count_nonzero(used) < _LEAST_INTERVALS:
@@ -98,7 +98,8 @@ def find_slow_meters(readings: BusReadings, tolerances: Tolerances) -> list[Slow
     if not len(judged) or len(feeder_wh) < _LEAST_PER_HOUSEHOLD * shown_wh.shape[1]:
         return found
     gaps, judged_wh = absent.any(axis=1), read_wh[:, judged]
-    # A thief could hide behind silent meters that measure nothing, so the readings decide how much these matter.
+    # Missing readings widen the tolerance, so a thief could hide by adding idle meters that send no readings.
+    # To prevent this, assume the smallest error for missing readings that still fits the data.
     for doubt in _DOUBTS if gaps.sum() > _LEAST_TO_NAME + len(judged) else ():
         smaller = _Errors.of(feeder_wh, shown_wh, estimated_wh, tolerances, doubt)
         if _scatter(smaller.whiten(judged_wh)[gaps], smaller.whiten(difference_wh)[gaps, 0]) <= 1:
@@ -107,7 +108,8 @@ def find_slow_meters(readings: BusReadings, tolerances: Tolerances) -> list[Slow
     shown, difference = errors.whiten(judged_wh), errors.whiten(difference_wh)[:, 0]
     slow = _significant(shown, difference)
     if slow and gaps.any():
-        # A silent household can have its peak together with an honest one, so one interval must not decide.
+        # A household without readings may peak at the same time as an honest one, which then looks like a thief.
+        # So repeat the test without the interval that counts most against each suspect.
         peaks = [int((shown[:, place] * difference).argmax()) for place, _, _ in slow]
         again = {place for place, _, _ in _significant(np.delete(shown, peaks, 0), np.delete(difference, peaks))}
         slow = [one for one in slow if one[0] in again]

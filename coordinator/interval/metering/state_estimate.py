@@ -21,7 +21,7 @@ _LIMIT, _LIMIT_AGAIN, _AGAIN_S = 4.5, 2.0, 86_400
 `_LIMIT` normally applies. Once a place has reached it, the stricter `_LIMIT_AGAIN` applies there for a day.
 """
 _DECISIVE = 9.0
-"""One of two readings is blamed only if dropping it, rather than the other, gives a clearly better fit.
+"""If two readings disagree, the check drops each in turn. It blames one only if the fit is clearly better without it.
 
 The two sums of squared residuals must differ by at least this much.
 """
@@ -32,7 +32,7 @@ _REMOVED = 1e-12
 
 @dataclass(frozen=True, slots=True)
 class Difference:
-    """The energy that is missing between meters in an interval, and what honest meters could explain.
+    """The energy that is missing between meters in an interval, and the errors to expect from honest meters.
 
     The expected line losses are already subtracted from `missing_wh`. `lasting_wh` has a standard deviation for each
     persistent source of error, such as the error of a meter or the resistance of a cable. `chance_wh` is the standard

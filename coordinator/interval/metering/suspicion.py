@@ -11,9 +11,9 @@ reproduce them:
    minus all readings behind that meter. Each suspect's share is proportional to its own estimated shortfall.
 4. If the households' total is too low but no single meter is suspected, the setting `unaccounted` says who pays.
 
-While a meter behind the feeder meter has no reading, only named suspects pay for unaccounted energy, and at most for
-their missing share. If one feeder meter is behind another, the meters behind the inner one are corrected first. Later
-readings can correct every bill in which something is estimated.
+If any meter behind the feeder meter lacks a reading, only individually suspected meters are billed for unaccounted
+energy. Their estimated shortfall then limits the charge. If one feeder meter is behind another, the meters behind the
+inner one are corrected first. Later readings can correct every bill in which something is estimated.
 """
 
 from __future__ import annotations

@@ -164,7 +164,11 @@ class TieMeters(Record):
 
 @dataclass(frozen=True, slots=True)
 class BillTotals(Record):
-    """TOTALS: billed minus scheduled injection of all resources, and the sum of their billed energy without signs."""
+    """TOTALS: two sums over the bills of all resources in an interval.
+
+    `deviation_wh` is the billed injection minus the scheduled injection. `energy_wh` adds up the absolute values of the
+    billed energy.
+    """
 
     deviation_wh: Int128
     energy_wh: Int128

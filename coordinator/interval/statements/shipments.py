@@ -36,14 +36,14 @@ class Cargo(IntEnum):
     DEBIT = 2
     """A request to send money from the party's account."""
     CLAIM = 3
-    """Certificates for a meter of the party. They stay in escrow until the reply, CLAIMED or REFUSED."""
+    """Certificates for one of the party's meters. They stay in escrow until the reply (CLAIMED or REFUSED) arrives."""
     CLAIMED = 4
     REFUSED = 5
 
 
 @dataclass(frozen=True, slots=True)
 class Shipment(Record):
-    """Money (in micro-units) or certificates (in Wh) for a participant, which has the same name in both regions.
+    """Money (in micro-units) or certificates (in Wh) for a participant whose name is the same in both regions.
 
     On the way to the hub, `region` names the destination. Once the hub has forwarded the shipment, `region` names the
     sender. In a shipment of certificates, `resource` and `interval` say which unit produced the energy and when.
