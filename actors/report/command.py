@@ -155,7 +155,7 @@ def show(verification: Verification, file: Path) -> None:
 
 
 def _last_resorts(run: Path) -> list[str]:
-    """Name the last resorts that the market used. Its rules allow them, so no check fails."""
+    """List the last resorts that the market used: shed demand and overloaded lines. Neither makes a check fail."""
     flows = pq.read_table(run / FOLDER / "flows.parquet", columns=["flow_mw", "limit_mw"])
     excess_mw = abs(flows["flow_mw"].to_numpy()) - flows["limit_mw"].to_numpy()
     shed_mw = pq.read_table(run / FOLDER / "intervals.parquet", columns=["shed_mw"])["shed_mw"].to_numpy()

@@ -1,7 +1,7 @@
 """The data of the report, computed from the run's Parquet tables alone. The page embeds the data as JSON.
 
-Power is in MW, prices are in EUR/MWh, money is in whole micro-units, and times are in ISO 8601. Lists by interval are
-in the order of `intervals`, and have null for an interval without a row.
+Power is in MW, prices are in EUR/MWh, money is in whole micro-units, and times are in ISO 8601. A "list by interval"
+has one value for each entry of `intervals`. The value is null if the table has no row for that interval.
 """
 
 from __future__ import annotations
@@ -89,7 +89,7 @@ def _distinct(table: pa.Table, column: str) -> list[str]:
 
 
 def _interval(row: Mapping[str, object]) -> Json:
-    """Return an interval with the time that its stages took on the chains."""
+    """Return an interval's row, and add how many seconds each of its stages took on the chains."""
     names = ("gate_closed_at", "agreed_at", "scheduled_at", "billed_at")
     times = [cast("datetime | None", row[name]) for name in names]
     seconds = [_seconds(before, after) for before, after in pairwise(times)]
@@ -131,7 +131,7 @@ def _average_lmp(areas: pa.Table, intervals: pa.Table) -> float | None:
 
 
 def _buses(table: pa.Table, regions: Sequence[str], place: Place) -> list[Json]:
-    """Return the LMPs of each bus by interval, region by region, to the cent."""
+    """Return the LMPs of each bus by interval, rounded to cents. The buses are sorted by region."""
     found: dict[tuple[str, str], list[float | None]] = {}
     columns = (table[name].to_pylist() for name in ("interval", "region", "bus", "lmp_eur_per_mwh"))
     for interval, region, bus, lmp in zip(*columns, strict=True):
@@ -212,7 +212,7 @@ def _misfits(table: pa.Table) -> list[Json]:
 
 
 def _disputes(table: pa.Table) -> list[Json]:
-    """Return the energy and the money in dispute for each tie-line and suspect, and when the dispute began."""
+    """Group the disputes by tie-line and suspected region. Return each group's start time, energy and money."""
     found: dict[tuple[str, str], list[Mapping[str, Any]]] = {}
     for row in table.to_pylist():
         if row["disputed"]:
@@ -341,7 +341,7 @@ def _certificates(table: pa.Table) -> list[Json]:
 
 
 def _in_groups(row: Mapping[str, object], *names: str) -> Json:
-    """Return a row that names groups instead of households: `elm-001` is in the group `elm`."""
+    """Replace each household in the columns `names` with its group: `elm-001` becomes `elm (households)`."""
     return {**row, **{name: _HOUSEHOLD.sub(r"\1 (households)", str(row[name])) for name in names}}
 
 
@@ -356,7 +356,7 @@ def _summed(rows: Sequence[Mapping[str, object]], names: Sequence[str], amounts:
 
 
 def _blocks(table: pa.Table) -> list[Json]:
-    """Return for each chain the number and pace of its blocks, and the certificates that each validator signed."""
+    """Return block statistics for each chain, including how many certificates each validator signed."""
     found = []
     for chain in _distinct(table, "chain"):
         rows = table.filter(pc.equal(table["chain"], chain)).sort_by("height").to_pylist()
@@ -381,7 +381,7 @@ def _blocks(table: pa.Table) -> list[Json]:
 
 
 def _faults(table: pa.Table, blocks: pa.Table) -> list[Json]:
-    """Return the faults. For a fault of validators, add how long their signatures were missing from blocks."""
+    """Return the faults. If a fault hit a validator, add how long its signatures were missing from blocks."""
     struck = ("fault", "recovered")
     rows = [row for row in table.to_pylist() if row["kind"] in struck]
     return [_plain(row) | {"absent_s": _absent_s(blocks, row) if row["kind"] == "fault" else None} for row in rows]

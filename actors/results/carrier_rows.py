@@ -44,7 +44,7 @@ def _ends(network: DcNetwork) -> dict[str, list[tuple[int, float]]]:
 def _injections(
     region: RegionHistory, network: DcNetwork, outcome: IntervalOutcome
 ) -> Iterator[tuple[int, str, str, float]]:
-    """Yield the bus, role, kind and MW of each injection. Operating points have the kind of their converter."""
+    """Yield the bus, role, kind and MW of each injection. An operating point inherits its converter's kind."""
     ends = _ends(network)
     fed = ((one.kind, bus) for one in region.resources.values() for bus, ratio in ends.get(one.bus, ()) if ratio > 0)
     kind_inside = {bus: kind for kind, bus in fed if network.carriers[bus] == INSIDE}

@@ -242,7 +242,7 @@ def _limit_mw(record: RunRecord, branch: int, flow_w: float) -> float | None:
 
 
 def _flow(record: RunRecord, outcome: IntervalOutcome, branch: int) -> Row:
-    """Return the columns of the flow on a branch, from `flow_mw` to its shadow price."""
+    """Return a branch's flow, its limit, whether the limit is binding, and its shadow price."""
     flow, shadow = float(outcome.flow_w[branch]), float(outcome.shadow_price[branch])
     return (_mw(flow), _limit_mw(record, branch, flow), shadow >= _BINDING_EUR_PER_MWH, shadow)
 

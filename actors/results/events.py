@@ -82,7 +82,7 @@ def silenced(events: list[Event]) -> dict[int, frozenset[str]]:
 
 
 def case_times(events: list[Event]) -> dict[int, str]:
-    """Return the start of each interval in the case's own notation, keyed by the start in ms."""
+    """Map the start of each interval in ms to the same time as ISO 8601 text in the case's time zone."""
     starts = [event.get("interval") for event in events if event["kind"] == "interval_opened"]
     return {milliseconds(start): str(start) for start in starts}
 

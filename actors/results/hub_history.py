@@ -71,7 +71,7 @@ class Agreement:
 class EndedInterval:
     """An interval that the hub has ended.
 
-    `excluded` has the numbers of excluded regions, `ties_out` the names of the tie-lines that were out of service.
+    `excluded` lists the excluded regions by number. `ties_out` names the tie-lines that were out of service.
     """
 
     interval: Interval
@@ -121,7 +121,7 @@ class HubHistory:
     nettings: dict[SettlementId, Netting] = field(default_factory=dict)
     exchanges: list[AmountsDue] = field(default_factory=list)
     tie_meters: dict[Interval, dict[str, tuple[Metered, ...]]] = field(default_factory=dict)
-    """Metered energy at each region's ends of tie-lines, according to the statements of the regions."""
+    """The tie-line readings that the regions reported, by interval and region."""
     unbilled: list[Unbilled] = field(default_factory=list)
     tie_rules: TieRules | None = None
     payments: dict[SettlementId, tuple[Leg, ...]] = field(default_factory=dict)

@@ -32,7 +32,7 @@ _FIXED = float(MICRO << PRICE_BITS)
 
 @dataclass(frozen=True, slots=True)
 class IntervalOutcome:
-    """The outcome as arrays by bus and by branch of the whole grid. Prices are in money per MWh, power is in W.
+    """An interval's outcome, with a value for each bus or branch of the whole grid. Prices are per MWh, power in W.
 
     `derived_price` is the LMP as computed from the energy price and the shadow prices. `price` is the same, except at
     buses with a resource, where it is copied from the schedule.
@@ -51,7 +51,7 @@ class IntervalOutcome:
     flow_w: FloatArray
     shadow_price: FloatArray
     alone: Mapping[int, IntArray]
-    """The regions that cleared their own markets, by number, with the power in W that each delivers at its boundary."""
+    """For each region that cleared its own market: the W that it delivers at its boundary buses, by region number."""
 
 
 @dataclass(frozen=True, slots=True)

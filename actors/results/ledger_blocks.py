@@ -49,13 +49,13 @@ class LedgerBlock:
 
 
 def read_blocks(chain: ChainFile) -> Iterator[LedgerBlock]:
-    """Yield the blocks from height 1 on without verification. `coordinator.ledger.verification.audit` verifies them."""
+    """Yield all blocks after genesis, unverified. To verify them, use `coordinator.ledger.verification.audit`."""
     with chain.reading() as connection:
         yield from blocks_of(connection)
 
 
 def blocks_of(connection: Connection) -> Iterator[LedgerBlock]:
-    """Yield the blocks from height 1 on, within an open transaction."""
+    """Yield all blocks after genesis. The caller must have opened a database transaction."""
     for encoded, payload, certificate in connection.execute(_BLOCKS):
         header = decode_header(encoded)
         rows = connection.execute(_RECEIPTS, (header.height,))

@@ -45,7 +45,7 @@ def true_costs(run: Path) -> Costs | None:
         return {}
     if scenario.config_hash != RunFolder(run).manifest().get("config_hash"):
         return None
-    # The folder may come from a stranger, so the code of its own stores must not run. These stores have no costs.
+    # Leave out user-defined stores: the folder may be untrusted, so their code must not run. They have no costs anyway.
     own = {store.resource for store in scenario.own_stores}
     others = [one.model_copy(update={"units": tuple({*one.units} - own)}) for one in scenario.strategies]
     scenario = scenario.model_copy(update={"own_stores": (), "strategies": tuple(others)})
@@ -86,7 +86,7 @@ def sites_of(regions: Sequence[RegionHistory]) -> dict[str, str]:
 
 
 def offers_at_cost(regions: Sequence[RegionHistory], interval: Interval, costs: Costs) -> dict[str, Curve]:
-    """Return all offers of an interval, with true costs instead of the offers of strategies."""
+    """Return all offers of an interval. If a unit has a strategy, its true costs replace its offer."""
     return {name: curve for name, curve, _ in _dispatched(regions, interval, costs)}
 
 
@@ -99,7 +99,7 @@ def _dispatched(regions: Sequence[RegionHistory], interval: Interval, costs: Cos
 
 
 def production_totals(run: Path) -> dict[str, float | None]:
-    """Return the sums of the columns `PRODUCTION` over all intervals of a run's table, in EUR and MWh.
+    """Return the run's total for each column in `PRODUCTION`, in EUR or MWh.
 
     A sum is None if an interval lacks the value.
     """

@@ -67,7 +67,7 @@ class Bill:
 
 @dataclass
 class RegionHistory:
-    """The offers, gate closures and schedules of a region by interval, and its bills in the order of the chain."""
+    """A region's history. Offers, gate closures and schedules are keyed by interval. Bills are listed oldest first."""
 
     name: str
     view: View
@@ -93,7 +93,7 @@ class RegionHistory:
     """The shipments from other regions."""
 
     def sorted_offers(self, interval: Interval) -> dict[str, Curve]:
-        """Return the offers of an interval in the order of the chain's state."""
+        """Return the offers of an interval, sorted by resource name as in the chain's state."""
         found = self.offers.get(interval, {})
         return {name: found[name] for name in sorted(found, key=str.encode)}
 
@@ -134,7 +134,8 @@ class RegionHistory:
         elif topic.step is Step.SCHEDULE:
             schedule = Schedule.decode(statement.message)
             self.schedules[interval] = ScheduleSet(schedule, topic.attempt, header.height, header.time_ms)
-            # Keep only the offers in the schedule. The chain drops an offer if the mandate or the score is lacking.
+            # Keep only the offers in the schedule. The chain drops an offer if its signer has no mandate, or if its
+            # owner's score is too low.
             own = self.offers.get(interval, {})
             self.offers[interval] = {row.resource: own[row.resource] for row in schedule.rows}
         elif topic.step is Step.SHIPMENTS:
@@ -147,7 +148,7 @@ class RegionHistory:
 
 
 def _paid(event: Event, topic: Topic) -> int:
-    """Return the sum that a bill moved, from its event."""
+    """Return the amount paid for a bill, as recorded in its `billed` event."""
     billed = Billed.decode(event.payload)
     assert (billed.interval, billed.version) == (topic.interval, topic.round), "the event belongs to the bill"
     return billed.paid

@@ -76,7 +76,7 @@ class _StoredState(StateTree):
         return None if row is None else bytes(row[0])
 
     def items(self, prefix: bytes = b"", after: bytes | None = None) -> Iterator[tuple[bytes, bytes]]:
-        """Yield the entries whose key starts with a prefix, sorted by key. If given, start after the key `after`."""
+        """Yield the entries whose key starts with a prefix, sorted by key. If `after` is set, start after it."""
         first = prefix if after is None else after + b"\0"
         for key, value in self._connection.execute(
             "SELECT key, value FROM state WHERE key >= ? ORDER BY key", (first,)
@@ -117,7 +117,7 @@ def scores_of(home: Home, owner: str) -> dict[str, int]:
 
 
 def read_view(connection: Connection) -> View:
-    """Return the state after the last block, within an open transaction."""
+    """Return the state after the last block. The caller must have opened a database transaction."""
     return View(tree_of(connection.execute("SELECT key, value FROM state")))
 
 
@@ -176,7 +176,10 @@ class CompleteChains:
 
 
 def complete_chains(run: Path) -> CompleteChains:
-    """Return the longest chains that one organization has. Raises RunError if no organization has every chain."""
+    """Return the chains of the organization with the most blocks.
+
+    Only organizations that have every chain count. Raises RunError if there is none.
+    """
     reasons, candidates = [], []
     for organization in organizations(run):
         try:

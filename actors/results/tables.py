@@ -50,7 +50,7 @@ _INTERVAL = Column("interval", _TIME, "UTC", "start of the market interval")
 _REGION = Column("region", _TEXT, "", "name of the region")
 _RESOURCE = Column("resource", _TEXT, "", "unit, load or store as registered on the region's chain")
 _KIND = Column(
-    "kind", _TEXT, "", "load, battery, vehicle, ..., or the kind of the unit in the case (wind, nuclear, ...)"
+    "kind", _TEXT, "", "kind of resource, such as load, battery or wind; the case files define the kinds of units"
 )
 _BUS = Column("bus", _TEXT, "", "bus of the grid")
 _OWNER = Column("owner", _TEXT, "", "organization that receives the resource's bills")
@@ -60,7 +60,7 @@ _BRANCH = (
     Column("to_bus", _TEXT, "", "bus where positive flow ends"),
 )
 _FLOW = (
-    Column("flow_mw", _REAL, "MW", "DC power flow of all schedules, positive from from_bus"),
+    Column("flow_mw", _REAL, "MW", "DC power flow caused by all schedules; positive towards to_bus"),
     Column("limit_mw", _REAL, "MW", "limit in the direction of the flow; null if there is none"),
     Column("binding", _FLAG, "", "whether a higher limit would lower the cost"),
     Column("shadow_price_eur_per_mwh", _REAL, "EUR/MWh", "saving if the limit were 1 MW higher; never negative"),
@@ -99,7 +99,7 @@ AREAS = Table(
             "lmp_weighted_eur_per_mwh",
             _REAL,
             "EUR/MWh",
-            "demand-weighted average LMP; null without resources",
+            "demand-weighted average LMP; null if the region has no scheduled resources for electricity",
         ),
         Column("lmp_min_eur_per_mwh", _REAL, "EUR/MWh", "lowest LMP of its buses"),
         Column("lmp_max_eur_per_mwh", _REAL, "EUR/MWh", "highest LMP of its buses"),
@@ -114,7 +114,7 @@ CARRIERS = Table(
         _INTERVAL,
         _REGION,
         _CARRIER,
-        Column("unit", _TEXT, "", "unit of the carrier: MWh, or the unit that the case gives it, such as m3"),
+        Column("unit", _TEXT, "", "the carrier's unit of measure: MWh, unless the case sets another, such as m3"),
         Column("mwh_per_unit", _REAL, "MWh", "MWh in one such unit; all other tables use MW and MWh"),
         Column(
             "price_eur_per_unit", _REAL, "EUR/unit", "demand-weighted average LMP; the plain mean if there is no demand"
@@ -136,7 +136,7 @@ BALANCES = Table(
 )
 COUPLING = Table(
     "coupling",
-    "interval and coupling variant (cleared without stores or faults), if the grid has carriers besides electricity",
+    "interval and coupling variant, if the grid has carriers besides electricity; variants ignore stores and faults",
     (
         _INTERVAL,
         Column("regions_coupled", _FLAG, "", "whether lines, pipes and links between regions carry energy"),
@@ -179,7 +179,7 @@ DISPATCH = Table(
             "profit_eur_per_h",
             _REAL,
             "EUR/h",
-            "revenue of a unit at this LMP, less its true cost; null for loads, stores and unknown costs",
+            "revenue of a unit at this LMP, less its true cost; null for loads and stores, or if the cost is unknown",
         ),
         Column("alone", _FLAG, "", "whether the region cleared its own market"),
     ),
@@ -198,7 +198,10 @@ TIE_LINES = Table(
         Column("from_region", _TEXT, "", "region of from_bus"),
         Column("to_region", _TEXT, "", "region of to_bus"),
         Column(
-            "metered_from_mwh", _REAL, "MWh", "energy sent to to_region, as metered by from_region; null: no reading"
+            "metered_from_mwh",
+            _REAL,
+            "MWh",
+            "energy that from_region exported on this line, according to its own meter; null if there is no reading",
         ),
         Column("metered_to_mwh", _REAL, "MWh", "the same energy, as metered by to_region"),
         Column("disputed", _FLAG, "", "whether the two readings differ by more than the agreed tolerance"),
@@ -223,15 +226,15 @@ TIE_LINES = Table(
 )
 SETTLEMENTS = Table(
     "settlements",
-    "interval and reason for which somebody receives or pays",
+    "amount that a party receives or pays, by interval and reason",
     (
         _INTERVAL,
         Column(
             "reason",
             _TEXT,
             "",
-            "why the amount is due: energy, loop_flow, interface_share, links, rounding, exchange or bills. Reasons"
-            " that end in _leg mark the payments that settle the amounts between regions",
+            "why the amount is due: energy, loop_flow, interface_share, links, rounding, exchange or bills. If the"
+            " reason ends in _leg, the row is one payment of a netting between regions",
         ),
         Column("party", _TEXT, "", "region or owner that receives the amount"),
         Column("region", _TEXT, "", "region on whose chain the money moves; hub for the hub's own accounts"),
@@ -279,7 +282,9 @@ CONTRACTS = Table(
         Column("payer", _TEXT, "", "participant that pays positive amounts"),
         Column("payee", _TEXT, "", "participant that receives positive amounts"),
         _RESOURCE,
-        Column("paid_micro", _WHOLE, _MICRO, "amount that the payer has paid for the interval; negative: it received"),
+        Column(
+            "paid_micro", _WHOLE, _MICRO, "amount that the payer paid for the interval; negative if it received money"
+        ),
         Column("paid_eur", _REAL, "EUR", "the same in EUR"),
     ),
 )
@@ -295,7 +300,7 @@ RESPONSES = Table(
         Column("baseline_mwh", _REAL, "MWh", "energy that the customer usually withdraws at this time"),
         Column("withdrawn_mwh", _REAL, "MWh", "energy that the customer actually withdrew"),
         Column("saved_eur", _REAL, "EUR", "baseline_mwh less withdrawn_mwh, valued at the customer's LMP"),
-        Column("premium_eur", _REAL, "EUR", "premium that the customer received in addition"),
+        Column("premium_eur", _REAL, "EUR", "premium that the customer received on top of saved_eur"),
     ),
 )
 CERTIFICATES = Table(
@@ -316,7 +321,12 @@ MISFITS = Table(
     (
         _INTERVAL,
         _REGION,
-        Column("place", _TEXT, "", "a feeder meter, a tie-line, `grid` for the bus's island, or the region's `bills`"),
+        Column(
+            "place",
+            _TEXT,
+            "",
+            "where the readings disagree: a feeder meter, a tie-line, `grid` (a whole island) or `bills` (all bills)",
+        ),
         _BUS,
         Column("missing_mwh", _REAL, "MWh", "energy unaccounted for, after losses; negative for a surplus"),
         Column("significance", _REAL, "", "this energy, in standard deviations of normal metering error"),
@@ -330,16 +340,21 @@ MISFITS = Table(
 )
 SUSPECTS = Table(
     "suspects",
-    "meter that shows too little over the whole run, or bus whose households together show too little",
+    "meter that shows too little energy over the whole run; a row may also stand for all household meters at a bus",
     (
         _REGION,
         _BUS,
         Column("device", _TEXT, "", "household's meter; null for the sum of all households at the bus"),
-        Column("missing_share", _REAL, "", "share of the true energy that is not shown"),
-        Column("missing_mwh", _REAL, "MWh", "energy that is not shown"),
+        Column("missing_share", _REAL, "", "share of the true energy that the meter failed to count"),
+        Column("missing_mwh", _REAL, "MWh", "energy that the meter failed to count"),
         Column("significance", _REAL, "", "missing energy, in standard deviations of normal metering error"),
         Column("missing_eur", _REAL, "EUR", "value of the missing energy at the households' average price"),
-        Column("billed_from", _TIME, "UTC", "first interval whose bills reflect the suspicion; null if there is none"),
+        Column(
+            "billed_from",
+            _TIME,
+            "UTC",
+            "first interval whose bills treat the meter as suspected; null if there is none",
+        ),
     ),
 )
 SCORES = Table(
@@ -349,7 +364,7 @@ SCORES = Table(
         _REGION,
         _OWNER,
         Column("resource", _TEXT, "", "the resource with this score; null if it is the owner's score"),
-        Column("score", _WHOLE, "", "thousandths of its energy that were delivered, measured and paid as agreed"),
+        Column("score", _WHOLE, "", "share of energy that was delivered, measured and paid as agreed, in thousandths"),
     ),
 )
 BLOCKS = Table(
@@ -411,7 +426,7 @@ PRODUCTION = (
     Column("shed_mw", _REAL, "MW", "demand that was not served"),
     Column("curtailed_mw", _REAL, "MW", "power that was offered at no cost and not taken"),
 )
-"""Costs of an interval, and power that was not served or not used. They are null while a region has no schedule."""
+"""The columns for an interval's costs, shed demand and curtailment. They are null until every region has a schedule."""
 INTERVALS = Table(
     "intervals",
     "interval that the hub has ended",
@@ -427,31 +442,33 @@ INTERVALS = Table(
         Column("rounds", _WHOLE, "", "rounds of the last attempt"),
         Column("message_bytes", _WHOLE, "bytes", "size of all messages on the hub's chain"),
         Column("objective_eur_per_h", _REAL, "EUR/h", "sum of accepted bids; null without coupling"),
-        Column("gap_eur_per_h", _REAL, "EUR/h", "largest possible distance of that sum from the optimum, as certified"),
+        Column("gap_eur_per_h", _REAL, "EUR/h", "certified upper bound on the objective's distance from the optimum"),
         *PRODUCTION,
         Column("gate_closed_at", _TIME, "UTC", "time of the earliest gate closure in any region"),
         Column("agreed_at", _TIME, "UTC", "time of the hub's decision; null without coupling"),
         Column("ended_at", _TIME, "UTC", "end of the interval on the hub's chain"),
         Column("scheduled_at", _TIME, "UTC", "time by which all regions had their schedules; null until then"),
         Column("billed_at", _TIME, "UTC", "time by which all regions had billed the interval; null until then"),
-        Column("offers_s", _REAL, "s", "time for offers in the slowest region; null without events.jsonl"),
+        Column(
+            "offers_s", _REAL, "s", "time that the slowest region took to submit its offers; null without events.jsonl"
+        ),
         Column(
             "coupling_s",
             _REAL,
             "s",
-            "time from the offers until schedules were set, in the slowest region; null without events.jsonl",
+            "time that the slowest region waited for its schedule after submitting offers; null without events.jsonl",
         ),
         Column(
             "dispatch_s",
             _REAL,
             "s",
-            "time from the schedules until devices had obeyed them, in the slowest region; null without events.jsonl",
+            "time that the slowest region's devices took to obey their schedules; null without events.jsonl",
         ),
         Column(
             "readings_s",
             _REAL,
             "s",
-            "time from the dispatch until readings were on the chain, in the slowest region; null without events.jsonl",
+            "time that the slowest region took to put its readings on the chain; null without events.jsonl",
         ),
     ),
 )

@@ -21,7 +21,7 @@ _MOST_W = 2**40
 _REGISTER = re.compile(r"(?P<resource>.+)\.(?P<direction>injected|withdrawn)(\.(?P<point>[^.]+))?")
 
 Point = Mapping[str, int]
-"""The registers of a metering point: 1 for a device that counts injection, -1 for a device that counts withdrawal."""
+"""A metering point. It maps each device to a sign: 1 if the device counts injection, -1 if it counts withdrawal."""
 
 
 def metering_points(registered_by: Mapping[str, str], owners: Mapping[str, str]) -> dict[str, list[Point]]:
@@ -42,7 +42,7 @@ class Street:
     `feeder_wh` and `shown_wh` are the energy that these meters show, or None without a reading. `check_wh` has the
     energy that accredited check meters show. `missing` has an entry for each suspected meter: the energy that it fails
     to count, divided by the energy that it shows. `is_short` is true if the validators have found that the households'
-    total is too low for the feeder meter.
+    total is too far below the feeder meter's reading.
     """
 
     feeder_wh: int | None

@@ -214,7 +214,7 @@ def _local(terms: Terms, at_s: int) -> datetime:
 
 
 def _month_wh(terms: Terms, history: Mapping[Interval, Settled], interval: Interval) -> dict[str, int]:
-    """Return the energy of the contract's earlier intervals in the same month, if the formula uses it."""
+    """Return the energy billed under the contract earlier in this month, or zeros if the formula does not use it."""
     total = {"month_injected_wh": 0, "month_withdrawn_wh": 0}
     if not any(name in terms.formula for name in total):
         return total
@@ -232,7 +232,7 @@ def _baseline_wh(
 ) -> int:
     """Return the mean consumption at this time of day, over the last `baseline_days` days without an event.
 
-    Only intervals before the event was announced count. Return 0 if there are too few such days.
+    An interval counts only if it had ended when the event was announced. Return 0 if too few days qualify.
     """
     event_days = {_local(terms, at_s).date() for from_s, until_s in events for at_s in range(from_s, until_s, 900)}
     now, name, found = _local(terms, interval.start_s), terms.resources[0], list[int]()

@@ -45,7 +45,10 @@ _UNKEPT_EUR_PER_MWH = _VIOLATION_EUR_PER_MWH * (1 - _RELATIVE)
 
 @dataclass(frozen=True, slots=True)
 class Part:
-    """Regions that were cleared together, or one that cleared its own market. `injection_w` is by bus of `network`."""
+    """A part of the grid that was cleared as one market: either the coupled regions, or a single region on its own.
+
+    `injection_w` has one value for each bus of `network`.
+    """
 
     name: str
     network: DcNetwork
@@ -81,7 +84,7 @@ class MarketChecks:
         )  # fmt: skip
 
     def run(self) -> None:
-        """Check every interval. Without the schedules of all regions, only the check `coupled` is possible."""
+        """Check every interval. If a region has no schedule for an interval, only the check `coupled` runs for it."""
         silent, before = silenced(self._record.events), frozenset[str]()
         for ended in self._record.hub.ended:
             now = silent.get(ended.interval.start_s * 1000, frozenset())
@@ -183,7 +186,10 @@ def _rows(part: Part, outcome: IntervalOutcome) -> Iterator[tuple[RegionHistory,
 
 
 def _segments(curve: Curve) -> list[tuple[int, int]]:
-    """Return the steps above the lowest injection in order of price: width in W, price in micro-units per MWh."""
+    """Return an offer's steps as (width in W, price in micro-units per MWh), cheapest first.
+
+    The first step starts at the lowest possible injection.
+    """
     found = [(step.width_w, step.price_micro_per_mwh) for step in curve.steps]
     if curve.fixed_w > 0:
         return [(curve.fixed_w, -_LOST_MICRO), *found]

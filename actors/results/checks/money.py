@@ -1,7 +1,7 @@
 """Checks of the money: is everything paid for, and do payments sum to zero?
 
 The amounts are computed again from the schedules, readings and agreements on the chains. The checks use
-`bill_rules` and `transfer_rules`, never the functions that made the run.
+`bill_rules` and `transfer_rules`, not the validators' own functions.
 """
 
 from __future__ import annotations
@@ -97,7 +97,7 @@ class MoneyChecks:
                 self.transfers.add_deviation(miss, netting.interval, leg.region, f"payment of settlement {netting.sid}")
 
     def _due(self, netting: Netting) -> dict[str, int] | None:
-        """Return the amount that each region must receive in a netting, or None for a repayment (no rule applies)."""
+        """Return the amount due to each region in a netting, or None if the netting is for repayments or shipments."""
         hub = self._record.hub
         if netting.purpose is Purpose.COUPLING:
             agreement = self._agreement(netting.interval)

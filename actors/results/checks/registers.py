@@ -15,7 +15,7 @@ class Registers:
 
     def __init__(self, chain: ChainFile, intervals: Collection[Interval]) -> None:
         self._shown: dict[tuple[str, int], tuple[int, int]] = {}
-        """The register in Wh, and the height of the block with the reading, by device and time."""
+        """Maps (device, time in seconds) to (reading in Wh, height of its block)."""
         ends_s = {at_s for interval in intervals for at_s in (interval.start_s, interval.end_s)}
         with chain.reading() as connection:
             for device, end_s, register_wh, height in connection.execute(_READINGS):

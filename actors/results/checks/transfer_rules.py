@@ -78,8 +78,8 @@ def transfers_micro(
 def _loop_flow(public: PublicNetwork, outcome: PublicOutcome, region: int) -> Fraction:
     """Return the payment to a region for power that flows through its grid from one boundary bus to another.
 
-    At each boundary bus, the flow into the region's boundary equivalent is multiplied by the LMP. The result is the sum
-    of these products, less shadow price times flow for each of the region's flowgates.
+    At each boundary bus, the flow into the region's boundary equivalent is multiplied by the LMP. These products are
+    added up. Then each of the region's flowgates reduces the sum by its shadow price times its flow.
     """
     buses = public.interconnection.boundary_of(region)
     price, angle = outcome.boundary_price[buses].tolist(), outcome.boundary_angle[buses].tolist()
@@ -97,7 +97,7 @@ def _product(row: Sequence[int], angle: Sequence[int]) -> int:
 
 
 def _micro(worth: Fraction | int, duration_s: int) -> int:
-    """Convert power times price to micro-units for `duration_s`."""
+    """Convert `worth` (power times price) to the micro-units earned in `duration_s` seconds."""
     return round(Fraction(worth) * duration_s / (3600 * 10**6 * PRICES_PER_MICRO))
 
 

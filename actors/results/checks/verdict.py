@@ -1,4 +1,4 @@
-"""The results of a verification: for each check the number of conditions, the worst deviation and the failures."""
+"""The results of a verification. Each check records its number of conditions, its worst deviation and its failures."""
 
 from __future__ import annotations
 
