@@ -4,8 +4,8 @@ Bidder     a load, or a unit that offers at cost; its offers are fixed in advanc
 Store      a store, whose offer follows from the value of its stored energy
 Strategic  a unit or store whose offers come from a user-defined class (`strategies`)
 
-`number` is the index of an interval in the plan. Powers are in W, injection positive. A `price` is in 2**-20
-micro-units per MWh, as in schedules.
+`number` is the index of an interval in the plan. Powers are in W, injection positive. A `price` is a fixed-point
+number, as in schedules: its unit is 2**-20 micro-units per MWh.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ _SECONDS_PER_HOUR = 3600
 
 
 class Bidder:
-    """A unit that offers its cost, or a load that offers its demand. Bidders of other kinds override these methods."""
+    """A unit that offers at cost, or a load that bids for its demand. Other bidders override these methods."""
 
     def __init__(self, curves: Sequence[Curve]) -> None:
         self.curves = curves
@@ -48,7 +48,7 @@ class Bidder:
         return self.curves[number].fixed_w
 
     def operate(self, number: int, power_w: int, price: int) -> None:
-        """Operate the next interval at a power within the offer. `price` is the LMP at the bus."""
+        """Run at this power, which is within the offer, for the next interval. `price` is the LMP at the bus."""
 
     def state(self) -> list[int]:
         """Return the state that `resume` restores."""
@@ -173,7 +173,7 @@ class Strategic(Bidder):
 
 
 def _signed_steps(curve: Curve) -> Steps:
-    """Return the steps of a curve in MW. Steps below zero injection are purchases, and have negative power."""
+    """Return the steps of a curve in MW. Where the curve withdraws power, the steps buy and are negative."""
     found, start_w = [], curve.fixed_w
     for width_w, price in curve.steps:
         bought_w = min(width_w, max(0, -start_w))

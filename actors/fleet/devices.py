@@ -53,7 +53,7 @@ class Devices:
         return len(self.names)
 
     def power_w(self, resource_w: IntArray, interval: Interval) -> IntArray:
-        """Return the power that each device measures when resources inject these powers. It is never negative."""
+        """Return the power that each device measures, given each resource's injection. The result is never negative."""
         of_group = np.maximum(resource_w[self.group_resource] * self.group_sign, 0)
         quantum = WATT_SECONDS_PER_WH // gcd(WATT_SECONDS_PER_WH, interval.duration_s)
         low, high, total = self._shares(interval.start_s)

@@ -133,7 +133,7 @@ class Fleet:
         return self._meters.measure(measured_w, interval, self._genesis.chain_id)
 
     def snapshot(self) -> bytes:
-        """Return the state that does not follow from the plan: registers, stored energy, instructions.
+        """Return the state that cannot be derived from the plan: registers, stored energy, instructions.
 
         The snapshot contains no keys.
         """
@@ -146,7 +146,7 @@ class Fleet:
 
     @staticmethod
     def restore(plan: FleetPlan, genesis: Genesis, data: bytes) -> Fleet:
-        """Return the fleet of a snapshot. Raises FleetError if the snapshot is damaged or belongs to another plan."""
+        """Restore a fleet from a snapshot. Raises FleetError if the snapshot is damaged or belongs to another plan."""
         fleet = Fleet.make(plan, genesis)
         try:
             with np.load(io.BytesIO(data), allow_pickle=False) as found:

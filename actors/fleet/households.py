@@ -33,7 +33,7 @@ Draw = Callable[[str, str, int], bytes]
 class Households:
     """The households that share a demand. `meters` has the names of their meters.
 
-    `draw` returns random bytes, like `FleetPlan.draw`. The name of the first meter seeds them for the whole group.
+    `draw` returns random bytes, like `FleetPlan.draw`. The whole group uses the first meter's name as its seed.
     """
 
     draw: Draw

@@ -74,9 +74,9 @@ class Instruction:
 class DispatchOrder:
     """Instructions for an interval, and the encoded `EventProof` of their dispatch event.
 
-    Devices know only the validators in the genesis, so `boundaries` proves all changes of validators since then. For
-    each epoch before the proof, it holds the header and certificate of the last block, and the keys of the next epoch's
-    validators.
+    Devices know only the validators in the genesis, so `boundaries` proves all changes of validators since then. It has
+    one entry for each earlier epoch. An entry holds the header and certificate of the epoch's last block, and the keys
+    of the next validators.
     """
 
     proof: bytes

@@ -88,7 +88,7 @@ class Late:
 class PlannedStrategy:
     """A user's class that makes the offers of a unit, see `strategies`.
 
-    `unit` is the id of a unit or the name of a store. `code` is the source of the module, or None if it is installed.
+    `unit` is the id of a unit or the name of a store. `code` is the module's source, or None for an installed module.
     """
 
     unit: str
@@ -143,10 +143,9 @@ class PlannedStore:
     """A device that can withdraw energy now and use it later, such as a battery, a vehicle or a heat pump.
 
     `limits` has an entry for each interval, and repeats from the start if it is too short. `stored_wh` is the energy at
-    the start. The store gains `charge_per_mille` thousandths of the energy that it withdraws from the grid, and injects
-    `discharge_per_mille` thousandths of the energy that it releases. It keeps `kept_ppm` millionths of its energy from
-    one interval to the next. If `expected_micro_per_mwh` is set, the store always expects this price, whatever the
-    forecast says.
+    the start. `charge_per_mille` and `discharge_per_mille` are the efficiencies of charging and discharging, in
+    thousandths. The store keeps `kept_ppm` millionths of its energy from one interval to the next. If
+    `expected_micro_per_mwh` is set, the store always expects this price, whatever the forecast says.
 
     `fuel_micro_per_mwh` is set for a store that burns fuel, such as a combined heat and power plant with a heat tank.
     It is the fuel cost of each injected MWh. Such a plant fills its tank while it injects electricity, and cannot turn
@@ -180,7 +179,7 @@ class PlannedStore:
 
     @property
     def direction(self) -> int:
-        """The sign of the injection while charging: -1, or 1 for a store that runs on fuel."""
+        """The sign of the power while charging: -1 (withdrawal), or 1 (injection) if the store burns fuel."""
         return -1 if self.fuel_micro_per_mwh is None else 1
 
     def charging_price(self, price_micro_per_mwh: int) -> int:

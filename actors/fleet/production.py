@@ -40,7 +40,7 @@ class Operation:
 
 
 def operation(rows: Iterable[tuple[str, Curve, int]]) -> Operation:
-    """Add up the operation of resources. Each row has the resource's name, its offer and its injection in W.
+    """Add up the resources' costs and power. Each row has the resource's name, its offer and its injection in W.
 
     For a unit with a strategy, pass the offer from `honest_offers`.
     """
@@ -142,8 +142,8 @@ def stored_price(prices_micro_per_mwh: Sequence[int], store: PlannedStore) -> in
     For a battery, this is the revenue from selling the MWh at the mean price, after losses. Some stores, such as heat
     pumps, cannot sell their energy. For them, it is the cost of storing another MWh at the mean price.
 
-    Stores call this function with their forecasts, to value the energy left at the end of a run. The result tables call
-    it with the error-free prices from `actors.scenario.forecast`.
+    Stores call this function with their forecasts, to value the energy left at the end of a run. The result tables use
+    the prices from `actors.scenario.forecast`, without the random forecast error.
     """
     mean = store.charging_price(sum(prices_micro_per_mwh) // max(1, len(prices_micro_per_mwh)))
     if any(limits.discharge_w for limits in store.limits):

@@ -153,7 +153,7 @@ class Meters:
         return {name: getattr(self, name) for name in names}
 
     def resume(self, state: State) -> None:
-        """Continue from a state that `state` has returned."""
+        """Restore the meters from the result of an earlier call to `state()`."""
         self.register_wh, self.remainder_ws, self.held = state["register_wh"], state["remainder_ws"], state["held"]
         self.held_clock_ms, self.held_wh = state["held_clock_ms"], state["held_wh"]
 

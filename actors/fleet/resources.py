@@ -48,7 +48,7 @@ class Resources:
         return self._bidders[name].offer(self._operated)
 
     def idle_w(self) -> IntArray:
-        """Return each resource's power if it gets no instruction: its offer's fixed power, or what a store needs."""
+        """Return the power at which each resource runs if it gets no instruction."""
         return np.array([one.idle_w(self._operated) for one in self._bidders.values()], dtype=np.int64)
 
     def operate(self, interval: Interval, power_w: IntArray, price: IntArray) -> None:
@@ -77,7 +77,7 @@ class Resources:
         }
 
     def resume(self, operated: IntArray, bidders: IntArray, bidder_ends: IntArray) -> None:
-        """Continue from a state that `state` has returned."""
+        """Restore the resources from the result of an earlier call to `state()`."""
         self._operated = int(operated[0])
         for bidder, state in zip(self._bidders.values(), np.split(bidders, bidder_ends[:-1]), strict=True):
             bidder.resume(state.tolist())

@@ -6,8 +6,8 @@ so the function is concave. It is represented as a list of segments, each with a
 
 The function is computed backwards, from the last interval to the first. Each interval adds two segments: the energy
 that the store could buy at the forecast price, and the energy that it could sell. All segments are then sorted by
-value. (This is the supremal convolution of two concave functions, so the result is exact.) Finally, the function is
-shifted by the owner's consumption, and clipped to the allowed levels.
+value. (Sorting gives the exact optimum because the functions are concave. The operation is known as supremal
+convolution.) Finally, the function is shifted by the owner's consumption, and clipped to the allowed levels.
 
 A negative forecast price counts as zero. Otherwise a battery could earn money by wasting energy, and the function would
 not be concave.
@@ -39,7 +39,7 @@ _CAPACITY_MAX_WH = (1 << 63) // UNITS_PER_WH
 
 
 class Segment(NamedTuple):
-    """An amount of stored energy, in thousandths of a W*s, and the value of each MWh of it in micro-units."""
+    """An amount of stored energy (in thousandths of a watt-second) and its value (in micro-units per MWh)."""
 
     length: int
     value_micro: int
@@ -63,7 +63,7 @@ class Value(NamedTuple):
 def values_after(store: PlannedStore, forecast_micro: Sequence[int], duration_s: int) -> tuple[Value, ...]:
     """Return the value of the energy that is stored at the end of each interval.
 
-    At the end of the last interval, a stored MWh is worth the `stored_price` of the forecast.
+    For the last interval, `stored_price` derives this value from the mean forecast price.
     """
     last = len(forecast_micro) - 1
     at_end = Segment(store.capacity_wh * UNITS_PER_WH, stored_price(forecast_micro, store))

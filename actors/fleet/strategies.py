@@ -23,11 +23,11 @@ The scenario names the class, the units, and the arguments of `__init__`:
         class: bidding:MarkUp
         parameters: {step: 2}
 
-A store can have a strategy too. Its `cost` is then the offer that follows from the later value of its energy.
+A store can have a strategy too. Its `cost` is then its usual offer, which is based on the future value of its energy.
 
 Each unit has its own instance of the class, which can keep anything in its attributes. For random choices, use
-`unit.random`: then a run has the same offers in one process and on Ray. When an interrupted run is resumed, it creates
-new instances and repeats all earlier calls of `offer` and `operate`. This restores their attributes.
+`unit.random`: the offers are then the same whether the run uses one process or Ray. When an interrupted run is resumed,
+it creates new instances and repeats all earlier calls of `offer` and `operate`. This restores their attributes.
 """
 
 from __future__ import annotations

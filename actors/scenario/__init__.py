@@ -1,7 +1,7 @@
 """Scenario files, and everything that a run derives from them: the case, its intervals, the fleets, the consortium.
 
-parties     the keys for households, communities and events
-stores      the keys for batteries, vehicles, heat pumps and other devices that plan ahead
+parties     the YAML keys for households, communities and events
+stores      the YAML keys for batteries, vehicles, heat pumps and other devices that plan ahead
 scenario    the keys of a scenario file
 cases       the intervals of a case, with the demand and the offers in each
 forecast    the prices that stores can expect

@@ -47,7 +47,7 @@ class Home:
 
 
 WILLINGNESS_MICRO_PER_MWH = (30 * MICRO, 60 * MICRO, 120 * MICRO)
-"""Flexible demand is divided into equal parts. Customers give up one more part above each of these prices."""
+"""Flexible demand is divided into equal parts. Each price is the most that customers pay for one part."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,9 +57,9 @@ class FleetParameters:
     `meters` is the number of meters in all regions. Each unit and store has one or two of them. The remaining meters
     are spread evenly over the loads. At each load, one is the feeder meter and the others belong to households.
 
-    Customers can give up `flexible_per_mille` of each load's demand, an equal part at each price in
-    `willingness_micro_per_mwh`. These prices are in ascending order. `forecast_error_per_mille` is the largest error of
-    the stores' price forecasts.
+    Customers can give up `flexible_per_mille` thousandths of each load's demand. They give it up in equal parts, one at
+    each price in `willingness_micro_per_mwh`. These prices are in ascending order. `forecast_error_per_mille` is the
+    largest error of the stores' price forecasts.
 
     `homes` are additional households, which have their own accounts and are not part of the case's loads. `strategies`
     has an entry for each unit whose offers come from a user-defined class.
@@ -136,7 +136,7 @@ def buses_of_resources(case: Case, parameters: FleetParameters) -> dict[str, str
 def prices_of_stores(
     case: Case, parameters: FleetParameters, resources: Sequence[PlannedResource]
 ) -> dict[str, tuple[int, ...]]:
-    """Return the prices that each store can expect if these units and loads offer their cost."""
+    """Return the prices that each store can expect if these units and loads bid honestly."""
     names, by_interval = [one.name for one in resources], zip(*(one.curves for one in resources), strict=True)
     offers = (dict(zip(names, curves, strict=True)) for curves in by_interval)
     return expected_prices(build_dc_network(case.grid), buses_of_resources(case, parameters), offers)

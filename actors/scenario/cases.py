@@ -46,7 +46,7 @@ def price_seed(seed: int) -> bytes:
 
 
 def market_intervals(case: Case, source: str) -> tuple[MarketInterval, ...]:
-    """Return the intervals of a case's series in order of time. A case without series has one interval without a time.
+    """Return the intervals of a case's series in order of time. A case without series has a single, undated interval.
 
     All intervals have the same length: the shortest gap between two timestamps. With a single timestamp, the length is
     an hour. Raises GridError, which names `source`, if a series lacks a value for a timestamp.
@@ -143,8 +143,9 @@ def interval_offers(
     """Return the offers of all units in service, with prices that follow from the costs in the case.
 
     The series `available` limits the power that a unit offers. The series `must_take` gives the power that a unit
-    injects at any price. If this power is zero or missing, the unit injects its minimum power at any price, unless
-    `relax_minimum` is true. Any further power is offered in steps. Raises OfferError, which names the unit.
+    injects at any price. If that value is zero or missing, the unit's minimum power takes its place. With
+    `relax_minimum`, this minimum is ignored. Any further power is offered in steps. Raises OfferError, which names the
+    unit.
     """
     cost_of = {cost.resource: cost for cost in case.costs}
     offers = []

@@ -106,7 +106,7 @@ def _public_key(scenario: Scenario, participant: str) -> str:
 def _devices(
     meters: Sequence[tuple[str, bytes]], households: Mapping[str, str | None], others: str
 ) -> Iterator[DeviceSettings]:
-    """Yield the meters of a region. `households` has the owner of each household's resource; `others` owns the rest."""
+    """Yield the meters of a region. `households` maps resources to their owners; `others` is the default owner."""
     for name, key in meters:
         register = parse_register_name(name)
         owner = (households.get(register[0]) if register else None) or others

@@ -1,4 +1,4 @@
-"""The keys of a scenario for households that have accounts of their own, for their communities, and for events.
+"""The keys in a scenario file that describe households with their own accounts, communities, and events.
 
 households:
   - {name: elm, count: 20, buses: [north, east], solar_kw: 4, battery_kwh: 6}
@@ -90,4 +90,4 @@ class Event(Strict):
 
 
 MEMBERS_MAX = RESOURCES_MAX
-"""Maximum number of households in a community. Its contracts list all members' resources, and that list is limited."""
+"""Maximum number of households in a community. Each member takes one place in a contract's list of resources."""

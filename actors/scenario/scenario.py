@@ -83,7 +83,7 @@ class FaultKind(StrEnum):
     """The kinds of faults that a scenario can cause."""
 
     KILL_VALIDATORS = "kill_validators"
-    """The process with an organization's validators is killed as the interval opens, and starts again at once."""
+    """The process that runs an organization's validators is killed when the interval opens. It restarts at once."""
     KILL_FLEET = "kill_fleet"
     """One of a region's fleet processes is killed and restarts from its last snapshot. Its readings are late."""
     SILENT = "silent"
@@ -213,9 +213,9 @@ class Cluster(Strict):
     host: str = "127.0.0.1"
     """Address at which all validators listen, if they are on one machine."""
     hosts: dict[Name, str] = Field(default_factory=dict)
-    """If the validators are on several machines: the address of the Ray node for each organization's validators."""
+    """Address of the Ray node that runs each organization's validators. Use this key with several machines."""
     port: Annotated[int, Field(ge=1, le=65_000)] | None = None
-    """Port of the first organization's node. The other organizations have the following port numbers.
+    """Port of the first organization's node. Each further organization uses the next higher port.
 
     Without this key, the run chooses free ports on this machine.
     """
@@ -369,7 +369,7 @@ def read_scenario(path: Path) -> Scenario:
 def resolved_paths(scenario: Scenario, base: Path, keys: Container[str]) -> Scenario:
     """Return the scenario with the paths in `keys` made absolute. Relative paths start from the folder `base`.
 
-    The source files of strategies and own stores under these keys are read into their `code`.
+    If `keys` includes `strategies` or `own_stores`, the source file of each entry is read into its `code` field.
     """
     found: dict[str, object] = {}
     if "case" in keys:
@@ -393,7 +393,7 @@ def _with_code(entry: OwnClass, base: Path) -> OwnClass:
 
 
 def meters_ties(faults: Sequence[Fault]) -> bool:
-    """Return True if a run needs meters at its tie-lines, because they reveal one of its faults."""
+    """Return whether the run needs tie-line meters to detect any of these faults."""
     return any(one.kind in (FaultKind.SLOW_TIE_METER, FaultKind.FALSE_BILLS) for one in faults)
 
 

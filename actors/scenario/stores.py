@@ -180,7 +180,7 @@ class Vehicle(Electric):
     injects: bool = False
     """Whether the vehicle can also inject energy into the grid, at the same power."""
     efficiency: Annotated[float, Field(gt=0, le=1)] = 0.9
-    """Share of the charged energy that the vehicle can use."""
+    """Round-trip efficiency of the battery. Charging and injecting lose equal shares."""
 
     @model_validator(mode="after")
     def _comes_and_goes(self) -> Vehicle:
@@ -319,13 +319,13 @@ class OwnClass(Strict):
     """Source code of the module. You can omit this key: the run fills it in from the module's file."""
 
     def class_for(self, unit: str, **more: object) -> PlannedStrategy:
-        """Return the class and the arguments for the object of one unit or store."""
+        """Return the class to instantiate for one unit or store, and its arguments."""
         module, _, name = self.class_path.partition(":")
         return PlannedStrategy(unit, module, name, {**self.parameters, **more}, self.code)
 
 
 class OwnStore(OwnClass, Store):
-    """A device that plans ahead, from a class of your own. The class extends `Store`, like the built-in devices."""
+    """A store that is defined by a class of your own. The class extends `Store`, like the built-in devices."""
 
     @model_validator(mode="after")
     def _has_each_key_once(self) -> OwnStore:
