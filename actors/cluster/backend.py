@@ -16,8 +16,8 @@ from coordinator.node.setup.home import Home
 class Part:
     """The gateway and the fleets of one region.
 
-    `home` is the folder of the organization that runs the gateway. `fleets` has the plan of each fleet. `snapshots` has
-    the saved state from which each fleet continues, or empty bytes in a new run.
+    `home` is the folder of the organization that runs the gateway. `fleets` holds the plan of each fleet. `snapshots`
+    holds the saved state of each fleet. In a new run, each snapshot is empty.
     """
 
     region: str
@@ -36,7 +36,7 @@ class Backend(Protocol):
     """Starts and stops the validators of all organizations and the gateways and fleets of all regions."""
 
     async def start(self, homes: Mapping[str, Path], parts: Sequence[Part]) -> Mapping[str, RegionGateway]:
-        """Start everything, and return the gateways by region. `homes` has the validators' folders by organization."""
+        """Start everything, and return the gateways by region. `homes` maps each organization to its folder."""
 
     async def kill_validators(self, organization: str) -> None:
         """Kill the process with an organization's validators. The backend starts it again."""

@@ -21,14 +21,14 @@ from coordinator.ledger.machine.genesis import decode_genesis
 
 
 class DeviceFleet:
-    """Runs a `Fleet` in a process of its own. `mark` identifies the expected snapshot, see `remote_fleet.mark_of`."""
+    """Runs a `Fleet` in a process of its own. `mark` is the hash of the snapshot that the caller expects."""
 
     def __init__(self) -> None:
         self._fleet: Fleet | None = None
         self._mark = b""
 
     def begin(self, plan: FleetPlan, genesis: bytes, snapshot: bytes) -> None:
-        """Create the fleet of a plan, or restore it if the snapshot is not empty."""
+        """Restore the fleet from the snapshot. If the snapshot is empty, create a new fleet from the plan."""
         trusted = decode_genesis(genesis)
         self._fleet = Fleet.restore(plan, trusted, snapshot) if snapshot else Fleet.make(plan, trusted)
         self._mark = mark_of(snapshot)
@@ -42,7 +42,7 @@ class DeviceFleet:
         return tuple(self._at(mark).instruct(order))
 
     def operate(self, mark: bytes, interval: Interval, ties_w: Mapping[str, int]) -> tuple[bytes, bytes]:
-        """Operate an interval. Return its encoded readings and a new snapshot. Raises Forgot."""
+        """Run the devices for an interval. Return the encoded readings and a new snapshot. Raises Forgot."""
         fleet = self._at(mark)
         batch, snapshot = encoded(fleet.operate(interval, ties_w)), fleet.snapshot()
         self._mark = mark_of(snapshot)

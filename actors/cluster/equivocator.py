@@ -73,6 +73,6 @@ class FalseBilling:
         return None if due is None else replace(due, rows=tuple(map(self._falsified, due.rows)))
 
     def _falsified(self, row: Metered) -> Metered:
-        # An estimate stays as it is. If it were falsified, the validators would keep correcting the bill.
+        # Do not falsify estimated readings, or the validators would keep correcting the bill.
         is_false = row.energy_wh < 0 and not row.substituted
         return replace(row, energy_wh=round(row.energy_wh * self._factor)) if is_false else row

@@ -1,4 +1,4 @@
-"""The interface through which a gateway uses a fleet of devices, and its implementation for this process."""
+"""A gateway's interface to a fleet of devices. `LocalFleet` implements it for a fleet in the same process."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ class FleetHandle(Protocol):
 
     @property
     def snapshot(self) -> bytes:
-        """The snapshot after the last interval that the fleet has operated. A resumed run continues from it."""
+        """The fleet's saved state after its latest interval. A resumed run continues from it."""
 
     async def offers(self, interval: Interval) -> Offers:
         """Return the offers of all resources."""
@@ -32,7 +32,7 @@ class FleetHandle(Protocol):
         """Give an order to the devices and return the refusals."""
 
     async def operate(self, interval: Interval, ties_w: Mapping[str, int]) -> bytes:
-        """Operate the next interval. Return an encoded `MeterBatch`, which is empty if all meters are late."""
+        """Run the devices for an interval. Return an encoded `MeterBatch`, or empty bytes if all meters are late."""
 
 
 class LocalFleet:
@@ -49,7 +49,7 @@ class LocalFleet:
 
     @property
     def snapshot(self) -> bytes:
-        """The snapshot after the last interval that the fleet has operated."""
+        """The fleet's saved state after its latest interval."""
         return self._fleet.snapshot()
 
     async def offers(self, interval: Interval) -> Offers:
@@ -61,7 +61,7 @@ class LocalFleet:
         return tuple(await asyncio.to_thread(self._fleet.instruct, order))
 
     async def operate(self, interval: Interval, ties_w: Mapping[str, int]) -> bytes:
-        """Operate the next interval and return the encoded readings."""
+        """Run the devices for an interval and return the encoded readings."""
         return encoded(await asyncio.to_thread(self._fleet.operate, interval, ties_w))
 
 

@@ -32,13 +32,13 @@ _PAUSE_S = 0.2
 _PATIENCE_S = 180.0
 """How long a failed call is retried, so that killed nodes have time to restart."""
 _GATHER_S = 20.0
-"""How long to wait for the remaining nodes to connect if the chain is already finalizing blocks."""
+"""How long `ready` waits for all nodes to connect. After that, it waits only for the first final block."""
 _T = TypeVar("_T")
 
 
 @contextmanager
 def _broken_calls_fail() -> Iterator[None]:
-    """Raise CallFailed if gRPC cancels a call because its connection has ended, although nobody cancelled the task."""
+    """Raise CallFailed if gRPC cancels a call on a closed connection. Re-raise if the task itself was cancelled."""
     try:
         yield
     except asyncio.CancelledError:

@@ -172,7 +172,7 @@ def _own_address() -> str:
 
 
 def _in(group: PlacementGroup, number: int, cpus: float) -> dict[str, Any]:
-    """Return the options that place an actor in one bundle of a group and let Ray restart it."""
+    """Return an actor's Ray options. They assign it to bundle `number` of the placement group and allow restarts."""
     where = PlacementGroupSchedulingStrategy(group, placement_group_bundle_index=number)
     return {"num_cpus": cpus, "max_restarts": _STARTS, "scheduling_strategy": where}
 

@@ -1,4 +1,4 @@
-"""Leaves out the readings of broken meters before a gateway sends a batch, so that the node accepts all other readings.
+"""Removes the readings of broken meters from a batch, so that the node accepts the rest.
 
 A node refuses a whole batch if a single column is wrong, and names the device of that column. The gateway therefore
 checks each column against the device's earlier readings before it sends the batch. If the node still refuses the batch
@@ -69,8 +69,8 @@ class ReadingIntake:
     def sift(self, columns: Sequence[SignedColumn]) -> tuple[tuple[SignedColumn, ...], list[RefusedReading]]:
         """Return the columns to send, and the devices that are left out.
 
-        This method does not check whether readings are on time; the chain does that. This machine's clock would be no
-        guide, because a run may simulate a day that is years in the past.
+        This method does not check whether readings are on time; the chain does that. The local clock cannot be used for
+        this, because a run may simulate a day that is years in the past.
         """
         passed, refused = [], []
         for signed in columns:

@@ -102,7 +102,7 @@ class RegionInterval:
 class _SignedSchedule:
     """A schedule that a quorum has signed, and the proof of its receipt.
 
-    `event` is the index of the dispatch event in the receipt. It is None if no offer was opened in time.
+    `event` is the index of the dispatch event in the receipt. It is None if no sealed offer was revealed in time.
     """
 
     topic: Topic
@@ -178,7 +178,7 @@ class RegionGateway:
             await self._tie_flows.close()
 
     async def open_ties(self, from_s: int, until_s: int | None, only: str | None) -> None:
-        """Announce that tie-lines are out of service from `from_s` on, and in service again from `until_s` on.
+        """Announce an outage of tie-lines. It starts at `from_s` and ends at `until_s`, if that is given.
 
         `only` is the id of a single tie-line or link, or None for all. Raises IntervalRefused, CallFailed.
         """
@@ -190,7 +190,7 @@ class RegionGateway:
             await self._submit(OUTAGE, outage.encode())
 
     def _ties(self) -> list[str]:
-        """Return the tie-lines and links whose ends in this region belong to this organization."""
+        """Return the tie-lines and links that this organization owns on this region's side of the border."""
         sections: Any = self._calls.genesis.content["modules"]
         ties = [*sections[NAME].get("ties", []), *sections[NAME].get("links", [])]
         return [tie["name"] for tie in ties if tie["owner"] == self._calls.organization]
@@ -235,7 +235,7 @@ class RegionGateway:
     # Offers.
 
     async def _submit_offers(self, interval: Interval, from_height: int) -> None:
-        """Publish only hashes of all offers (sealed offers), close the gate, and then publish the offers themselves."""
+        """Seal the offers by publishing their hashes. Then close the gate and publish the offers themselves."""
         offers = await asyncio.gather(*(fleet.offers(interval) for fleet in self._fleets))
         opened = [self._calls.with_salt(one) for one in offers]
         await self._submit(SEAL, SealedOffers(interval, tuple(one.hash for one in opened)).encode())
@@ -245,7 +245,7 @@ class RegionGateway:
             await self._submit(OPEN, one.encode())
 
     async def _first(self, step: Step, interval: Interval, from_height: int) -> int:
-        """Wait for a statement for this step of the interval. Return the height of its block."""
+        """Wait until the chain accepts a statement for this step and interval. Return the height of its block."""
         async for _, _, height in self._statements(step, interval, from_height):
             return height
         raise AssertionError("the stream of blocks never ends")

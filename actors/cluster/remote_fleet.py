@@ -14,7 +14,7 @@ from coordinator.interval.statements.topics import Interval
 
 
 def mark_of(snapshot: bytes) -> bytes:
-    """Return a short identifier of a snapshot. The snapshot is empty until the fleet has operated an interval."""
+    """Return the hash of a snapshot. The snapshot is empty until the fleet has completed its first interval."""
     return hashlib.sha256(snapshot).digest()
 
 
@@ -36,7 +36,7 @@ class RemoteFleet:
 
     @property
     def snapshot(self) -> bytes:
-        """The snapshot after the last interval that the fleet has operated."""
+        """The fleet's saved state after its latest interval."""
         return self._snapshot
 
     async def offers(self, interval: Interval) -> Offers:
@@ -51,7 +51,7 @@ class RemoteFleet:
         return refused
 
     async def operate(self, interval: Interval, ties_w: Mapping[str, int]) -> bytes:
-        """Operate an interval and return the encoded readings."""
+        """Run the devices for an interval and return the encoded readings."""
         batch: bytes
         batch, self._snapshot = await self._call(lambda mark: self._actor.operate.remote(mark, interval, ties_w))
         self._since = []

@@ -36,7 +36,7 @@ class Adapter(Protocol):
     """A connection to a meter or a device. The gateway calls it from a thread, so both methods may wait for a reply."""
 
     def read(self) -> int:
-        """Return the register as it is now, in Wh. Raises DeviceError if no recent value is available."""
+        """Return the meter's current register value in Wh. Raises DeviceError if no recent value is available."""
         ...
 
     def write(self, power_w: int) -> None:

@@ -1,4 +1,4 @@
-"""Meters and set points in CSV files. Another program adds a line for each reading, and reads each new set point."""
+"""Meters and set points in CSV files. Another program appends the readings and picks up the set points."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ class CsvFile:
         return register_wh(self.message(), self._settings.unit)
 
     def message(self) -> str:
-        """Return the text of the column in the last complete line."""
+        """Return the configured column of the last complete line, as text."""
         try:
             with self._path.open("rb") as stream:
                 header = stream.readline()

@@ -1,4 +1,4 @@
-"""Carries out proven instructions. A device with no instruction for the current interval goes to its safe state."""
+"""Verifies and applies instructions. A device with no instruction for the current interval goes to its safe state."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def order_of(
 ) -> DispatchOrder | None:
     """Build the dispatch order for the given resources, or None if the schedule has none of them.
 
-    `proof` proves the schedule's receipt. `secret` comes from the region's genesis.
+    `proof` shows that the chain has accepted the schedule. `secret` comes from the region's genesis.
     """
     rows = Schedule.decode(statement.message).rows
     if not any(row.resource in resources for row in rows):

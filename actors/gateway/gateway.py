@@ -39,7 +39,7 @@ class Gateway:
     def __init__(
         self, settings: GatewaySettings, folder: Path, state: Path, log: Log, *, has_new_keys: bool = False
     ) -> None:
-        """With `has_new_keys`, all meters that the gateway signs for get new keys.
+        """If `has_new_keys` is set, create a new key for every meter that does not sign its own readings.
 
         Raises ConfigurationError, StoreError.
         """
@@ -121,7 +121,7 @@ class Gateway:
             await asyncio.sleep(_PAUSE_S)
 
     async def _follow(self, log: Log) -> None:
-        """Follow the chain: open offers when their gate closes, and accept the instructions of each schedule."""
+        """Follow the chain: reveal sealed offers at gate closure, and accept the instructions of each schedule."""
         height = self._store.height
         if height is None:
             height = await self._calls.last_height()

@@ -44,7 +44,7 @@ class RegionLedger:
             return RegionIntervals.of(view).resources()
 
     def devices(self, names: Collection[str]) -> dict[str, Device]:
-        """Return those of these devices that are registered."""
+        """Look up devices by name, and return the ones that are registered."""
         with open_view(self._path) as view:
             return {name: device for name in names if (device := device_of(view, name))}
 
@@ -59,7 +59,7 @@ class RegionLedger:
                 raise ConfigurationError(f"devices: {error.detail}; correct its name, or remove it") from None
 
     def final_readings(self, places: Collection[tuple[str, int]]) -> dict[tuple[str, int], Reading]:
-        """Return those readings that are final, by device and start of the interval."""
+        """Look up readings by (device, interval start), and return the ones that are final."""
         with reading(self._path) as connection:
             stored = StoredReadings(connection)
             found = ((place, stored.between(place[0], place[1], place[1] + 1)) for place in places)

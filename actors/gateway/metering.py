@@ -1,4 +1,4 @@
-"""Reads the meters at the end of each interval, signs the readings, and delivers them until they are final.
+"""Reads the meters at the end of each interval, and signs and delivers the readings. Failed deliveries are retried.
 
 Some meters sign their readings themselves. The gateway cannot change these readings.
 """
@@ -38,7 +38,7 @@ _LATEST_S = 60
 This leaves a margin, because the chain accepts timestamps up to 120 s from the end of the interval.
 """
 _LATER = ("delivered before", "has not ended by", "try again later", "not a registered device")
-"""Refusals that lead to a retry. The retry skips readings that the node's ledger shows as final."""
+"""The gateway retries if a refusal contains one of these phrases. The retry skips readings that are already final."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -153,8 +153,7 @@ class Metering:
     def _without_final(self, waiting: Sequence[SignedColumn], log: Log) -> list[SignedColumn]:
         """Return the readings that the node's ledger does not have yet, and mark the others as final.
 
-        The ledger already has a reading if an earlier delivery succeeded, but the gateway was killed or did not get the
-        reply.
+        An earlier delivery may have succeeded unnoticed, because the gateway was killed or the reply was lost.
         """
         final = self._ledger.final_readings([place(signed) for signed in waiting])
         for signed in waiting:

@@ -17,7 +17,7 @@ from coordinator.node.setup.home import File, Strict
 
 _PUBLISHED_WITHIN_S, _KEEP_ALIVE_S = 5.0, 20
 _RECONNECT_S = 4
-"""Longest pause between attempts to connect. With the library's two minutes, the gateway would miss readings."""
+"""Longest pause between attempts to connect. The library's default of two minutes would cause missed readings."""
 
 
 class Broker(Strict):
@@ -30,7 +30,7 @@ class Broker(Strict):
 
 
 class MqttSettings(Strict):
-    """A topic. A meter publishes its register there as a plain number, and a device receives its power in W."""
+    """An MQTT topic. It carries plain numbers: a meter's register values, or a device's set points in W."""
 
     broker: Broker
     topic: Annotated[str, Field(min_length=1, pattern=r"^[^#+]+$")]

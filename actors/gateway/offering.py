@@ -71,7 +71,7 @@ class Offering:
         return opened
 
     async def open(self, interval: Interval, log: Log) -> None:
-        """Open the offers for an interval whose gate is closed. Raises CallFailed."""
+        """Reveal an interval's sealed offers after gate closure. Raises CallFailed."""
         opened = self._store.offers(interval)
         if opened is None:
             return

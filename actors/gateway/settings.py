@@ -1,4 +1,4 @@
-"""The configuration file of a gateway. Paths are relative to the folder of this file."""
+"""The configuration file of a gateway. Paths in it are relative to the folder that contains it."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from coordinator.node.setup.home import File, Key, Name, Strict
 
 
 class Connection(Strict):
-    """How to reach a meter or a device: exactly one of the adapters."""
+    """The connection to a meter or a device. Exactly one adapter must be configured."""
 
     csv: CsvSettings | None = None
     mqtt: MqttSettings | None = None

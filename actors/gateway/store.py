@@ -1,9 +1,9 @@
-"""The file in which a gateway keeps readings, offers and instructions. A change is on the disk when a method returns.
+"""Keeps a gateway's readings, offers and instructions in a file. Methods write their changes to disk before returning.
 
 Table         Content
 readings      signed readings. `refusal` is '' before delivery, NULL once final, or the node's reason for refusing
 offers        offers that the gateway has sealed, with their salt
-instructions  proven power of a resource in an interval
+instructions  the verified set point of each resource in each interval
 progress      height up to which the gateway has processed the chain's statements
 """
 
@@ -71,7 +71,7 @@ class Store:
         return [SignedColumn(Column.decode(column), signature) for column, signature in rows]
 
     def last_readings(self) -> dict[str, int]:
-        """Return the start of each device's last interval with a reading."""
+        """For each device, return the interval start of its latest reading."""
         return dict(self._rows("SELECT device, max(start_s) FROM readings GROUP BY device"))
 
     def set_final(self, readings: Iterable[Place]) -> None:
@@ -81,7 +81,7 @@ class Store:
         self._change("DELETE FROM readings WHERE device = ? AND start_s < ? AND refusal IS NULL", places)
 
     def refuse(self, readings: Iterable[Place], reason: str) -> None:
-        """Keep readings, but do not deliver them until the gateway restarts."""
+        """Mark readings as refused. They stay in the file, and the gateway sends them again after a restart."""
         rows = [(reason, *reading) for reading in readings]
         self._change("UPDATE readings SET refusal = ? WHERE device = ? AND start_s = ?", rows)
 
@@ -107,7 +107,7 @@ class Store:
         self._change("DELETE FROM instructions WHERE start_s < ?", [(interval.start_s - _KEPT_S,)])
 
     def instructions(self, interval: Interval) -> dict[str, int]:
-        """Return the power of each resource with an instruction for an interval."""
+        """Return the set points for an interval, by resource."""
         return dict(self._rows("SELECT resource, power_w FROM instructions WHERE start_s = ?", interval.start_s))
 
     @property

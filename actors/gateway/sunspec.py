@@ -73,7 +73,7 @@ class Inverter:
             self._write(controls + _LIMIT_ENABLED, 1)
 
     def _start(self, *models: int) -> int:
-        """Return the first register of one of these models."""
+        """Find the first of these models that the inverter supports, and return its start address."""
         if not self._models:
             self._models = self._find_models()
         found = [self._models[model] for model in models if model in self._models]
