@@ -31,8 +31,10 @@ _PATIENCE_S, _OVERDUE_AT_ONCE = 2 * 86_400, 4
 class Inflow(Record):
     """The energy that a region imported beyond its schedule, according to the meters of its tie-lines.
 
-    The two meters of a tie-line may disagree, so the result is a range from `least_wh` to `most_wh`. A neighbour's
-    false reading can only widen this range. `energy_wh` adds up the absolute values of the tie-lines' scheduled energy.
+    The two meters of a tie-line may disagree, so the result is a range from `least_wh` to `most_wh`. If the region
+    has stated its own readings, a neighbour's false reading can only widen this range.
+
+    `energy_wh` adds up the absolute values of the tie-lines' scheduled energy.
     """
 
     least_wh: Int128

@@ -101,9 +101,7 @@ def estimated(
     """Return the rows of a bill like `metered`, with estimates for suspected meters."""
     believed, added = dict(increase_wh), Counter[str]()
     for feeder in sorted(areas, key=len, reverse=True):
-        added_here = dict[str, int]()
-        _estimate(believed, added_here, feeder, areas[feeder], found)
-        added.update(added_here)
+        _estimate(believed, added, feeder, areas[feeder], found)
     named = found.suspects.missing_per_mille
     rows = []
     for row in metered(believed, own, interval, positions):
@@ -116,7 +114,7 @@ def estimated(
 
 
 def _estimate(
-    believed: dict[str, int], added: dict[str, int], feeder: str, registers: Sequence[str], found: Suspicion
+    believed: dict[str, int], added: Counter[str], feeder: str, registers: Sequence[str], found: Suspicion
 ) -> None:
     """Correct the energy of the meters behind a feeder meter, and record in `added` how much each one gains."""
     rules, missing = found.rules, found.suspects.missing_per_mille
@@ -134,19 +132,20 @@ def _estimate(
         weights = {name: believed.get(name, 0) * missing[name] + 1 for name in named}
     elif feeder in missing and rules.unaccounted is Bearer.EVERYONE:
         weights = {name: believed.get(name, 0) + 1 for name in registers if not is_checked[name]}
-    added |= dict.fromkeys([*named, *weights], 0)
+    added.update(dict.fromkeys([*named, *weights], 0))
     if not weights or feeder not in believed:
         return
     shown_wh = sum(believed.get(name, 0) for name in registers)
     unaccounted_wh = believed[feeder] * (PER_MILLE - rules.losses_per_mille) // PER_MILLE - shown_wh
     if any(name not in believed for name in registers):
         weights = {name: weights[name] for name in named if name in believed and rules.substitute is Substitute.FEEDER}
-        unaccounted_wh = min(unaccounted_wh, sum(believed[name] * missing[name] for name in weights) // PER_MILLE)
+        usual_wh = sum((believed[name] - added[name]) * missing[name] for name in weights) // PER_MILLE
+        unaccounted_wh = min(unaccounted_wh, usual_wh - sum(added[name] for name in weights))
     if unaccounted_wh > 0:
         shares_wh, _ = recovery_shares(unaccounted_wh, [*weights.values()])
         for name, share_wh in zip(weights, shares_wh, strict=True):
             believed[name] += share_wh
-            added[name] = share_wh
+            added[name] += share_wh
 
 
 # Findings.

@@ -184,15 +184,16 @@ def test_names_of_registers_determine_their_resource_and_metering_point() -> Non
     assert metering_points(dict.fromkeys(names, "bob"), owners) == {}
 
 
-@pytest.mark.parametrize("outer_wh", [400, 450])
-def test_the_estimates_of_an_inner_and_an_outer_feeder_add_up(outer_wh: int) -> None:
+@pytest.mark.parametrize(("outer_wh", "silent", "billed"), [(400, [], 400), (450, [], 450), (900, ["shop"], 400)])
+def test_the_estimates_of_an_inner_and_an_outer_feeder_add_up(outer_wh: int, silent: list[str], billed: int) -> None:
+    """Beside a silent meter, the suspect pays its usual missing share, and pays it only once."""
     rules = SuspectRules(1, 1, 0, Substitute.FEEDER, Bearer.EVERYONE, ())
     found = estimated(
         {"house": 300, "town.street.feeder": 400, "town.feeder": outer_wh},
         {"load": [(Register("house", -1),)]},
         HOUR,
         {"load": Position(0, 0, "alice")},
-        {"town.feeder": ["house"], "town.street.feeder": ["house"]},
+        {"town.feeder": ["house", *silent], "town.street.feeder": ["house"]},
         Suspicion(Suspects((Suspect("house", 333),)), rules, frozenset()),
     )
-    assert found == [Metered("load", -outer_wh, substituted=True, estimated_wh=outer_wh - 300)]
+    assert found == [Metered("load", -billed, substituted=True, estimated_wh=billed - 300)]
