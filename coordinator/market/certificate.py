@@ -172,9 +172,9 @@ def highest_price_micro_per_mwh(
     A step with a positive price is in use if any of it is accepted. A step with a negative price is in use unless it is
     fully accepted.
 
-    The announced prices alone are not enough, because they come from a problem that is shifted by a few watts (see
-    `flowgate_program`). If only a few watts of an expensive step are accepted, the shifted problem may not need that
-    step. The step then costs more than every announced price.
+    The announced prices alone are not enough. They are computed from a copy of the problem whose constraints are
+    shifted by a few watts (see `flowgate_program`). If only a few watts of an expensive step are accepted, the shifted
+    problem may not need that step. The step then costs more than every announced price.
     """
     in_use = np.where(price_micro_per_mwh > 0, accepted_w > 0, accepted_w < width_w)
     return max(-(-largest(*announced) >> PRICE_BITS), largest(price_micro_per_mwh[in_use]))

@@ -180,9 +180,9 @@ class Node:
     def _signer_in(self, epochs: tuple[EpochConfig, EpochConfig]) -> Any:
         """Return the signer for this node's validator key.
 
-        `epochs` are the epoch of the next block and the one after it. If the node is a validator in the first epoch,
-        use its key for that epoch. Otherwise try the second epoch. If the node is a validator in neither, use its
-        newest key.
+        `epochs` holds two epochs: the one that contains the next block, and the following epoch. If the node is a
+        validator in the first epoch, use its key for that epoch. Otherwise try the second epoch. If the node is a
+        validator in neither, use its newest key.
         """
         generations = self.state.registry.generations[self.seat]
         application = self.chain.application

@@ -14,9 +14,9 @@ from coordinator.ledger.formats.codec import Hash, Height, Record, Uint32
 class Running(Record):
     """The current interval.
 
-    `waiting_for` is the current step, which began in the block `since`. `gate_height` is the height of the block in
-    which the interval's COMMIT step first ended. That block's digest is the random seed for choosing among equally good
-    prices. `excluded` lists the numbers of the excluded regions.
+    `waiting_for` is the current step, which began in the block `since`. `gate_height` is the height of the block that
+    closed the gate by ending the COMMIT step. Later attempts keep this height. That block's digest is the random seed
+    for choosing among equally good prices. `excluded` lists the numbers of the excluded regions.
     """
 
     interval: Interval

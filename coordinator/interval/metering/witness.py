@@ -22,7 +22,7 @@ IncreasesWh = Callable[[Sequence[str], Interval], Mapping[str, int]]
 
 
 class Witness:
-    """The comparisons of one region on a node. Nothing is compared if genesis has no rules for suspects."""
+    """Runs this node's checks of one region's readings, if genesis has rules for suspects."""
 
     def __init__(self, view: View, grid: RegionGrid, public: Interconnection) -> None:
         books = RegionIntervals.of(view)

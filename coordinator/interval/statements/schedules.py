@@ -34,7 +34,7 @@ from coordinator.market.offers import Step as OfferStep
 ROWS_MAX = 2**15
 STEPS_MAX = 256
 RESOURCE_MAX_W = 2**40
-"""Maximum power of a resource. It keeps the credit for a day far below the limit of int64."""
+"""Maximum power of a resource. At this power, the payment for a whole day still fits into an int64."""
 _STEP = struct.Struct(">qq")
 _Step = Annotated[
     OfferStep, Form(lambda step: _STEP.pack(*step), lambda reader: OfferStep(*_STEP.unpack(reader.take(_STEP.size))))

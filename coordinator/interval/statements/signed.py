@@ -2,8 +2,8 @@
 
 Validators compute optima, boundary states and schedules with floats. A replicated state machine cannot repeat such
 computations exactly. Therefore one validator proposes its message, and the others check and sign it off-chain. One
-transaction brings the message and the signatures to the chain, whose state machine checks signatures, order and
-integers.
+transaction brings the message and the signatures to the chain. The state machine checks only the signatures, the order
+of statements, and rules that need no floats.
 
 A signature confirms that a message is correct, but not that it is the only correct one. A quorum can sign two different
 messages on the same topic if both are correct. The chain accepts the one that arrives first.

@@ -5,8 +5,9 @@ announced imbalances must follow from the quantities exactly, except for roundin
 violations must match the flows within a tolerance. Prices must follow the price rule (`price_rule`), and the accepted
 quantities must be optimal at these prices, up to the permitted gap.
 
-A node cannot falsely claim that a component does not balance. It would have to announce the extreme penalty price for
-that component. At that price, a result is optimal only if it uses every published step that reduces the imbalance.
+A node cannot announce an imbalance in an AC component if the published steps could remove it. It would have to announce
+the extreme penalty price for that component. At that price, a result is optimal only if it uses every published step
+that reduces the imbalance.
 
 One input is not exact: the constant flow that phase shifters cause on a flowgate. It comes from a matrix inverse in
 floating point, so it differs slightly between machines. `Hub.tally` checks the flows again when it counts the votes.

@@ -21,7 +21,7 @@ CHUNK_BYTES = 64 * 2**10
 FRAME_BYTES = 128 * 2**10
 TRANSACTIONS_BYTES = 1 * 2**20 + 4096
 STREAM_MESSAGE_BYTES = max(FRAME_BYTES, TRANSACTIONS_BYTES) + CHUNK_BYTES + 4096
-"""Size limit of a frame, including a part of a batch of readings. gRPC refuses longer frames before it reads them."""
+"""Size limit of a frame, with room for one extra chunk of meter readings. gRPC refuses longer frames unread."""
 _SMALL_MAX = 4_096
 _LONG_BYTES_MAX = 4 * MAX_MESSAGE_BYTES
 _TRANSACTION_BYTES_MAX = 16 * 2**20
