@@ -244,11 +244,15 @@ class Gate(grpc.aio.ServerInterceptor):
     async def _parsed(self, method: str, request: Any, context: Any) -> Any:
         """Return a request or a stream of requests. Abort the call at the first malformed one."""
         if isinstance(request, AsyncIterable):
-            return (await self._parsed(method, part, context) async for part in request)
+            return self._parsed_stream(method, request, context)
         if isinstance(request, Malformed):
             reason = "the request is not a valid message for this method"
             await self.refuse(context, grpc.StatusCode.INVALID_ARGUMENT, method, str(context.peer()), reason)
         return request
+
+    async def _parsed_stream(self, method: str, requests: AsyncIterable[Any], context: Any) -> AsyncIterable[Any]:
+        async for request in requests:
+            yield await self._parsed(method, request, context)
 
     async def refuse(self, context: Any, code: grpc.StatusCode, method: str, peer: str, reason: str) -> None:
         """Abort a call with a reason. Log it too, unless there were too many refusals."""
