@@ -361,12 +361,14 @@ def test_final_readings_survive_kills(running: Cluster, seed: int) -> None:
             done += await work
             running.start("alpha")
             await running.wait_until(lambda one: one.may_vote and one.height > 0, ("alpha",), WITHIN_S)
+        # The last kill interrupted a reading. Deliver it now, or it could become final during the next test.
+        assert await delivered_before(running, "alpha", batch(column(running, name, PAST_S + 60 * done, (done,))))
         reply = await submit(running, "beta", batch(column(running, name, PAST_S + 86_400, (10**6,))))
         await at_height(running, reply.height)
-        return done + 1
+        return done + 2
 
     final = asyncio.run(scenario())
-    assert final <= readings(running) - before <= final + 3, f"seed {seed}"
+    assert readings(running) - before == final, f"seed {seed}"
 
 
 def test_all_nodes_recover_after_being_killed_at_once(running: Cluster) -> None:
