@@ -139,7 +139,7 @@ class ChainHost:
         self._deliveries = Deliveries(self._commits, self.batches, self._spawn)
         self._now_ns = 0
         self._reported_waiting = False
-        self._lingering = Lingering(is_hub=any(module.name == HUB for module in self.machine.modules))
+        self._lingering = Lingering(is_hub=genesis.has_module(HUB))
         self._reminder: asyncio.TimerHandle | None = None
         self._tasks: set[asyncio.Task[None]] = set()
         self._seated: frozenset[bytes] = frozenset()
