@@ -22,7 +22,7 @@ from coordinator.interval.chain.exchange import TieRules
 from coordinator.interval.chain.hub import END_EVENT
 from coordinator.interval.chain.hub_books import Ended, HubIntervals, Parameters
 from coordinator.interval.chain.hub_exchange import EXCHANGE_EVENT, AmountsDue, Exchanges
-from coordinator.interval.chain.hub_shipments import shipments_nonce
+from coordinator.interval.chain.hub_shipments import channel, shipments_nonce, unnetted_micro
 from coordinator.interval.chain.hub_totals import Unbilled, unbilled_in
 from coordinator.interval.party.hub_duty import HubDuty
 from coordinator.interval.party.transcript import Transcript
@@ -112,6 +112,25 @@ class Netting:
 
 
 @dataclass
+class Shipments:
+    """The money and certificates that have passed through the hub."""
+
+    sent: list[tuple[str, Shipment]] = field(default_factory=list)
+    """The shipments that reached the hub, each with the region that sent it."""
+    forwarded: dict[str, list[Shipment]] = field(default_factory=dict)
+    """The shipments that the hub has forwarded or returned to each region."""
+    unnetted_micro: dict[str, int] = field(default_factory=dict)
+    """The amount that the next netting must pay to each region."""
+
+    def follow(self, books: HubIntervals) -> None:
+        """Read the hub's outgoing queues. Call this after every block, because the hub deletes delivered shipments."""
+        for number, name in enumerate(books.parameters.regions):
+            known = self.forwarded.setdefault(name, [])
+            known += channel(books, number).queued(len(known))
+        self.unnetted_micro = unnetted_micro(books)
+
+
+@dataclass
 class HubHistory:
     """Everything about intervals and payments on the hub's chain, in the order of the chain."""
 
@@ -126,8 +145,7 @@ class HubHistory:
     tie_rules: TieRules | None = None
     payments: dict[SettlementId, tuple[Leg, ...]] = field(default_factory=dict)
     """The committed payments between accounts. Each leg changes one account."""
-    shipped: list[tuple[str, Shipment]] = field(default_factory=list)
-    """All shipments, each with the region that sent it."""
+    shipments: Shipments = field(default_factory=Shipments)
 
 
 def read_hub_history(run: RunLedgers) -> HubHistory:
@@ -164,13 +182,14 @@ class _HubReader:
         self._names = dict(zip(books.chains(), books.parameters.regions, strict=True))
         self._transcript.add([(entry.block, applied.receipts)])
         self._duty.follow(view)
+        self.record.shipments.follow(books)
         for statement, receipt in statements_in(entry.block, applied.receipts):
             if statement.chain_id == entry.header.chain_id:
                 self._add_message(entry, statement, HUB_SENDER)
                 self._add_agreement(entry, statement.topic, decode_hub_message(statement.message))
             elif statement.topic.step is Step.SHIPMENTS:
                 sender = self._names[statement.chain_id]
-                self.record.shipped += [(sender, one) for one in Batch.decode(statement.message).shipments]
+                self.record.shipments.sent += [(sender, one) for one in Batch.decode(statement.message).shipments]
             elif statement.topic.step is not Step.OUTAGE:  # Outages do not belong to the rounds of an interval.
                 self._add_region_statement(entry, statement, receipt)
         self.record.unbilled += unbilled_in(applied.receipts)

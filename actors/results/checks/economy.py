@@ -11,11 +11,14 @@ from dataclasses import replace
 
 from actors.results.checks.contract_rules import Settled, due_micro, funded_micro
 from actors.results.checks.verdict import Check
+from actors.results.hub_history import Shipments
 from actors.results.region_history import RegionHistory
 from coordinator.economy.contracts import RegionContracts
 from coordinator.economy.origin import Certificates, Claim, Reissue, Transfer
 from coordinator.economy.sites import Site
 from coordinator.economy.terms import RENT
+from coordinator.escrow.protocol.renetting import collateral_account
+from coordinator.escrow.protocol.types import Leg
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.statements.shipments import Cargo, Shipment
 from coordinator.interval.statements.topics import Interval
@@ -54,6 +57,22 @@ def check_deliveries(check: Check, region: RegionHistory, shipped: _Shipped) -> 
     for one, count in Counter(region.delivered).items():
         element = f"shipment for {one.party}"
         check.add_condition(count <= known[one], one.interval, region.name, element, "the hub did not forward it")
+
+
+def check_shipped_money(check: Check, shipments: Shipments, netted: Sequence[Leg]) -> None:
+    """Check that nettings pay each region the money shipped to it, less the money that it shipped to others.
+
+    `netted` holds the payments of all nettings of shipments.
+    """
+    for region, incoming in shipments.forwarded.items():
+        outgoing = [one for sender, one in shipments.sent if sender == region]
+        due = _money_micro(incoming) - _money_micro(outgoing) - shipments.unnetted_micro.get(region, 0)
+        paid = sum(leg.amount for leg in netted if leg.account == collateral_account(region))
+        check.add_deviation(abs(paid - due), None, region, "nettings of shipments")
+
+
+def _money_micro(shipments: Sequence[Shipment]) -> int:
+    return sum(one.amount for one in shipments if one.cargo is Cargo.MONEY)
 
 
 def check_certificates(check: Check, region: RegionHistory, history: _History, shipped: _Shipped) -> None:

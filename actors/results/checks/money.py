@@ -10,7 +10,7 @@ from collections import Counter
 
 from actors.results.checks.bill_rules import credit_micro
 from actors.results.checks.contract_rules import settled_intervals
-from actors.results.checks.economy import check_certificates, check_contracts, check_deliveries
+from actors.results.checks.economy import check_certificates, check_contracts, check_deliveries, check_shipped_money
 from actors.results.checks.energy import check_energy
 from actors.results.checks.transfer_rules import exchange_micro, tie_schedules, transfers_micro
 from actors.results.checks.verdict import Check
@@ -55,18 +55,21 @@ class MoneyChecks:
 
     def run(self) -> None:
         """Check all payments in the ledgers."""
-        for ended in self._record.hub.ended:
+        hub = self._record.hub
+        for ended in hub.ended:
             self._transfers(ended)
-        for exchange in self._record.hub.exchanges:
+        for exchange in hub.exchanges:
             self._exchange(exchange)
-        for netting in self._record.hub.nettings.values():
+        for netting in hub.nettings.values():
             self._legs(netting)
+        netted = [leg for one in hub.nettings.values() if one.purpose is Purpose.SHIPMENTS for leg in one.legs]
+        check_shipped_money(self.transfers, hub.shipments, netted)
         for chain, region in zip(self._record.folder.regions, self._record.regions, strict=True):
             self._region(chain, region)
             history = settled_intervals(region)
             check_contracts(self.contracts, region, history)
-            check_certificates(self.certificates, region, history, self._record.hub.shipped)
-            check_deliveries(self.transfers, region, self._record.hub.shipped)
+            check_certificates(self.certificates, region, history, hub.shipments.sent)
+            check_deliveries(self.transfers, region, hub.shipments.sent)
 
     # Between regions.
 

@@ -70,10 +70,14 @@ def _count(books: HubIntervals, region: str, amount: int) -> None:
     set_sum(books.records, key, money(books.records, key) + amount)
 
 
+def unnetted_micro(books: HubIntervals) -> dict[str, int]:
+    """Return the amount that the next netting must pay to each region. A negative amount is a charge."""
+    return {key[len(_SHIPPED) :].decode(): money(books.records, key) for key, _ in books.records.items(_SHIPPED)}
+
+
 def net(books: HubIntervals, interval: Interval) -> None:
     """Settle the money of all shipments. If too many settlements are still open, wait for the next interval."""
-    records, escrow, asset = books.records, books.escrow, books.parameters.asset
-    sums = {key[len(_SHIPPED) :].decode(): money(records, key) for key, _ in records.items(_SHIPPED)}
+    sums, escrow, asset = unnetted_micro(books), books.escrow, books.parameters.asset
     legs = tuple(Leg(HUB, collateral_account(region), asset, amount) for region, amount in sums.items())
     if legs:
         try:

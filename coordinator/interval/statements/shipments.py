@@ -11,6 +11,7 @@ Key                     entry
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from enum import IntEnum
 from itertools import islice
@@ -115,6 +116,11 @@ class Channel:
         """The number of shipments that the other chain has not confirmed."""
         return self.counts.sent - self.counts.confirmed
 
+    def queued(self, first: int) -> Iterator[Shipment]:
+        """Yield the shipments in the queue, starting with number `first`."""
+        queue = self.records.items(self.prefix + _QUEUE, self._key(first - 1) if first else None)
+        return (Shipment.decode(value) for _, value in queue)
+
     def send(self, shipment: Shipment) -> None:
         """Add a shipment to the queue. Raises DecodeError if the other chain could not read it."""
         counts = self.counts
@@ -127,8 +133,7 @@ class Channel:
         is_outdated = theirs.received < own.confirmed or own.sent < theirs.received or own.received < theirs.confirmed
         if is_outdated or (own.sent, own.received) == (theirs.received, theirs.confirmed):
             return {}
-        queue = self.records.items(self.prefix + _QUEUE, self._key(theirs.received - 1) if theirs.received else None)
-        shipments = tuple(Shipment.decode(value) for _, value in islice(queue, BATCH_MAX))
+        shipments = tuple(islice(self.queued(theirs.received), BATCH_MAX))
         batch = Batch(theirs.received, min(own.received, theirs.confirmed + BATCH_MAX), shipments)
         return {batch.topic: batch.encode()}
 

@@ -6,11 +6,19 @@ from dataclasses import replace
 
 import pytest
 
+from actors.results.checks.economy import check_shipped_money
+from actors.results.checks.verdict import Check
+from actors.results.hub_history import Shipments
 from coordinator.economy.origin import CLAIM, Certificates, Claim
 from coordinator.economy.pseudonyms import NEW_PSEUDONYM, NewPseudonym
 from coordinator.economy.remittances import ALLOW, Allowance
 from coordinator.economy.terms import Contracts, Terms
+from coordinator.escrow.ledger.chains import ESCROW_EVENT
 from coordinator.escrow.protocol.records import HubTransition
+from coordinator.escrow.protocol.renetting import collateral_account
+from coordinator.escrow.protocol.types import Opened, decode_event
+from coordinator.interval.chain import hub_shipments
+from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.chain.hub_shipments import channel, forward
 from coordinator.interval.chain.region import OFFERS, RegionIntervals
 from coordinator.interval.statements.schedules import Bill, Curve, Metered, Offers, Schedule, Scheduled
@@ -57,6 +65,25 @@ class Economy(Net):
         for number, region in enumerate(self.regions.values()):
             assert RegionIntervals.of(region.state.view).shipments.waiting == channel(self.books, number).waiting == 0
             assert not objections(history_of(region), self.shipped)
+        assert not self.misnetted()
+
+    def misnetted(self) -> list[str]:
+        """Return the regions to which the hub paid a wrong amount for shipments, according to the verification."""
+        shipments, check = Shipments(self.shipped), Check("transfers", 0.0, "")
+        for final in self.hub.blocks:
+            shipments.follow(HubIntervals.of(final.applied.state.view))
+        events = [event for final in self.hub.blocks for receipt in final.applied.receipts for event in receipt.events]
+        changes = [decode_event(event.payload) for event in events if event.kind == ESCROW_EVENT]
+        opened = [change.opening.open for change in changes if isinstance(change, Opened)]
+        netted = [leg for one in opened if one.nonce == hub_shipments.shipments_nonce(HOUR) for leg in one.legs]
+        check_shipped_money(check, shipments, netted)
+        return [failure.region for failure in check.failures]
+
+    def end_interval(self) -> None:
+        self.say(Step.COMMIT)
+        self.to_decision()
+        self.agree(0, 0, 0)
+        self.say(Step.SCHEDULE, message=b"", number=1)
 
     def balances(self, owner: str) -> list[int]:
         return [balance(region.state.view, owner, "EUR") for region in self.regions.values()]
@@ -78,16 +105,22 @@ def test_the_money_of_a_contract_crosses_with_the_netting(allowed: int, debited:
     assert net.regions["B"].block((ALLOW, Allowance("A", allowed).encode()), signer="bob") == [""]
     net.ship()
     assert (net.balances("bob"), net.balances("carol")) == ([debited - 700, -debited, 0], [0, 0, 700])
-    net.say(Step.COMMIT)
-    net.to_decision()
-    net.agree(0, 0, 0)
-    net.say(Step.SCHEDULE, message=b"", number=1)
+    net.end_interval()
+    assert not net.misnetted()
     for name, amount in zip(NAMES, (debited - 700, -debited, 700), strict=True):
         if amount:
             net.state(name, Topic(HOUR, Step.REPAY), Amount(amount).encode())
             assert net.relay(name, Topic(HOUR, Step.REPAY), Amount(amount).encode()) == ""
             net.settle()
     assert net.balances("neutral") == [net.books.escrow.coupling_exposure(name, "EUR") for name in NAMES] == [0, 0, 0]
+
+
+def test_the_verification_notices_a_netting_that_pays_the_wrong_region(monkeypatch: pytest.MonkeyPatch) -> None:
+    net = Economy()
+    net.ship()
+    monkeypatch.setattr(hub_shipments, "collateral_account", lambda name: collateral_account(name.replace("C", "B")))
+    net.end_interval()
+    assert net.misnetted() == ["B", "C"]
 
 
 @pytest.mark.parametrize("terms", [replace(FEE, payee_region="X"), replace(FEE, formula=str(COLLATERAL + 1))])
