@@ -7,8 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
-from contextlib import contextmanager
+from collections.abc import AsyncIterator, Awaitable, Callable
 from pathlib import Path
 from typing import TypeVar
 
@@ -34,18 +33,6 @@ _PATIENCE_S = 180.0
 _GATHER_S = 20.0
 """How long `ready` waits for all nodes to connect. After that, it waits only for the first final block."""
 _T = TypeVar("_T")
-
-
-@contextmanager
-def _broken_calls_fail() -> Iterator[None]:
-    """Raise CallFailed if gRPC cancels a call on a closed connection. Re-raise if the task itself was cancelled."""
-    try:
-        yield
-    except asyncio.CancelledError:
-        task = asyncio.current_task()
-        if task is None or task.cancelling():
-            raise
-        raise CallFailed("the connection to the node has ended; try again", is_transient=True) from None
 
 
 class NodeCalls:
@@ -79,8 +66,7 @@ class NodeCalls:
         while True:
             client = self._connected()
             try:
-                with _broken_calls_fail():
-                    return await call(client)
+                return await call(client)
             except CallFailed as error:
                 if not error.is_transient or time.monotonic() > deadline:
                     raise
@@ -157,10 +143,9 @@ class NodeCalls:
             client = self._connected()
             try:
                 request = pb.StreamRequest(chain_id=self.genesis.chain_id, from_height=height)
-                with _broken_calls_fail():
-                    async for reply in client.stream(request):
-                        height += 1
-                        yield reply.block
+                async for reply in client.stream(request):
+                    height += 1
+                    yield reply.block
             except CallFailed:
                 await self._next_node(client)
 

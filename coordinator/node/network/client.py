@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterator
+from contextlib import contextmanager
 from types import TracebackType
 from typing import Any, Self
 
@@ -62,10 +63,8 @@ class Client:
             path = access.LEDGER + method
             call = self._channel.unary_unary(path, type(request).SerializeToString, reply.FromString)
             self._calls[method] = call
-        try:
+        with self._reporting_failures():
             return await call(request, timeout=deadline_s)
-        except grpc.aio.AioRpcError as error:
-            raise self._failed(error) from None
 
     async def outcome(self, chain_id: bytes, digest: bytes) -> pb.SubmitReply | None:
         """Return the outcome of a transaction, or None if it is not final. Raises CallFailed if the node cannot say."""
@@ -98,10 +97,8 @@ class Client:
         """Send a batch that is already divided into parts, and return the outcome. Raises CallFailed."""
         path = access.SUBMIT_READINGS
         send = self._channel.stream_unary(path, pb.ReadingsPart.SerializeToString, pb.SubmitReply.FromString)
-        try:
+        with self._reporting_failures():
             reply: pb.SubmitReply = await send(parts, timeout=deadline_s)
-        except grpc.aio.AioRpcError as error:
-            raise self._failed(error) from None
         return reply
 
     async def stream(self, request: pb.StreamRequest) -> AsyncGenerator[pb.BlockReply, None]:
@@ -109,12 +106,25 @@ class Client:
         path = access.LEDGER + "StreamBlocks"
         call = self._channel.unary_stream(path, pb.StreamRequest.SerializeToString, pb.BlockReply.FromString)(request)
         try:
-            async for reply in call:
-                yield reply
-        except grpc.aio.AioRpcError as error:
-            raise self._failed(error) from None
+            with self._reporting_failures():
+                async for reply in call:
+                    yield reply
         finally:
             call.cancel()
+
+    @contextmanager
+    def _reporting_failures(self) -> Iterator[None]:
+        """Turn the errors of gRPC into CallFailed."""
+        try:
+            yield
+        except grpc.aio.AioRpcError as error:
+            raise self._failed(error) from None
+        except asyncio.CancelledError:
+            # gRPC raises this when a connection closes, even if nobody has cancelled the calling task.
+            task = asyncio.current_task()
+            if task is None or task.cancelling():
+                raise
+            raise CallFailed(f"{self._address}: the connection was closed; try again", is_transient=True) from None
 
     def _failed(self, error: grpc.aio.AioRpcError) -> CallFailed:
         details = str(error.details())

@@ -7,7 +7,7 @@ import os
 import signal
 import time
 import urllib.request
-from collections.abc import Callable
+from collections.abc import AsyncIterator, Callable
 from typing import Any
 
 import grpc
@@ -226,3 +226,25 @@ def test_a_refused_transaction_may_become_final_only_if_it_was_sent_before(quart
 
     assert "may still become final" not in asyncio.run(refusal())
     assert "may still become final" in asyncio.run(refusal())
+
+
+def test_a_closed_connection_fails_a_call_and_only_a_cancelled_task_is_cancelled(quartet: Cluster) -> None:
+    async def stall(sending: asyncio.Event) -> AsyncIterator[pb.ReadingsPart]:
+        yield pb.ReadingsPart(chain_id=quartet.chain_id, size=2, data=b"x")
+        sending.set()
+        await asyncio.Event().wait()
+
+    async def interrupt(*, cancel: bool) -> None:
+        sending = asyncio.Event()
+        async with quartet.client("alpha", "gateway") as client:
+            task = asyncio.create_task(client.send_readings(stall(sending), 30.0))
+            await sending.wait()
+            if cancel:
+                task.cancel()
+        await task
+
+    with pytest.raises(CallFailed, match="the connection was closed") as failure:
+        asyncio.run(interrupt(cancel=False))
+    assert failure.value.is_transient
+    with pytest.raises(asyncio.CancelledError):
+        asyncio.run(interrupt(cancel=True))
