@@ -5,8 +5,8 @@ days. These are the last qualifying days before the event was announced, so the 
 hearing of the event. Energy without a reading counts as 0.
 
 A day qualifies if the resource took part in the market and the contract's payer called no event for it that day. Events
-of other payers do not disqualify a day. If they did, a friend of the customer could raise the baseline by calling
-events on days of low consumption.
+of other payers do not disqualify a day. Otherwise a friend of the customer could call events on days of low
+consumption. Those days would drop out of the mean, and the baseline would rise.
 
 If late readings correct one of the days, the mean must be computed again. By then, the chain may have deleted the bills
 of the other days. The chain therefore keeps a copy of each day's energy, called a sample.

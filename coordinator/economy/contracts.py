@@ -8,22 +8,22 @@ Event         contracts_paid all contracts have been paid for an interval; emitt
 Key                       entry
 rules                     Rules
 contract/<id>             Contract
-of/<resource> 0x00 <id>   Cover; `resource` is the first one that the contract lists
+of/<resource> 0x00 <id>   Cover: an index of the contracts by their first resource
 paid/<interval><id>       what the contract has paid for the interval, in 8 bytes; absent if nothing
 due/<late><interval>      Due: progress in paying an interval. `late` is 1 for corrections, so they are paid last
 closing/<time_s><id>      an index of the contracts by `Contract.closes_s`, the time when their payments become final
 prices/<interval>         Prices
 prices/<interval><bus>    the price at a bus, in 8 bytes
 mark                      Mark: the latest price at which forward contracts are valued
-bus/<bus> 0x00 <id>       an index of the contracts by the buses that they name
+bus/<bus> 0x00 <id>       an index of the contracts by the buses whose prices they use
 right/<id>                an index of the contracts that are transmission rights
 abroad/, allowed/         see `remittances`
 sample/...                see `baseline`
 volume/, again/, turn     see `volumes`
 
 When a bill is corrected, a contract pays only the difference. The balances end up as if the readings had been right
-from the start. Each block pays a limited number of contracts, which bounds its execution time. Time is measured by
-market intervals, not by the timestamps of blocks.
+from the start. Each block pays a limited number of contracts, which bounds its execution time. The clock for contracts
+advances at each gate closure; the timestamps of blocks play no part.
 
 A contract lists one or more resources. If the first of them gets a new owner, the contract ends.
 """
@@ -84,7 +84,7 @@ A contract whose formula depends on earlier intervals costs 4 units. Every 16 re
 """
 _ID_BYTES = 32
 RESOURCE_CONTRACTS_MAX = 64
-"""Maximum number of contracts with the same first resource. An ended contract counts until its payments are final."""
+"""Maximum number of contracts with the same first resource. This includes ended ones with payments not yet final."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -272,17 +272,18 @@ def _check_place(context: Context, books: RegionIntervals, terms: Terms) -> None
     """Raise Rejected unless the terms fit this region."""
     asset = books.parameters.asset
     if terms.currency not in ("", asset):
-        raise Rejected("other_currency", f"{terms.name}: currency: this region pays in {asset}; convert the values")
+        raise Rejected("other_currency", f"{terms.name}: this region pays in {asset}; convert the contract to {asset}")
     regions = {terms.payer_region, terms.payee_region} - {""}
     if regions and books.escrow.region in regions:
         remedy = "give payer_region and payee_region only for other regions"
         raise Rejected("same_region", f"{terms.name}: the meter is in {books.escrow.region}; {remedy}")
     if terms.payer == RENT and len(list(context.records.items(_RIGHT))) >= _RIGHTS_MAX:
-        raise Rejected("too_many", f"{terms.name}: the region has {_RIGHTS_MAX} rights; wait until one has closed")
+        problem = f"the region already has the maximum of {_RIGHTS_MAX} transmission rights"
+        raise Rejected("too_many", f"{terms.name}: {problem}; wait until one has ended and its payments are final")
 
 
 def signer_for(books: RegionIntervals, side: str) -> str:
-    """Return the participant that signs for a side. The grid's operator signs for the congestion rent."""
+    """Return who signs for a side of a contract. If that side is the congestion rent, the grid's operator signs."""
     return books.parameters.operator if side == RENT else present_name(books.context.view, side)
 
 
@@ -301,14 +302,14 @@ def _check_parties(context: Context, books: RegionIntervals, terms: Terms) -> No
 
 
 def _check_cover(context: Context, terms: Terms) -> None:
-    """Raise Rejected if contracts would cover more than the whole meter at any time."""
+    """Raise Rejected if contracts would together set the price for more than 100 % of a meter's energy."""
     others = RegionContracts(context.records).covering(terms.resources[0]).values()
     if len(others) >= RESOURCE_CONTRACTS_MAX:
         raise Rejected("too_many", f"{terms.name}: {terms.resources[0]} has {len(others)} contracts, the maximum")
     beside = [one for one in others if one.from_s < terms.until_s and terms.from_s < one.until_s]
     covered = _covered_ppm(beside)
     if covered + terms.covers_ppm > PPM:
-        left = f"only {PPM - covered} ppm of {terms.resources[0]} are free"
+        left = f"only {PPM - covered} ppm of the energy of {terms.resources[0]} are free for this contract"
         raise Rejected("covered", f"{terms.name}: other contracts cover the meter; {left}")
 
 
@@ -588,7 +589,7 @@ def _move(context: Context, contract: bytes, found: Contract, amount: int) -> Co
     debtor, creditor = (terms.payer, terms.payee) if due > 0 else (terms.payee, terms.payer)
     missing = _transfer(context.view, asset, debtor, creditor, abs(due), _collateral(contract, debtor))
     owed = missing if due > 0 else -missing
-    # A side gains only the money that it has really received.
+    # An unpaid debt is no gain for the creditor, because that money cannot be sent to its home region.
     payer_gain, payee_gain = min(0, owed) - min(0, found.owed) - amount, amount - max(0, owed) + max(0, found.owed)
     remittances.count(context.records, terms.payer_region, terms.payer, payer_gain)
     remittances.count(context.records, terms.payee_region, terms.payee, payee_gain)
@@ -688,7 +689,7 @@ def _check(view: View) -> None:
                 )
             from_rent += max(0, int.from_bytes(value, "big", signed=True)) if found.terms.payer == RENT else 0
         if from_rent > (books.prices(interval) or Prices(0)).rent:
-            raise BooksBroken(f"{NAME}: rights got more than the congestion rent at {interval.start_s} s")
+            raise BooksBroken(f"{NAME}: transmission rights got more than the congestion rent at {interval.start_s} s")
 
 
 def _genesis(context: Context, section: Mapping[str, object]) -> None:

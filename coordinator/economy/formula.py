@@ -120,7 +120,7 @@ class _Parser:
             found = _TOKEN.match(text, place)
             if found is None:
                 raise FormulaError(
-                    f"{text[place:].strip()[:20]!r} is not part of a formula; use numbers, names and + - * / %"
+                    f"{text[place:].strip()[:20]!r} is not allowed in a formula; use numbers, names and + - * / %"
                 )
             tokens.append(found[0].strip())
             place = found.end()

@@ -23,7 +23,7 @@ _MONTHS_KEPT, _FORGOTTEN_MAX = 24, 1000
 
 @dataclass(frozen=True, slots=True)
 class Matched(Record):
-    """The energy that an owner withdrew, and the certificates claimed for that energy. Storage does not count."""
+    """The energy that an owner withdrew, and the certificates claimed for that energy. Stores are left out."""
 
     used_wh: Int128 = 0
     claimed_wh: Int128 = 0
@@ -60,7 +60,7 @@ def count(records: Records, owner: str, interval: Interval, *, used_wh: int | No
 def forget(records: Records, final_s: int) -> None:
     """Delete a limited number of old monthly sums.
 
-    Bills are final up to `final_s`. A sum is old if its month is more than `_MONTHS_KEPT` months before that time.
+    A sum is kept for `_MONTHS_KEPT` months after its bills become final. Bills are final up to `final_s`.
     """
     first, keys = _month(final_s, _MONTHS_KEPT), (key for key, _ in records.items(_MONTH))
     for key in islice(takewhile(lambda key: key < first, keys), _FORGOTTEN_MAX):

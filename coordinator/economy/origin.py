@@ -1,8 +1,8 @@
 """The ledger module for certificates of origin, which match consumption to renewable generation in the same interval.
 
-When a renewable unit is billed, it gets certificates for the watt-hours that its meter counted. These certificates form
-a lot. The owner can sell all or some of them. Holders can claim certificates to cover their own metered consumption in
-the same interval. A claim uses the certificates up.
+When a renewable unit is billed, it gets certificates for the watt-hours that its meter counted. The certificates of one
+unit for one interval are called a "lot". The owner can sell all or some of them. A holder can "claim" (redeem)
+certificates to show that its consumption in the same interval was renewable. A claim uses the certificates up.
 
 Transactions  transfer_origin  gives certificates to somebody else
               claim_origin     claims certificates for a meter, which may be in another region
@@ -12,9 +12,9 @@ Key                                       entry
 rules                                     Rules
 totals/<interval>                         Totals, kept until a day after the certificates have expired
 lot/<interval><resource>                  Lot: the certificates of a unit for an interval
-held/<interval><owner> 0x00 <resource>    what an owner holds of a lot, in 8 bytes
+held/<interval><owner> 0x00 <resource>    an owner's certificates from one lot, in 8 bytes
 used/<interval><resource>                 the energy that has been claimed for a meter, in 8 bytes
-spent/<interval><resource>                the claims that a store has already exchanged for new certificates, in 8 bytes
+spent/<interval><resource>                the stored energy whose certificates have been reissued, in 8 bytes
 escrow/<interval><digest>                 certificates that wait for the reply of another region, in 8 bytes
 import/<interval><carrier>                the scheduled net import of a carrier, in 8 bytes
 imported/<interval><carrier>              the claims from other regions for that carrier, in 8 bytes
@@ -75,7 +75,7 @@ The limit keeps claims from holding up contract payments, which use the same que
 class Rules(Record):
     """Rules from genesis: the kinds of units whose energy is renewable, and the part of each lot in reserve.
 
-    Storage loses `loss_ppm` of the certificates between charging and discharging.
+    `loss_ppm` allows for storage losses. At 100000, a battery that claims 10 kWh can later reissue only 9 kWh.
     """
 
     kinds: Annotated[tuple[str, ...], Size(0, 64)]
@@ -350,7 +350,7 @@ def _on_claim(context: Context, content: bytes) -> None:
         _add_to_totals(context.records, claim.interval, claimed_wh=claim.energy_wh)
         return
     if books.shipments.waiting >= _WAITING_MAX:
-        raise Rejected("too_many", f"{_WAITING_MAX} shipments wait for the hub; claim again later")
+        raise Rejected("too_many", f"{_WAITING_MAX} shipments are already queued for the hub; try again later")
     _take(context, lot, claim.energy_wh)
     about = (claim.energy_wh, claim.interval, claim.resource, checked_name(claim.meter))
     shipment = Shipment(Cargo.CLAIM, claim.region, context.signer, *about, carrier=carrier)
@@ -367,7 +367,7 @@ def _own_position(context: Context, owner: str, interval: Interval, meter: str) 
 
 
 def _cover(context: Context, owner: str, interval: Interval, meter: str, energy_wh: int, carrier: str) -> None:
-    """Count a claim for a meter. Raises Rejected before it writes anything."""
+    """Record a claim for a meter. If the claim is invalid, raise Rejected and change nothing."""
     position, site = _own_position(context, owner, interval, meter), _site(context, meter)
     if site.carrier != carrier:
         raise Rejected("other_carrier", f"{meter} withdraws {site.carrier}; claim certificates of that carrier")
@@ -386,13 +386,16 @@ def _on_reissue(context: Context, content: bytes) -> None:
     then, now = (_own_position(context, context.signer, at, name) for at in (wanted.charged, wanted.interval))
     kind, key = _kind(RegionIntervals(context), name), wanted.interval.encode() + name.encode()
     if kind not in STORAGE or _site(context, name).converts or wanted.charged >= wanted.interval:
-        raise Rejected("not_stored", f"{name} must be a battery or other storage, and `charged` an earlier interval")
+        raise Rejected(
+            "not_stored", f"{name} must be a battery or other storage, and `charged` must be before `interval`"
+        )
     lot = records.find(_LOT + key, Lot) or Lot(now.owner, kind)
     spent, kept_ppm = _SPENT + wanted.charged.encode() + name.encode(), PPM - rules.loss_ppm
     stored_wh = min(books.used_wh(wanted.charged, name), -_measured_wh(then)) - _number(records.get(spent))
     most_wh = min(stored_wh * kept_ppm // PPM, _measured_wh(now) - lot.issued_wh)
     if not 0 < wanted.energy_wh <= most_wh:
-        raise Rejected("not_stored", f"the claims, losses and injection of {name} allow {max(0, most_wh)} Wh at most")
+        reason = "a store cannot reissue more than it injected, or more than it claimed minus losses"
+        raise Rejected("not_stored", f"{name} can reissue {max(0, most_wh)} Wh at most; {reason}")
     _add(records, spent, -(-wanted.energy_wh * PPM // kept_ppm))
     _correct(records, key, lot, lot.issued_wh + wanted.energy_wh, rules)
 
@@ -434,7 +437,7 @@ def _on_delivered(context: Context, payload: bytes) -> None:
 
 
 def _import(context: Context, claim: Shipment) -> Cargo:
-    """Count a claim from another region if the import and the meter allow it. Return the reply."""
+    """Accept another region's claim if it fits within the import and the meter's consumption. Return the reply."""
     records, key = context.records, claim.interval.encode() + _site(context, claim.meter).carrier.encode()
     if _number(records.get(_IMPORTED + key)) + claim.amount > _number(records.get(_IMPORT + key)):
         return Cargo.REFUSED
@@ -483,7 +486,7 @@ def _check(view: View) -> None:
         totals, where = books.totals(interval), f"{NAME}, interval at {interval.start_s} s"
         left_wh = totals.issued_wh - totals.claimed_wh - totals.withdrawn_wh - totals.expired_wh
         if left_wh != energy_wh:
-            raise BooksBroken(f"{where}: {left_wh} Wh should be in reserve, held or escrowed, but {energy_wh} Wh are")
+            raise BooksBroken(f"{where}: reserves, holdings and escrows add up to {energy_wh} Wh, not {left_wh} Wh")
         if totals.imported_wh > totals.import_wh:
             raise BooksBroken(f"{where}: claims from other regions exceed the import of {totals.import_wh} Wh")
 

@@ -17,7 +17,7 @@ _DAY_S = 86_400
 
 @dataclass(frozen=True, slots=True)
 class Mark(Record):
-    """The price at which forwards are valued in the interval at `start_s`, in micro-units per MWh.
+    """The price at which forward contracts are valued in the interval at `start_s`, in micro-units per MWh.
 
     The region has one mean price per interval. `price` averages these over the previous day (UTC). Days without
     schedules are skipped. On the very first day, `price` is the mean price of the first interval.

@@ -14,7 +14,7 @@ Event         remitted       the sum that the neutral account received for shipm
 
 Key                            entry
 abroad/<region> 0x00 <party>   the gain of a party since its last shipment, in micro-units
-allowed/<region> 0x00 <party>  the sum that the named region may still debit
+allowed/<region> 0x00 <party>  the sum that <region> may still take from the party's account
 """
 
 from __future__ import annotations

@@ -47,7 +47,7 @@ class Site(Record):
     def injected(self, amount: int) -> int:
         """Return the injection into the site's own carrier.
 
-        A converter's own carrier is its input, so the result for a converter is never positive.
+        For a converter, this is the input carrier. A heat pump only draws electricity, so its result is never positive.
         """
         if not self.converts:
             return amount

@@ -28,7 +28,7 @@ A contract can set the price for a share of the resource's energy. `covers_ppm` 
 With 250000, for example, the formula sees a quarter of the resource's energies and a quarter of `billed`. With 0,
 nothing is scaled. The `group_` energies are never scaled.
 
-The `month_` energies exclude intervals before the contract began, and use the months of the contract's time zone.
+The `month_` energies are 0 when the contract begins, and return to 0 at the start of each month (local time).
 
 If `baseline_days` is above 0, the contract is a demand response event: somebody asks a customer to use less.
 `baseline_wh` is 0 if too few earlier days qualify, or if the resource has no readings during the event. The module
@@ -76,7 +76,7 @@ RIGHT = "power_w * duration_s / 3600 * (bus_price - from_bus_price) / 1000000"
 
 
 class MissingPrice(FormulaError):
-    """The chain has no price at a bus that the terms name."""
+    """The chain has no price for the contract's `bus` or `from_bus`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -98,8 +98,8 @@ class Terms(Record):
     A demand response event is announced at `noticed_s`. Its baseline is the mean withdrawal on `baseline_days` days
     before the announcement.
 
-    If a side keeps its money in another region, `payer_region` or `payee_region` names that region. If the terms name a
-    `currency`, only a chain with this currency accepts them.
+    If a side keeps its money in another region, `payer_region` or `payee_region` names that region. If `currency` is
+    set, a chain with another currency rejects the contract.
     """
 
     name: Annotated[str, Size(1, 400)]
@@ -125,7 +125,7 @@ class Terms(Record):
 
     @property
     def buses(self) -> tuple[str, ...]:
-        """The buses that the terms name."""
+        """The buses given in `bus` and `from_bus`."""
         return tuple(filter(None, (self.bus, self.from_bus)))
 
     @property
@@ -137,7 +137,7 @@ class Terms(Record):
         """Raise DecodeError if the terms are invalid."""
         check_ascending([offset.from_s for offset in self.offsets], "the times of offsets")
         if len({*self.resources}) < len(self.resources):
-            raise DecodeError("resources: one is listed twice; name each once")
+            raise DecodeError("resources: a resource is listed twice; remove the duplicate")
         if self.payer == self.payee:
             raise DecodeError(f"payee: {self.payee[:60]!r} would pay itself; name another participant")
         if not self.from_s < self.until_s <= LAST_S:
@@ -145,7 +145,7 @@ class Terms(Record):
         if min(self.payer_collateral, self.payee_collateral) < 0:
             raise DecodeError("collateral: it must be 0 or more")
         if self.covers_ppm > PPM:
-            raise DecodeError(f"covers_ppm: {self.covers_ppm} is more than the whole meter, {PPM}")
+            raise DecodeError(f"covers_ppm: {self.covers_ppm} is more than the whole meter; use at most {PPM}")
         if any(abs(offset.offset_s) > _DAY_S for offset in self.offsets):
             raise DecodeError("offsets: local time may differ from UTC by at most a day")
         _check_formula(self.formula, tuple([name for name, _ in self.values]))
@@ -155,9 +155,12 @@ class Terms(Record):
 
     def _check_right(self) -> None:
         if self.payee == RENT or self.formula != RIGHT or not (self.bus and self.from_bus):
-            raise DecodeError(f"payer: {RENT} pays only the template transmission_right; name `bus` and `from_bus`")
+            remedy = "use the template transmission_right with `bus` and `from_bus`"
+            raise DecodeError(f"payer: the account {RENT} can only pay transmission rights; {remedy}")
         if self.payer_collateral or self.payer_region:
-            raise DecodeError(f"payer: {RENT} pays from the rent; remove payer_collateral and payer_region")
+            raise DecodeError(
+                f"payer: {RENT} pays from this region's congestion rent; remove payer_collateral and payer_region"
+            )
 
     def _check_baseline(self) -> None:
         if not self.baseline_days:
@@ -167,7 +170,7 @@ class Terms(Record):
         if self.baseline_days > BASELINE_DAYS_MAX:
             raise DecodeError(f"baseline_days: {self.baseline_days} are too many; use at most {BASELINE_DAYS_MAX}")
         if self.until_s - self.from_s > _DAY_S:
-            raise DecodeError("until_s: an event lasts at most a day; call another one for each day")
+            raise DecodeError("until_s: an event lasts at most a day; make a separate contract for each day")
         if self.noticed_s > self.from_s:
             raise DecodeError("noticed_s: the customer must hear of an event before it begins")
 

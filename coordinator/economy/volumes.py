@@ -88,7 +88,7 @@ def next_repeated(records: Records) -> tuple[bytes, Interval, Volume] | None:
 
 
 def is_final(key: bytes, now_s: int, late_limit_s: int) -> bool:
-    """Return whether no bill can change the month of an entry."""
+    """Return whether an entry belongs to a month whose bills are all final."""
     last_s = max(0, now_s - late_limit_s - _TWO_DAYS_S)
     _, _, place = key.partition(b"/")
     return place[:_MONTH_BYTES] < month_of((), last_s).to_bytes(_MONTH_BYTES, "big")

@@ -31,7 +31,7 @@ Steps
     After the interval:
     METERED    region   region       metered energy, from which the chain computes or corrects the bill
     TIES       region   both         meter readings at the region's ends of tie-lines
-    TOTALS     region   hub          the sums of the region's bills, which must fit these readings
+    TOTALS     region   hub          the sums of the region's bills, which the hub checks against TIES
     ACCEPT     region   both         the region's consent to the amount that it receives or pays for metered exchange
     REPAY      region   both         the region's consent to settle the balance of its collateral account at the hub
     SUSPECTS   region   region       the meters that are suspected of showing too little; checked once a day
@@ -40,18 +40,18 @@ Steps
     SHIPMENTS  region   both         certificates of origin and contract payments, to and from other regions
 
 How an interval begins and ends
-    The hub begins to couple an interval once two regions have made their COMMIT statements. One region alone therefore
-    cannot start the deadlines for the others.
+    The hub begins to couple an interval once two regions have made their COMMIT statements. A single region therefore
+    cannot start the clock early and make the others miss their deadline.
 
     The coupling always ends, because steps have deadlines and the number of rounds is limited. The hub excludes a
     region that makes no statement within `step_s` seconds of the start of a step. It also excludes a region that sends
-    an unusable message or still objects in the last round. If that region had already committed, the other regions
-    start again from COMMIT, in a new "attempt". The hub allows as many attempts as there are regions, plus a few in
-    case its own validators do not agree in time.
+    an unusable message or still objects in the last round. If the COMMIT step is already over, the other regions
+    start again from COMMIT, in a new "attempt". Each region can spoil one attempt, so the hub allows one attempt per
+    region. It adds a few more in case its own validators do not agree in time.
 
     An excluded region clears its own market (`party/fallback.py` has the rule for its exchange). In the next interval,
-    the hub gives this region less time to commit. No region can delay payments: if a region sets no
-    schedule, its part of the settlement is booked on its collateral account.
+    this region gets a shorter deadline for COMMIT, so that it cannot keep holding up the others. No region can delay
+    payments: if a region sets no schedule, its part of the settlement is booked on its collateral account.
 
 Restarts
     A validator that restarts computes the same messages as the others, because the chains hold all the history that it

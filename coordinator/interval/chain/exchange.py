@@ -44,10 +44,10 @@ class TieLine(Record):
 class TieRules(Record):
     """The rules for metered exchange from the hub's genesis.
 
-    Once the first region has stated its readings, the hub waits `patience_s` seconds for the others. The payments for
+    Once the first region has reported its readings, the hub waits `patience_s` seconds for the others. The payments for
     metered exchange are unknown at first, so the hub reserves a flat amount (`collateral`, in micro-units) from each
-    region. Once the payments are known, the hub reserves exactly what each region owes. `unbilled_per_mille` is the
-    share of the energy passing through a region that may go unbilled, to allow for losses.
+    region. Once the payments are known, the hub reserves exactly what each region owes. Line losses appear on no bill,
+    so a share of a region's energy (`unbilled_per_mille`) may go unbilled.
     """
 
     lines: tuple[TieLine, ...]
@@ -65,10 +65,10 @@ class TieRules(Record):
 class Exchange(Record):
     """The metered exchange of a coupled interval. The hub keeps this entry until the exchange is settled.
 
-    The current deadline is measured from the block `since`, which is None until a region has stated its readings.
+    The current deadline is measured from the block `since`, which is None until a region has reported its readings.
     `amounts` are the sums that regions receive, in micro-units. This tuple is empty while the hub waits for readings.
     `accepted` are the numbers of the regions that have agreed to their amounts.
-    `scheduled` are the numbers of the regions that have set the schedule of the coupling.
+    `scheduled` are the numbers of the regions that made their SCHEDULE statement in time.
     """
 
     interval: Interval
@@ -93,8 +93,8 @@ def amounts_due(
 ) -> tuple[int, ...]:
     """Return what each region receives for the difference between metered and scheduled exchange, in micro-units.
 
-    The amounts sum to zero. `metered` has the stated readings by region. Nothing is due for tie-lines of regions in
-    `without`.
+    The amounts sum to zero. `metered` has the readings that each region reported. Nothing is due for tie-lines of
+    regions in `without`.
     """
     due = dict.fromkeys(regions, 0)
     duration_s = exchange.interval.duration_s

@@ -1,4 +1,4 @@
-"""The ledger module for intervals on the hub: it accepts statements, moves from step to step, and settles agreements.
+"""The ledger module for intervals on the hub: it accepts statements, moves from step to step, and settles payments.
 
 Transaction
 statement     a message signed by the validators of a region or of the hub
@@ -123,13 +123,13 @@ def _on_outage(books: HubIntervals, topic: Topic, number: int, message: bytes) -
 
 
 def _restart_with_topology(books: HubIntervals, running: Running, number: int) -> None:
-    """Start another attempt, because a region had not learned of an outage and committed to the old topology.
+    """Start another attempt, because a region missed an outage and used the old topology in its COMMIT statement.
 
     This can happen only once per interval.
     """
     if running.attempt:
         name, start_s = books.parameters.regions[number], running.interval.start_s
-        raise Rejected("other_topology", f"{name} commits to the wrong topology for the interval at {start_s} s")
+        raise Rejected("other_topology", f"{name} uses the wrong topology for the interval at {start_s} s")
     _start_attempt(books, running, ())
 
 
@@ -144,7 +144,7 @@ def _number_of(books: HubIntervals, chain_id: bytes) -> int:
 
 
 def _on_first_commitment(books: HubIntervals, topic: Topic, number: int, message: bytes) -> None:
-    """Store a commitment while no interval is under way. Begin the interval once two regions have committed to it.
+    """Store a COMMIT statement that arrives between intervals. Begin an interval once two regions have sent one.
 
     One region alone must not be able to begin an interval for the others.
     """
@@ -154,13 +154,14 @@ def _on_first_commitment(books: HubIntervals, topic: Topic, number: int, message
         length, opens_s = parameters.duration_s, parameters.opens_s
         raise Rejected("no_such_interval", f"an interval starts every {length} s from {opens_s} s on")
     if topic != Topic(topic.interval, Step.COMMIT) or topic.interval.start_s < earliest_s:
-        raise Rejected("unexpected", f"{topic}: the hub waits for commitments to an interval from {earliest_s} s on")
+        expected = f"a COMMIT statement for an interval that starts at {earliest_s} s or later"
+        raise Rejected("unexpected", f"{topic}: the hub waits for {expected}")
     committed = Committed.decode(message)
     ready = Ready(topic.interval, digest_of(message), committed.topology)
     earlier = books.ready().get(number)
     if earlier is not None and (earlier == ready or earlier.interval > ready.interval):
         name = parameters.regions[number]
-        raise Rejected("again", f"{name} has already committed to this interval or to a later one")
+        raise Rejected("again", f"{name} has already sent its COMMIT statement for this interval or a later one")
     books.put_ready(number, ready)
     agreeing = {k: other for k, other in books.ready().items() if other.interval == topic.interval}
     if len(agreeing) >= min(_REGIONS_TO_BEGIN, len(parameters.regions)):
@@ -324,20 +325,22 @@ def _check_hub_message(books: HubIntervals, running: Running, message: HubMessag
     for number, item in enumerate(message.regions):
         if (number not in running.excluded or number in held) and -item.amount > parameters.collateral:
             debit = f"{item.name} would owe {-item.amount}"
-            raise Rejected("no_collateral", f"{debit}, but {parameters.collateral} is reserved; exclude the region")
+            raise Rejected(
+                "no_collateral", f"{debit}, but only {parameters.collateral} is reserved; exclude the region"
+            )
     rules = Exchanges(books).rules
     if len(message.ties) != (0 if rules is None else len(rules.lines)):
         raise Rejected("malformed", "an agreement must have one schedule for each tie-line, in the order of genesis")
     if rules is not None and max_amount(rules, message.ties, parameters.duration_s) > AMOUNT_MAX:
-        raise Rejected("malformed", "power or prices of tie-lines are so high that metered exchange may exceed int64")
+        raise Rejected("malformed", "tie-line flows or prices are so high that payments could overflow int64")
     _check_legs(books, running, message)
 
 
 def _check_legs(books: HubIntervals, running: Running, agreed: Agreed) -> None:
     """Raise DecodeError unless one settlement can hold all transfers of an agreement.
 
-    The check must happen now: the hub may open the settlement at the end of a later block, and code that runs there
-    must not fail.
+    The settlement may be opened later by an end-of-block rule, and such rules must not fail. So the hub checks now,
+    while it can still reject the statement.
     """
     legs, nonce = _legs(books.parameters.asset, agreed), books.nonce(running.interval)
     seal(Open(books.escrow.chain_id, nonce, Kind.NETTING, running.since.height, legs))

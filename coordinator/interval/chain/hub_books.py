@@ -4,13 +4,13 @@ Key                  entry
 parameters           Parameters
 running              Running; absent between intervals
 heard/<region>       present if the region with this number has made its statement in the current step
-ready/<region>       Ready: the region's commitment to an interval that has not begun
-transfers            Agreed: the agreement; kept only while the regions set their schedules
+ready/<region>       Ready: the region's COMMIT statement for an interval that has not begun
+transfers            Agreed: the final result of the coupling; kept only while the regions set their schedules
 ended                Ended: how the last interval ended
-session              Session; absent after an interval that was not coupled
+session              Session: a series of intervals that share their flowgates; absent after a failed coupling
 opening/<topic>      an announcement that activated flowgates in the current session
 injected/<region>    the region's INJECT message (injections at boundary buses) in the current attempt
-held/<region>        the INJECT message of the region's last agreement, which fixes its exchange if it is excluded
+held/<region>        the INJECT message from the region's last coupled interval; reused if the region is excluded
 
 The last two entries exist only if the fallback rule for excluded regions is `held`.
 
@@ -55,10 +55,10 @@ _PARAMETERS, _RUNNING, _RECEIVED, _TRANSFERS, _ENDED, _SESSION, _OPENING, _READY
 class Parameters(Record):
     """Parameters from the hub's genesis. `regions` has the same order as in the grid's `Interconnection`.
 
-    In each step the hub waits `step_s` seconds for a region before it excludes the region. If the last interval
-    excluded a region, the hub waits only `absent_s` for its commitment. If `holds` is true, an excluded region keeps
-    the exchange of its last agreement. Otherwise it exchanges nothing. `collateral` is reserved for each region before
-    the coupling, in micro-units.
+    In each step the hub waits `step_s` seconds for a region before it excludes the region. A region that was excluded
+    from the last interval gets only `absent_s` seconds for its COMMIT statement. If `holds` is true, an excluded region
+    keeps importing or exporting as in its last coupled interval. Otherwise it exchanges nothing. `collateral` is
+    reserved for each region before the coupling, in micro-units.
 
     If several prices are equally good, a seed determines the choice. Normally the seed is the digest of the block that
     ends the COMMIT step, which nobody can predict while making offers. Simulations set `price_seed` instead, so that
@@ -81,7 +81,7 @@ class Parameters(Record):
 
 @dataclass(frozen=True, slots=True)
 class Ready(Record):
-    """A region's commitment to an interval that has not begun."""
+    """A region's COMMIT statement for an interval that has not begun."""
 
     interval: Interval
     digest: Hash
@@ -188,7 +188,7 @@ class HubIntervals:
 
     @property
     def agreement(self) -> Agreed | None:
-        """The agreement while regions set their schedules, otherwise None."""
+        """The agreed result of the coupling. It is None except during the SCHEDULE step."""
         return self.records.find(_TRANSFERS, Agreed)
 
     def received_from(self) -> frozenset[int]:
@@ -201,12 +201,12 @@ class HubIntervals:
         return tuple(b"" if entry is None else entry.chain_id for entry in entries)
 
     def ready(self) -> dict[int, Ready]:
-        """Return the commitments to intervals that have not begun, by the region's number."""
+        """Return the COMMIT statements for intervals that have not begun, by the region's number."""
         entries = self.records.items(_READY)
         return {int.from_bytes(key[len(_READY) :], "big"): Ready.decode(value) for key, value in entries}
 
     def put_ready(self, number: int, ready: Ready | None) -> None:
-        """Store a region's commitment to an interval that has not begun. None deletes it."""
+        """Store a region's COMMIT statement for an interval that has not begun. None deletes it."""
         key = _READY + number.to_bytes(4, "big")
         if ready is None:
             self.records.delete(key)
@@ -214,7 +214,7 @@ class HubIntervals:
             self.records.put(key, ready.encode())
 
     def held_injections(self) -> dict[int, bytes]:
-        """Return the INJECT message of each region's last agreement, by region number.
+        """Return the INJECT message from each region's last coupled interval, by region number.
 
         If a region is excluded, it keeps the exchange that its message describes.
         """

@@ -42,9 +42,9 @@ def on_repayment(books: HubIntervals, topic: Topic, number: int, message: bytes)
     """Open the netting for a region's REPAY statement. Raises Rejected."""
     name, asset, amount = books.parameters.regions[number], books.parameters.asset, amount_to_repay(books, number)
     if topic != due_repayment(books, number):
-        raise Rejected("unexpected", f"{topic}: no repayment of {name} is due; it is possible once per interval")
+        raise Rejected("unexpected", f"{topic}: no repayment is due for {name}; a region can repay once per interval")
     if message != Amount(amount).encode():
-        raise Rejected("other_message", f"{name} must state {amount} micro-units (negative if it pays)")
+        raise Rejected("other_message", f"the amount must be {amount} micro-units (negative if {name} pays)")
     nonce = nonce_of(books, topic.interval, name)
     legs = (Leg(HUB, collateral_account(name), asset, -amount), Leg(name, NEUTRAL, asset, amount))
     try:

@@ -2,8 +2,8 @@
 
 The hub settles past intervals while a later interval is under way.
 
-    TIES     after the interval, a region states its readings
-    amounts  the hub computes what each region receives or pays. It does so when all regions have stated their readings,
+    TIES     after the interval, a region reports its readings
+    amounts  the hub computes what each region receives or pays. It does so when all regions have reported,
              or `patience_s` seconds after the first statement at the latest. The hub releases the collateral that it
              reserved before the coupling, and reserves exactly the amounts that regions must pay
     ACCEPT   a region agrees to its amount
@@ -11,14 +11,14 @@ The hub settles past intervals while a later interval is under way.
              booked on the region's collateral account
 
 Every payment must be covered by collateral. If a region has too little, the hub treats that region's tie-lines as if
-they had carried exactly the scheduled energy. Nothing is then due for those lines. If no region states readings,
+they had carried exactly the scheduled energy. Nothing is then due for those lines. If no region reports readings,
 nothing is paid at all. Once the hub has computed the amounts, it rejects further readings.
 
 Key                       entry
 tie_rules                 TieRules; absent if metered exchange is not settled
 exchange/<interval>       Exchange, until the netting is opened
-tied/<interval><region>   the readings that the region with this number has stated
-clock/<interval>          marks that a deadline is running; set when the first region states its readings
+tied/<interval><region>   the readings that the region with this number has reported
+clock/<interval>          marks that a deadline is running; set when the first region reports its readings
 """
 
 from __future__ import annotations
@@ -92,13 +92,13 @@ class Exchanges:
         return [Exchange.decode(value) for _, value in self.records.items(_EXCHANGE)]
 
     def in_progress(self) -> list[Exchange]:
-        """Return the exchanges for which at least one region has stated its readings, in chronological order."""
+        """Return the exchanges for which at least one region has reported its readings, in chronological order."""
         keys = (key[len(_CLOCK) :] for key, _ in self.records.items(_CLOCK))
         exchanges = (self.find(Interval.decode(key)) for key in keys)
         return [exchange for exchange in exchanges if exchange is not None]
 
     def stated(self, interval: Interval) -> dict[int, tuple[Metered, ...]]:
-        """Return the readings that regions have stated, by the region's number."""
+        """Return the readings that regions have reported, by the region's number."""
         prefix = _TIED + interval.encode()
         entries = self.records.items(prefix)
         return {int.from_bytes(key[len(prefix) :], "big"): TieMeters.decode(value).rows for key, value in entries}
@@ -169,7 +169,7 @@ def on_statement(books: HubIntervals, topic: Topic, number: int, message: bytes)
     exchanges = Exchanges(books)
     exchange = exchanges.find(topic.interval)
     if exchange is None or topic != Topic(topic.interval, Step.ACCEPT if exchange.amounts else Step.TIES):
-        raise Rejected("unexpected", f"{topic}: the hub does not wait for this statement, or no longer does")
+        raise Rejected("unexpected", f"{topic}: the hub is not expecting this statement now")
     if topic.step is Step.TIES:
         _on_readings(exchanges, exchange, number, message)
     else:
@@ -182,14 +182,14 @@ def _on_readings(exchanges: Exchanges, exchange: Exchange, number: int, message:
     name = books.parameters.regions[number]
     earliest_s = interval.end_s - reading_rules(books.context.view).early_limit_s
     if books.context.block.time_ms < earliest_s * 1000:
-        raise Rejected("too_early", f"the interval ends at {interval.end_s} s; state the readings after that")
+        raise Rejected("too_early", f"the interval ends at {interval.end_s} s; report the readings after that")
     stated = exchanges.stated(interval)
     if number in stated:
         raise Rejected("again", f"{name} has already stated its readings of the interval at {interval.start_s} s")
     rows, own_ties = TieMeters.decode(message).rows, rules.ties_of(name)
     unusable = [row.resource for row in rows if row.substituted or row.resource not in own_ties]
     if unusable:
-        raise Rejected("malformed", f"{name} has no reading at {unusable[0][:60]!r}; omit this row")
+        raise Rejected("malformed", f"{unusable[0][:60]!r} is estimated, or is not a tie-line of {name}; omit this row")
     exchanges.put_stated(interval, number, message)
     ended = replace(books.now, time_ms=max(books.now.time_ms, 1000 * interval.end_s))
     exchange = replace(exchange, since=exchange.since or ended)
@@ -219,7 +219,7 @@ def _compute_amounts(exchanges: Exchanges, exchange: Exchange) -> None:
 
 
 def _reserve_debits(exchanges: Exchanges, interval: Interval, amounts: tuple[int, ...]) -> set[str]:
-    """Reserve collateral for exactly the debits. Return the regions whose free collateral is too small."""
+    """Reserve as much collateral as each region owes. Return the regions whose free collateral is too small."""
     books, nonce, lacking = exchanges.books, exchanges.nonce(interval), set()
     release_collateral(books, interval)
     for name, amount in zip(books.parameters.regions, amounts, strict=True):

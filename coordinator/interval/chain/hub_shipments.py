@@ -5,7 +5,7 @@ collateral account, and the region settles this balance as `hub_claims` describe
 
 Key                      entry
 shipments/<number>/...   the channel to the region with this number
-shipped/<region>         the money that a region received less the money that it sent, since the last netting
+shipped/<region>         a region's money received minus money sent, since the last netting
 """
 
 from __future__ import annotations
@@ -50,8 +50,8 @@ def forward(books: HubIntervals, number: int, message: bytes) -> None:
     reachable = {name for name in regions if name != sender and takes_part(escrow.region(name))}
     sent = escrow.reserved(_UNNETTED, sender, asset)
     free = escrow.limit(sender, asset) - exposure(escrow, sender, asset)
-    # Leave enough collateral for the next interval. Only half of the rest may be sent: the hub needs collateral for the
-    # money now, and the same amount again when the region settles its balance.
+    # Leave enough collateral for the next interval. The region may send only half of what remains, because each sum
+    # needs collateral twice: once now, and once more when the region repays the hub.
     most = min(_SENT_MAX, sent + max(0, free - sent - books.parameters.collateral - collateral(books)) // 2)
     for shipment in channel(books, number).receive(message):
         amount = shipment.amount if shipment.cargo is Cargo.MONEY else 0

@@ -1,11 +1,11 @@
 """Compares the sums of a region's bills with the meters of its tie-lines, so that neighbours notice false bills.
 
 If a region's bills show less consumption than scheduled, its tie-lines must show less import too. Bills are private, so
-the region states only two sums (TOTALS). The hub emits the event `unbilled` if the sums contradict the meters or never
+the region reports only two sums (TOTALS). The hub emits the event `unbilled` if the sums contradict the meters or never
 arrive. This event does not affect any payment.
 
 Key                         entry
-inflow/<region><interval>   Inflow, until the region with this number has stated its sums
+inflow/<region><interval>   Inflow, until the region with this number has reported its sums
 """
 
 from __future__ import annotations
@@ -31,8 +31,8 @@ _PATIENCE_S, _OVERDUE_AT_ONCE = 2 * 86_400, 4
 class Inflow(Record):
     """The energy that a region imported beyond its schedule, according to the meters of its tie-lines.
 
-    The two meters of a tie-line may disagree, so the result is a range from `least_wh` to `most_wh`. If the region
-    has stated its own readings, a neighbour's false reading can only widen this range.
+    The two meters of a tie-line may disagree, so the result is a range from `least_wh` to `most_wh`. The range always
+    includes the region's own readings, so a lying neighbour cannot make correct bills look wrong.
 
     `energy_wh` adds up the absolute values of the tie-lines' scheduled energy.
     """
@@ -46,7 +46,7 @@ class Inflow(Record):
 class Unbilled(Record):
     """The event `unbilled`: energy that entered a region's grid, but is on no bill.
 
-    `missing_wh` is negative if the region has billed too much, and None if it has stated no sums within two days.
+    `missing_wh` is negative if the region has billed too much, and None if it has reported no sums within two days.
     """
 
     interval: Interval
@@ -60,7 +60,7 @@ def unbilled_in(receipts: Iterable[Receipt]) -> list[Unbilled]:
 
 
 def awaited(books: HubIntervals, number: int, most: int) -> list[Interval]:
-    """Return the oldest intervals for which a region must still state its sums."""
+    """Return the oldest intervals for which a region must still report its sums."""
     prefix = _prefix(number)
     return [Interval.decode(key[len(prefix) :]) for key, _ in islice(books.records.items(prefix), most)]
 
@@ -100,7 +100,7 @@ def on_totals(books: HubIntervals, rules: TieRules | None, topic: Topic, number:
     key, totals = _prefix(number) + topic.interval.encode(), BillTotals.decode(message)
     inflow = books.records.find(key, Inflow)
     if rules is None or inflow is None or topic != Topic(topic.interval, Step.TOTALS):
-        raise Rejected("unexpected", f"{topic}: the hub does not wait for this statement, or no longer does")
+        raise Rejected("unexpected", f"{topic}: the hub is not expecting this statement now")
     if abs(totals.deviation_wh) > INT64_MAX or not 0 <= totals.energy_wh <= INT64_MAX:
         raise Rejected("malformed", f"{topic}: the sums must be within int64, and the energy must not be negative")
     books.records.delete(key)

@@ -4,14 +4,14 @@ The neutral account receives the payments of other regions and pays the region's
 the schedule, the account may pay more than it receives. This module keeps its own running balance, `position`. It adds
 an interval's income and payments as soon as the interval is billed, even if the other regions have not paid yet.
 
-A deficit above `threshold` is shared among the resources of the interval, in proportion to the energy that they
-injected or withdrew. A surplus stays on the account. The surplus is the congestion rent of the region's lines and
-covers later deficits. Transmission rights are paid from this rent, and the event `rent_paid` reports the sum paid.
+If the deficit exceeds `threshold`, the resources of the interval share all of it. Each pays in proportion to the energy
+that it injected or withdrew. A surplus stays on the account. The surplus is the congestion rent of the region's lines
+and covers later deficits. Transmission rights are paid from this rent, and the event `rent_paid` reports the sum paid.
 A penalty for unopened offers counts as income only if the owner pays it at once. Otherwise owners with empty accounts
 could fake a surplus by running up penalties that they never pay.
 
 Key                  entry
-threshold            the largest deficit that is not recovered, in micro-units, from genesis
+threshold            owners are charged only if the deficit exceeds this sum; in micro-units, from genesis
 received/<interval>  the amount due from other regions for the scheduled exchange; kept until the interval is billed
 position             the sum received less the sum paid, over all intervals with bills, in micro-units
 

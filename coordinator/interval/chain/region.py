@@ -32,7 +32,7 @@ target                           the interval whose gate the stepper wants to cl
 offer/<interval><name>           OwnOffer; kept until the interval has its schedule
 scheduled                        the topic of the last schedule
 schedule/<interval><name>        Position (schedule and bill); kept as long as late readings can correct the bill
-stated/<topic>                   marks a TIES, ACCEPT or REPAY statement as made, so that it cannot count twice
+stated/<topic>                   present once this TIES, ACCEPT or REPAY statement has been applied; prevents a replay
 owed/<owner> 0x00 <asset>        the total of unpaid bills, in 16 bytes; positive if the region owes it to the owner
 
 `region_ties`, `region_outages`, `conduct/suspects` and `conduct/scores` list further entries.
@@ -120,7 +120,7 @@ HORIZON_MAX = 10_000
 SEALING_NAME, SEALED = "sealing", b"sealed/"
 """The name of the module for sealed offers, and the key prefix of offers that are still sealed.
 
-After gate closure, the schedule and any change of a mandate must wait until no such offer remains for the interval.
+After gate closure, the schedule must wait until no offer is still sealed. Until then, owners cannot change agents.
 """
 _PARAMETERS, _RESOURCE, _GATE, _TARGET = b"parameters", b"resource/", b"gate", b"target"
 _OFFER, _SCHEDULED, _SCHEDULE, _OWED, _STATED = b"offer/", b"scheduled", b"schedule/", b"owed/", b"stated/"
@@ -325,7 +325,8 @@ def _check_can_sell(books: RegionIntervals, owner: str) -> None:
     """Raise Rejected if the score of an owner is too low for offers that inject power."""
     score, least = books.scores.score(owner), books.scores.least
     if score < least:
-        raise Rejected("low_score", f"{owner} has a score of {score}, and selling needs {least}; it rises every day")
+        problem = f"{owner} has a score of {score}, but needs {least} to sell"
+        raise Rejected("low_score", f"{problem}; the score recovers a little every day")
 
 
 def put_offers(books: RegionIntervals, signer: str, offers: Offers) -> None:
@@ -341,14 +342,14 @@ def put_offers(books: RegionIntervals, signer: str, offers: Offers) -> None:
             raise Rejected("bad_offer", str(error)) from None
         if not resource.lowest_w <= curve.lowest_w <= curve.highest_w <= resource.highest_w:
             limits = f"{resource.lowest_w} to {resource.highest_w} W"
-            raise Rejected("bad_offer", f"offer {name} exceeds {limits}, the limits of its connection")
+            raise Rejected("bad_offer", f"offer {name} exceeds the limits of its connection ({limits})")
         books.records.put(_OFFER + offers.interval.encode() + name.encode(), OwnOffer(resource.owner, curve).encode())
 
 
 def _on_target(context: Context, content: bytes) -> None:
     books, interval = RegionIntervals(context), Interval.decode(content)
     if not context.signer or context.signer != books.parameters.stepper:
-        raise Rejected("not_stepper", f"{context.signer} is not the stepper from genesis and may not close gates")
+        raise Rejected("not_stepper", f"{context.signer} may not close gates; only the `stepper` set in genesis may")
     check_open(books, interval)
     books.records.put(_TARGET, interval.encode())
 
@@ -366,7 +367,7 @@ def _on_mandate(context: Context, content: bytes) -> None:
     if books.gate is not None and not are_offers_final(context.view, books.gate):
         # Mandates cannot change while sealed offers are being opened. Otherwise an owner could read its competitors'
         # offers, and then cancel its agent's offers by withdrawing the mandate.
-        raise Rejected("gate_closed", "offers are being opened; repeat this when the time for opening is over")
+        raise Rejected("gate_closed", "a mandate cannot change while sealed offers are being opened; try again later")
     if mandate.agent and participant_of(context.view, mandate.agent) is None:
         raise Rejected("unknown_participant", f"agent {mandate.agent[:60]!r} is not registered")
     _put_resource(books, mandate.resource, replace(resource, agent=mandate.agent))
@@ -387,7 +388,7 @@ def check_open(books: RegionIntervals, interval: Interval) -> None:
 
     The horizon is the range of intervals that accept offers. It has a fixed length, and normally starts at the first
     open gate. After a long stall of the chain, that whole range could lie in the past, and nobody could offer for
-    coming intervals. So if gates are overdue, the horizon is counted from the latest overdue gate.
+    coming intervals. The horizon then starts at the latest interval whose gate should have closed by now.
     """
     parameters, earliest_s = books.parameters, books.first_open_s
     length = parameters.duration_s
@@ -438,9 +439,9 @@ def _on_statement(context: Context, content: bytes) -> None:
 
 
 def _suspect(books: RegionIntervals, topic: Topic, message: bytes) -> None:
-    """Store the suspected meters. Bills of intervals whose gate is closed do not change."""
+    """Store the list of suspected meters. The list affects only intervals whose gate is still open."""
     if books.gate is None or topic.interval >= books.gate or topic != Topic(topic.interval, topic.step):
-        raise Rejected("unexpected", f"{topic}: the interval is not over, or attempt and round are not 0")
+        raise Rejected("unexpected", f"{topic}: the interval must be over, and attempt and round must be 0")
     first = Interval(books.first_open_s, books.parameters.duration_s)
     books.suspects.put(topic.interval, first, message)
 
@@ -475,7 +476,8 @@ def _close_gate(books: RegionIntervals, interval: Interval) -> None:
 def _set_schedule(books: RegionIntervals, topic: Topic, message: bytes) -> None:
     interval, last = topic.interval, books.scheduled_topic
     if interval != books.gate or (last is not None and last.interval == interval):
-        raise Rejected("unexpected", f"{topic}: the interval has a schedule, or is not the last one with a closed gate")
+        rule = "only the interval whose gate closed last can get a schedule, and only once"
+        raise Rejected("unexpected", f"{topic}: {rule}")
     schedule, offers = Schedule.decode(message), books.offers(interval)
     if [row.resource for row in schedule.rows] != list(offers):
         raise Rejected("other_resources", "a schedule must have one row for each resource with an offer, and no others")
@@ -528,7 +530,7 @@ def _bill(books: RegionIntervals, topic: Topic, message: bytes) -> None:
     interval, parameters, paid = topic.interval, books.parameters, 0
     bill = Bill.decode(message)
     if bill.readings_height >= books.context.block.height:
-        raise Rejected("malformed", f"{topic}: it uses readings of block {bill.readings_height}, which does not exist")
+        raise Rejected("malformed", f"{topic}: the bill refers to block {bill.readings_height}, which does not exist")
     positions = books.positions(interval)
     missed_before = _missed_ppm(positions, interval.duration_s)
     for row in bill.rows:
@@ -607,7 +609,7 @@ def _on_conviction(context: Context, payload: bytes) -> None:
 
 
 def check_meter_name(books: RegionIntervals, device: str, signer: str) -> None:
-    """Raise Rejected if a device has the name of a meter that the signer may not register."""
+    """Raise Rejected if this device name is reserved for somebody else's meter."""
     if device.endswith(CHECK):
         rules = books.suspects.rules
         is_allowed, holder = rules is not None and signer in rules.accredited, "an accredited participant"
@@ -676,7 +678,7 @@ def _check_standing(books: RegionIntervals, owner: str) -> None:
     Such an owner could otherwise start afresh by selling its resource to a new pseudonym of its own.
     """
     if books.owed(owner) < 0 or books.scores.score(owner) < books.scores.least:
-        remedy = "agree on `new_pseudonym` first, or let the validators change the resource"
+        remedy = "to change your pseudonym, use `new_pseudonym` first; to sell the resource, ask the validators"
         raise Rejected("bad_standing", f"{owner} has unpaid bills or too low a score; {remedy}")
 
 

@@ -1,4 +1,4 @@
-"""Stores announcements on a region's chain that one of the region's tie-line breakers opens or closes.
+"""A region's record of tie-line outages. Each entry announces that one of its breakers will open or close.
 
 The region's validators repeat the announcements on the hub, in the same order.
 

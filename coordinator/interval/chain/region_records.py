@@ -137,8 +137,8 @@ class Position(Record):
     def substitute_w(self) -> int:
         """The power that replaces missing readings.
 
-        This is the scheduled power, adjusted to the owner's disadvantage if the score is low: injection is reduced, and
-        withdrawal is increased.
+        This is the scheduled power, with a penalty if the score is low. With a penalty of 10 %, a 100 kW generator is
+        paid for 90 kW, and a 100 kW load pays for 110 kW.
         """
         return self.power_w - abs(self.power_w) * self.distrust_per_mille // 1000
 

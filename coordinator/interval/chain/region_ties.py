@@ -1,4 +1,4 @@
-"""A region's ends of tie-lines: the owners of their meters, and the metered energy that the validators stated.
+"""A region's ends of tie-lines: the owners of their meters, and the metered energy that the validators reported.
 
 Key                 entry
 tie/<name>          the owner of the meters `<name>.injected` and `<name>.withdrawn` at this region's end

@@ -9,7 +9,7 @@ open_offers    the offers themselves
 Events
 unopened       an interval, and the sum of the penalties for offers that were not opened
 collected      an interval, and the sum of those penalties that were paid at once
-ignored        one bit for each offer of an `open_offers` transaction; the bit is set if the offer does not count
+ignored        one bit for each offer of an `open_offers` transaction; the bit is set if the chain ignored the offer
 
 Key                         entry
 rules                       Rules
@@ -24,8 +24,8 @@ Without the penalty, an owner could read the offers of others and then withdraw 
 Likewise, only the first opened offer for a resource counts, so an owner cannot replace it after reading the others. A
 penalty that the owner cannot pay remains as a debt.
 
-An offer counts only if its signer owns the resource, or is an agent with a mandate for it. An offer to sell does not
-count if the owner's score is too low.
+The chain ignores an offer unless the resource's owner or agent has signed it. The chain also ignores an offer to sell
+if the owner's score is too low.
 """
 
 from __future__ import annotations
@@ -74,14 +74,15 @@ def _on_seal(context: Context, content: bytes) -> None:
     sealed, region = SealedOffers.decode(content), RegionIntervals(context)
     check_open(region, sealed.interval)
     if present_name(context.view, context.signer) != context.signer:
-        raise Rejected("bad_name", f"{context.signer} has a new pseudonym, which pays its penalties; sign with that")
+        remedy = "sign with the new one, because penalties are charged to it"
+        raise Rejected("bad_name", f"{context.signer} has a new pseudonym; {remedy}")
     rules = context.records.find(_RULES, Rules)
     assert rules is not None, "genesis writes the rules"
     score = region.scores.score(context.signer)
     cover = rules.penalty * BEST // max(1, score)
     available = accounts.available(context.view, context.signer, region.parameters.asset)
     if available + min(0, region.owed(context.signer)) < cover:
-        need = f"its debts and {cover} micro-units, for the penalty if its offers are not opened"
+        need = f"its debts plus {cover} micro-units, in case it must pay the penalty for unopened offers"
         raise Rejected("no_cover", f"the account of {context.signer} must cover {need}")
     _put_hashes(context, sealed.interval, context.signer, sealed.hashes)
     key = _BARRED + sealed.interval.encode() + context.signer.encode()
@@ -96,16 +97,16 @@ def _on_open(context: Context, content: bytes) -> None:
     interval = opened.offers.interval
     hashes = _hashes(context, interval).get(owner, ())
     if interval != RegionIntervals(context).gate or opened.hash not in hashes:
-        problem = "the gate is open, or the owner has no such sealed offers, or has opened them already"
+        problem = "offers must be sealed first, and can be opened only once, just after gate closure"
         raise Rejected("not_sealed", f"offers of {owner} for {interval.start_s} s: {problem}")
-    # An owner may have withdrawn its mandate before the gate closed. The agent's other offers still count.
+    # An owner may have dismissed this agent before the gate closed. The agent's offers for other owners stay valid.
     resources = {name: RegionIntervals(context).resource(name) for name, _ in opened.offers.curves}
     allowed = {name for name, resource in resources.items() if resource is not None and resource.obeys(owner)}
     curves = tuple(one for one in opened.offers.curves if one[0] in allowed)
     for name, _ in curves:
         key = _OPENED + interval.encode() + name.encode()
         if context.records.get(key) is not None:
-            raise Rejected("opened", f"{name[:60]}: another offer is open already, and only the first one counts")
+            raise Rejected("opened", f"{name[:60]}: another offer was already opened; only the first one counts")
         context.records.put(key, b"\x01")
     owners = {one.owner for one in resources.values() if one is not None}
     barred = {name for name in owners if _is_barred(context, interval, name)}
@@ -122,8 +123,8 @@ def _on_open(context: Context, content: bytes) -> None:
 def _is_barred(context: Context, interval: Interval, owner: str) -> bool:
     """Return whether an owner's score is too low to sell.
 
-    If the owner has sealed the offers itself, its score at that time counts. Otherwise the owner could withdraw an
-    offer after gate closure by lowering its score.
+    An owner that seals its own offers is judged by its score at the time of sealing. This stops the owner from
+    cancelling an offer after gate closure by ruining its score on purpose.
     """
     if owner == context.signer:
         return context.records.get(_BARRED + interval.encode() + owner.encode()) is not None

@@ -1,8 +1,8 @@
-"""Meters of a region that show too little, and the rules from genesis for billing them.
+"""A region's meters that are suspected of showing too little energy, and the rules from genesis for billing them.
 
-The region's validators compare feeder meters with the meters behind them (`metering/slow_meters.py`), and state which
-meters are suspected (SUSPECTS). A statement takes effect with the first interval whose gate is still open. It stays in
-force until the next statement replaces it.
+The region's validators compare feeder meters with the meters behind them (`metering/slow_meters.py`), and list the
+suspected meters in a SUSPECTS statement. A statement takes effect with the first interval whose gate is still open. It
+stays in force until the next statement replaces it.
 
 Key                  entry
 suspect_rules        SuspectRules
@@ -52,10 +52,11 @@ class Bearer(IntEnum):
 class SuspectRules(Record):
     """The rules from genesis.
 
-    Validators look for slow meters every `period_s` seconds, in the readings of the last `window_s` seconds. Lines
-    behind a feeder meter may lose `losses_per_mille` of the energy that it measures. If an `accredited` participant has
-    installed a check meter, its readings replace those of the suspected meter. `tolerance_per_mille` is the accuracy
-    class of the operator's meters. `resistance_per_mille` is the usual ratio of resistance to reactance in the grid.
+    Validators look for slow meters every `period_s` seconds, in the readings of the last `window_s` seconds.
+    `losses_per_mille` is the allowance for line losses between a feeder meter and its households. If an `accredited`
+    participant has installed a check meter, its readings replace those of the suspected meter. `tolerance_per_mille` is
+    the accuracy class of the operator's meters. `resistance_per_mille` is the usual ratio of resistance to reactance in
+    the grid.
     """
 
     period_s: Uint32
@@ -100,7 +101,7 @@ class Suspects(Record):
 
 @dataclass(frozen=True, slots=True)
 class Finding(Record):
-    """A statement about suspects, which uses the readings until the end of the interval `last`."""
+    """A list of suspected meters, based on the readings up to the end of the interval `last`."""
 
     last: Interval
     suspects: Suspects
@@ -152,7 +153,7 @@ class RegionSuspects:
             raise GenesisError(f"{module}: `suspects` must be an object, and its `accredited` a list of participants")
         unknown = [name for name in given["accredited"] if participant_of(self.records.view, str(name)) is None]
         if unknown:
-            raise GenesisError(f"{module}: accredited {str(unknown[0])[:60]!r} is not a participant; add it")
+            raise GenesisError(f"{module}: {str(unknown[0])[:60]!r} in `accredited` is not a participant; add it")
         rules = SuspectRules(
             number_of(given, "period_s", module, most=SMALL),
             number_of(given, "window_s", module, most=SMALL),

@@ -3,8 +3,8 @@
 energy          the energy of each resource and tie-line in an interval
 state_estimate  weighted least squares, and the test for readings that do not fit
 recent_theft    uses a feeder's recent intervals to estimate the energy that slow meters hide
-grid_check      compares the readings of one interval with the region's grid
-witness         decides when a validator makes this comparison
+grid_check      checks that the readings of one interval are consistent with each other
+witness         decides when a validator runs `grid_check`
 slow_meters     finds meters that show too little, by comparing them with the feeder meter of their bus
 suspicion       looks for such meters once a day, and estimates their energy in bills
 billing         the next bill that is due in a region

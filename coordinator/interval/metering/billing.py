@@ -101,7 +101,7 @@ class Billing:
             self._ties = {name: points for name, points in all_meters.items() if name in ties}
             self._meters = {name: points for name, points in all_meters.items() if name not in ties}
             if self._meters.keys() - metered_before:
-                # A bill counts as complete if its resource has no meter. A new meter can therefore reopen old bills.
+                # Bills of resources without meters were treated as final. A new meter's readings may correct them.
                 self._unsettled = dict.fromkeys(books.scheduled(), True) | self._unsettled
             for interval in {*self._unsettled, *self._recent}:
                 self._examine(interval)

@@ -1,4 +1,4 @@
-"""Compares the readings of one interval with the region's grid, and names the places where they are inconsistent.
+"""Checks a region's meter readings for one interval against each other, and reports where they disagree.
 
 A feeder is measured twice, by its feeder meter and by the household meters. A tie-line is also measured twice, once at
 each end. In addition, the net energy that enters the grid must equal the grid's losses. Validators need not agree on
@@ -36,7 +36,7 @@ _CHANCE, _CHANCE_OF_LOSSES = 0.3, 0.1
 fluctuate.
 """
 _GROUPS = 64
-"""The check learns separate losses for up to this many households per feeder. Beyond that, households are grouped."""
+"""The check learns the line losses of each household. On a feeder with more households than this, it groups them."""
 _MOST_LOAD, _AGREEING = 10, 0.8
 _IDLE_RAD = 0.03
 """Reactive power causes losses even in an idle tie-line.
@@ -199,7 +199,7 @@ class GridCheck:
             self._calibration(island, balance).learn(balance, unbalanced, start_s)
 
     def _residual(self, place: Place, found: Difference, start_s: int) -> Residual:
-        """Return the unexplained energy of a place, and learn from it unless a theft is under way."""
+        """Return the unexplained energy at a place. Update the place's calibration, unless a theft is under way."""
         calibration = self._calibration(place.name, found)
         sudden, theft = calibration.residual(found, start_s), None
         if place.households:

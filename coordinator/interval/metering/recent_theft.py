@@ -2,8 +2,8 @@
 
 In a single interval, a small theft looks like line losses, unless earlier honest readings have shown the true losses.
 Over several intervals, however, the stolen energy rises and falls with the readings of one household. Stepwise
-regression looks for such households, and for the intervals in which their meters changed. This is the generalized
-likelihood ratio test of Willsky and Jones (1976).
+regression looks for such households, and for the intervals in which their thefts began or ended. This is the
+generalized likelihood ratio test of Willsky and Jones (1976).
 """
 
 from __future__ import annotations
@@ -21,7 +21,10 @@ The standard deviation is computed from the tolerances in genesis. Honest meters
 """
 _TINY, _LEAST_VARIANCE = 1e-9, 1e-3
 _ENDED = 8.0
-"""The fit assumes that a theft continues, unless an earlier end lowers the sum of squared residuals by this amount."""
+"""A theft is considered over only if that fits the data clearly better.
+
+The sum of squared residuals must drop by at least this amount.
+"""
 
 
 class RecentTheft:
@@ -55,8 +58,8 @@ def _changes(missing: FloatArray, shown: FloatArray, weights: FloatArray) -> Flo
 
     A row holds the meter's readings on one side of the change (before or after it), and zeros on the other side.
 
-    `weights` is the inverse covariance of the errors of honest meters. A row may explain a drop in the missing energy
-    only if its meter was already found to be slow.
+    `weights` is the inverse covariance of the errors of honest meters. A theft can shrink only after it has begun, so
+    the search allows a decrease only for meters already found to be slow.
     """
     found: list[FloatArray] = []
     is_slow, until = np.zeros(shown.shape[1], dtype=np.bool_), np.tri(len(shown))

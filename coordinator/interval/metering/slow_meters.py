@@ -17,19 +17,20 @@ from topology.arrays import FloatArray
 
 _LEAST_SIGNIFICANCE = 5.0
 _LEAST_RATIO = 0.05
-"""Smallest ratio of missing to shown energy for which a meter is accused.
+"""A meter is accused only if the missing energy is at least this share of its reading.
 
 When the households of a bus are judged together, the missing energy is divided by the feeder meter's energy instead.
 """
 _LEAST_INTERVALS, _LEAST_TO_NAME, _LEAST_PER_HOUSEHOLD = 4, 24, 0.75
 """The number of intervals with readings that a finding requires.
 
-Judging the households' total requires `_LEAST_INTERVALS`. Accusing a single meter requires `_LEAST_TO_NAME`, and also
-`_LEAST_PER_HOUSEHOLD` times the number of households. With fewer intervals, the wrong meter could be accused.
+Judging the households' total requires `_LEAST_INTERVALS`. Accusing a single meter requires `_LEAST_TO_NAME`, or more on
+a large feeder: 100 households need 75 intervals (`_LEAST_PER_HOUSEHOLD`). With fewer intervals, the wrong meter could
+be accused.
 """
 _UNEVEN_LOSSES = 0.8
 _DOUBTS = (0.03, 0.1, 0.25, 0.5, 0.75)
-"""The relative errors to try for the estimate that replaces a missing reading, smallest first."""
+"""An estimate replaces each missing reading. Its relative error is unknown, so the search tries these in turn."""
 _ROUNDING_WH = 1.0
 _ITERATIONS_PER_METER = 100
 
@@ -81,9 +82,9 @@ class SlowMeter:
 def find_slow_meters(readings: BusReadings, tolerances: Tolerances) -> list[SlowMeter]:
     """Return the slow meters at a bus.
 
-    If the households' total is much too small, the list starts with an entry whose `number` is None. Single meters are
-    named only if there are enough intervals. The mean of the other households replaces a missing reading. Each meter is
-    judged only by the readings that it did send.
+    If the households' total is much too small, the list starts with an entry whose `number` is None. Individual meters
+    are accused only if there are enough intervals. The mean of the other households replaces a missing reading. Each
+    meter is judged only by the readings that it did send.
     """
     used = (readings.feeder_wh > 0) & ~np.isnan(readings.households_wh).all(axis=1)
     if np.count_nonzero(used) < _LEAST_INTERVALS:
@@ -109,7 +110,7 @@ def find_slow_meters(readings: BusReadings, tolerances: Tolerances) -> list[Slow
     slow = _significant(shown, difference)
     if slow and gaps.any():
         # A household without readings may peak at the same time as an honest one, which then looks like a thief.
-        # So repeat the test without the interval that counts most against each suspect.
+        # So repeat the test without the interval that gives the strongest evidence against each suspect.
         peaks = [int((shown[:, place] * difference).argmax()) for place, _, _ in slow]
         again = {place for place, _, _ in _significant(np.delete(shown, peaks, 0), np.delete(difference, peaks))}
         slow = [one for one in slow if one[0] in again]

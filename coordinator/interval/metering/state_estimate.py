@@ -1,4 +1,4 @@
-"""Finds the meters that do not fit a grid: weighted least squares, and the test of the largest normalized residual.
+"""Finds meters that contradict the others, using weighted least squares and the largest normalized residual test.
 
 The unknowns are the energies that enter the grid at each "place": a resource, feeder or tie-line. Lines inside a region
 have no meters, so the only constraint is that these energies sum to zero. The estimate therefore has a closed form,
@@ -71,8 +71,8 @@ UNKNOWN = Residual(0.0, inf)
 class Calibration:
     """Learns the lasting errors, the losses and the scatter at one place, by recursive least squares.
 
-    Lasting errors of honest meters are as large as the energy that one household could steal. Without calibration,
-    these errors would hide such a theft.
+    Even honest meters always read slightly high or low. These errors can add up to as much energy as one household
+    could steal. Without calibration, these errors would hide such a theft.
     """
 
     def __init__(self, causes: int) -> None:

@@ -11,9 +11,10 @@ reproduce them:
    minus all readings behind that meter. Each suspect's share is proportional to its own estimated shortfall.
 4. If the households' total is too low but no single meter is suspected, the setting `unaccounted` says who pays.
 
-If any meter behind the feeder meter lacks a reading, only individually suspected meters are billed for unaccounted
-energy. Their estimated shortfall then limits the charge. If one feeder meter is behind another, the meters behind the
-inner one are corrected first. Later readings can correct every bill in which something is estimated.
+If a household's reading is missing, the unaccounted energy may simply be that household's consumption. Then only
+individually suspected meters are charged, and only up to their estimated shortfall. If one feeder meter is behind
+another, the meters behind the inner one are corrected first. Later readings can correct every bill in which something
+is estimated.
 """
 
 from __future__ import annotations

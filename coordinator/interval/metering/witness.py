@@ -1,7 +1,7 @@
-"""Decides when a validator compares an interval's readings with the grid.
+"""Decides when a validator compares an interval's meter readings with each other (see `grid_check`).
 
-The validator compares them before it signs the first bill. It compares them again when a neighbouring region states its
-readings of shared tie-lines on the hub.
+The validator compares them before it signs the first bill. It compares them again when a neighbouring region reports
+its readings of shared tie-lines on the hub.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ class Witness:
         self._due: set[Interval] = set()
 
     def on_ties(self, interval: Interval, rows: Sequence[Metered]) -> None:
-        """Process the readings that another region has stated on the hub."""
+        """Process the readings that another region has reported on the hub."""
         common = {row.resource: row.energy_wh for row in rows if row.resource in self._ties}
         if common:
             self._far_wh.setdefault(interval, {}).update(common)

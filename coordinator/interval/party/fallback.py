@@ -3,8 +3,9 @@
 `zero_exchange`: the region exchanges nothing and clears its own market. Its lines and tie-lines stay in the network and
 carry the loop flows of the other regions.
 
-`held`: the region keeps the exchange of its last agreement. The other regions plan with this exchange, and the region
-must deliver the exchange when clearing its own market. Meters at its tie-lines show the actual exchange.
+`held`: the region keeps importing or exporting as in its last coupled interval. The other regions plan with this
+exchange, and the region must deliver the exchange when clearing its own market. Meters at its tie-lines show the actual
+exchange.
 """
 
 from __future__ import annotations
@@ -21,8 +22,8 @@ from topology.arrays import IntArray
 def stand_in(number: int, public: PublicNetwork, asset: str, inject_message: bytes | None) -> ExcludedRegion:
     """Return an object that creates messages on behalf of an excluded region.
 
-    `inject_message` is the region's INJECT message from its last agreement, with the injections at its boundary buses.
-    None means zero exchange.
+    `inject_message` is the region's INJECT message from its last coupled interval, with the injections at its boundary
+    buses. None means zero exchange.
     """
     if inject_message is None:
         return ExcludedRegion(number, public, asset)

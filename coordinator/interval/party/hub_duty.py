@@ -32,7 +32,7 @@ class HubDuty:
 
     @property
     def outcome(self) -> PublicOutcome | None:
-        """The agreement of the current or last attempt; None until a quorum has signed it."""
+        """The agreed result of the current or last attempt; None until a quorum has signed it."""
         return self._party.outcome
 
     @property

@@ -58,7 +58,7 @@ class HubKnowledge:
 
 @dataclass(frozen=True, slots=True)
 class GateClosure:
-    """Data from the chain at the time when all participating regions have committed.
+    """Data from the hub's chain at the end of the COMMIT step.
 
     `beacon` is the random seed for choosing among equally good prices. `openings` are the hub's announcements of the
     active flowgates. `held` are the INJECT messages that fix the exchange of excluded regions, by the region's number.
@@ -88,7 +88,7 @@ class HubParty:
         self.fault = ""
         """The reason why this validator abstains or has no proposal, or an empty string."""
         self.outcome: PublicOutcome | None = None
-        """The agreement of this attempt; None until a quorum has signed it."""
+        """The agreed result of this attempt; None until a quorum has signed it."""
 
     def begin(self, topic: Topic, ties_out: tuple[str, ...] = ()) -> None:
         """Begin an attempt. `topic` is its COMMIT topic, and `ties_out` lists the tie-lines out of service."""

@@ -103,8 +103,8 @@ class RegionDuty:
     def _attempt_of(self, on_hub: HubIntervals, here: RegionIntervals) -> Topic | None:
         """Return the COMMIT topic of the hub's current attempt.
 
-        If the hub has yet to begin the interval whose gate this region closed last, return that interval's first COMMIT
-        topic. If nothing waits to be coupled, return None.
+        The region may close a gate before the hub begins that interval. In that case, return the topic of the first
+        attempt. Return None if there is no interval to couple.
         """
         running, gate, last = on_hub.running, here.gate, on_hub.last
         if running is not None:
@@ -201,7 +201,7 @@ class RegionDuty:
         return self._party.message(topic)
 
     def _is_known_commitment(self, on_hub: HubIntervals, topic: Topic, message: bytes) -> bool:
-        """Return True if the hub has stored this commitment to an interval that has not begun."""
+        """Return True if the hub has stored this COMMIT statement for an interval that has not begun."""
         ready = on_hub.ready().get(self._number)
         return ready is not None and (ready.interval, ready.digest) == (topic.interval, digest_of(message))
 

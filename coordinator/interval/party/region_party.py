@@ -1,9 +1,9 @@
 """The computations of a region's validator in an interval: the region's messages and its schedule.
 
 All validators of a region use the same input: the region's grid, the offers and schedules on its chain, the hub's
-statements, and a shared secret. The secret hides the region's buses and offers from outsiders. The validators' messages
-therefore differ only by rounding. A validator that restarts during an interval needs no other data and computes the
-same messages again.
+statements, and a shared secret. The secret hides the region's buses and offers from outsiders. Since the input is the
+same, the validators' messages differ only by rounding. A validator that restarts during an interval needs no other data
+and computes the same messages again.
 """
 
 from __future__ import annotations
@@ -103,7 +103,7 @@ class RegionParty:
         return self._agent
 
     def close_gate(self, topic: Topic, openings: Sequence[bytes]) -> None:
-        """Compute the first submission, after all regions have committed. `openings` name the active flowgates."""
+        """Compute the first submission, once the COMMIT step is over. `openings` lists the active flowgates."""
         if topic != self._awaits or self._agent is None:
             return
         try:
@@ -122,9 +122,9 @@ class RegionParty:
     ) -> bytes | None:
         """Return the schedule of the region if it is excluded and clears its own market.
 
-        Under the fallback rule `held`, the region keeps its last agreed exchange, and the argument `held` is that
-        agreement's INJECT message. The region exchanges nothing if the argument is None, or if its offers cannot
-        deliver that exchange. If the offers do not clear at all, return None and set `fault`.
+        Under the fallback rule `held`, the region keeps its last agreed exchange. The argument `held` is the INJECT
+        message that describes this exchange. The region exchanges nothing if the argument is None, or if its offers
+        cannot deliver that exchange. If the offers do not clear at all, return None and set `fault`.
         """
         for message in dict.fromkeys((held, None)):
             try:

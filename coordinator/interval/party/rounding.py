@@ -31,7 +31,7 @@ _GAP_UNITS = 10**7 << PRICE_BITS
 A relative tolerance would not work here, because the gap consists entirely of rounding errors.
 """
 _BLOCKS = 16
-"""A proposed bill may lag behind the validator's own bill by this many blocks (see `Bill.readings_height`)."""
+"""A validator still signs a bill if the proposer was up to this many blocks behind (see `Bill.readings_height`)."""
 _Split = tuple[object, list[tuple[int, list[int]]]]
 """A message in two parts: the data that must match exactly, and lists of numbers, each with a tolerance."""
 

@@ -16,7 +16,7 @@ Numbers = Annotated[tuple[Uint32, ...], Size(0, _COUNT_MAX)]
 class Committed(Record):
     """COMMIT: the id of the topology that the region uses, and its `OfferCommitment`.
 
-    If a region commits before it knows of an outage, the interval restarts with the new topology.
+    If a region sends this message before it learns of an outage, the interval restarts with the new topology.
     """
 
     topology: Hash
@@ -33,7 +33,7 @@ class Computed(Record):
 
 @dataclass(frozen=True, slots=True)
 class Blamed(Record):
-    """Names regions that sent unusable messages. The next attempt excludes them.
+    """The regions that sent unusable messages. The next attempt excludes them.
 
     The hub can send this instead of a RESULT, STATE or DECISION.
     """

@@ -29,7 +29,7 @@ class Outage(Record):
     out: bool
 
     def topic(self, duration_s: int, number: int) -> Topic:
-        """Return the topic of the statement. `number` counts the region's statements about its breakers from 1."""
+        """Return the topic of the statement. `number` is 1 for the region's first OUTAGE statement, and so on."""
         return Topic(Interval(self.from_s, duration_s), Step.OUTAGE, 0, number)
 
 

@@ -75,8 +75,8 @@ class Curve(Record):
 def check_curve(name: str, bus: str, curve: Curve, rules: MarketRules) -> None:
     """Raise OfferError if the offer breaks the market rules or its fixed cost exceeds the price cap.
 
-    The coupling accepts a result if it misses the optimum by at most a share of the total cost. A huge fixed cost would
-    widen this tolerance, and let poor results pass.
+    The coupling accepts results that are nearly optimal, and its tolerance is a fraction of the total cost. A huge
+    fixed cost would widen this tolerance, and let poor results pass.
     """
     check_offer(curve.offer(name, bus), rules)
     offered_w = abs(curve.fixed_w) + sum(step.width_w for step in curve.steps)
@@ -84,7 +84,7 @@ def check_curve(name: str, bus: str, curve: Curve, rules: MarketRules) -> None:
     if abs(curve.fixed_cost_micro_per_h) > limit:
         raise OfferError(
             f"offer {name} at bus {bus}: the fixed cost of {curve.fixed_cost_micro_per_h} micro-units per hour exceeds "
-            f"{limit}, the offered power at the price cap; lower the fixed cost"
+            f"the limit of {limit} (offered power times price cap); lower the fixed cost"
         )
 
 

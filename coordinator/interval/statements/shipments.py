@@ -93,7 +93,7 @@ class Batch(Record):
 
 @dataclass(frozen=True, slots=True)
 class Counts(Record):
-    """Shipment counts since genesis. `confirmed` counts the sent shipments that the other chain has confirmed."""
+    """Numbers of shipments since genesis. A sent shipment is `confirmed` once the other chain reports its arrival."""
 
     sent: Height = 0
     confirmed: Height = 0
@@ -144,7 +144,8 @@ class Channel:
         """
         batch, counts = Batch.decode(message), self.counts
         if batch.first != counts.received or batch.received < counts.confirmed:
-            raise Rejected("again", f"shipment {counts.received} is next, and {counts.confirmed} are confirmed")
+            rule = f"start with shipment {counts.received} and confirm at least {counts.confirmed} shipments"
+            raise Rejected("again", f"the batch is out of sequence; it must {rule}")
         if batch.received > min(counts.sent, counts.confirmed + BATCH_MAX):
             raise Rejected("malformed", f"confirm only shipments that were sent, at most {BATCH_MAX} at once")
         for number in range(counts.confirmed, batch.received):

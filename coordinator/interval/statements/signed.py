@@ -75,10 +75,12 @@ def check_quorum(statement: Statement, validators: ValidatorSet, target: bytes, 
     """Raise Rejected unless a quorum of these validators has signed the statement for the chain `target`."""
     if (statement.chain_id, statement.epoch) != (validators.chain_id, validators.epoch):
         raise Rejected(
-            "other_epoch", f"the signatures are of epoch {statement.epoch}; sign again in epoch {validators.epoch}"
+            "other_epoch", f"the signatures are from epoch {statement.epoch}; sign again in epoch {validators.epoch}"
         )
     if len(statement.signatures) < validators.quorum:
-        raise Rejected("no_quorum", f"{len(statement.signatures)} signatures; a quorum needs {validators.quorum}")
+        raise Rejected(
+            "no_quorum", f"the statement has {len(statement.signatures)} signatures; a quorum needs {validators.quorum}"
+        )
     signed = statement.signed_bytes(target)
     for place, signature in statement.signatures:
         if place >= validators.size or not scheme.verify(validators.public_keys[place], signed, signature):

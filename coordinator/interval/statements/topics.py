@@ -132,7 +132,7 @@ ALONE = 2**32 - 1
 class Topic(Record):
     """The topic of a statement.
 
-    If an attempt fails, the next one starts with new commitments. The new attempt excludes the regions that caused the
+    If an attempt fails, the next one starts again at COMMIT. The new attempt excludes the regions that caused the
     failure.
     """
 

@@ -31,7 +31,7 @@ TERMS = {
         ("formula", "(" * 400 + "1" + ")" * 400, "simplify it"),
         ("formula", "withdrawn_wh / 1.5", "use numbers"),
         ("payee", "alpha", "name another participant"),
-        ("payer", "neutral", "only the template transmission_right"),
+        ("payer", "neutral", "can only pay transmission rights"),
         ("zone", "Europe/Atlantis", "Europe/Atlantis"),
     ],
 )

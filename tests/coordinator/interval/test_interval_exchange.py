@@ -264,7 +264,7 @@ def test_readings_are_rejected_before_the_interval_ends() -> None:
     net = coupled_net()
     context = reading_context(net.hub.state.view)
     early = HubIntervals(replace(context, block=replace(context.block, time_ms=(HOUR.end_s - 60) * 1000 - 1)))
-    with pytest.raises(Rejected, match="state the readings after that"):
+    with pytest.raises(Rejected, match="report the readings after that"):
         on_statement(early, Topic(HOUR, Step.TIES), 0, TieMeters(()).encode())
 
 
