@@ -14,8 +14,8 @@ matpower      cases as MATPOWER files
 pypsa_import  cases from PyPSA networks
 dc            the linear (DC) power flow model in integers
 pypsa_export  cases as PyPSA networks
-regions       the cut of a grid into regions: public tie-lines, private networks
+regions       cuts a grid into regions, whose networks are private and whose tie-lines are public
 case_files    the files of a case, and the user's choice of regions
-region_files  the files of a cut: one public document, and one private document per region
+region_files  saves and reads the regions: one shared public file, and a private file for each region
 kron          Kron reduction: the equivalent of a region's network at its boundary
 """

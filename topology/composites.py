@@ -1,8 +1,8 @@
 """Builds complex elements of a case from simpler ones, so that the market needs no special rules for them.
 
-A converter with several operating points runs at any mix of them. It is modelled as a main converter that feeds an
-internal bus. Each operating point is a further converter that draws from this bus. Together, the points can draw only
-what the main converter delivers, so they share its capacity.
+A converter can divide its input among several operating points, such as "mostly heat" and "mostly electricity". It is
+modelled as a main converter that feeds an internal bus. Each operating point is a further converter that draws from
+this bus. Together, the points can draw only what the main converter delivers, so they share its capacity.
 
 A link with losses is modelled as a lossless link to an extra bus, followed by a converter. The converter deducts the
 losses and delivers the rest to the real destination. Each direction needs its own link and converter, because running

@@ -300,7 +300,7 @@ def _measures(rows: Iterable[_Row]) -> tuple[Measure, ...]:
             raise row.error(f"kwh_per_unit is {row.text('kwh_per_unit')}", "give 0.001 or more")
         for other in (Measure(ELECTRICITY), *found):
             if other.carrier == one.carrier or other.unit == one.unit:
-                remedy = "give each carrier one unit with a name of its own, such as m3 and Nm3"
+                remedy = "list each carrier once, and use distinct units, such as m3 for water and Nm3 for gas"
                 raise row.error(f"{other.carrier} already has the unit {other.unit}", remedy)
         found.append(one)
     return tuple(found)
@@ -322,7 +322,7 @@ def _with_heat_losses(buses: Iterable[Bus], pipes: Iterable[_Row]) -> tuple[Bus,
 def _pipe(row: _Row, bus_of: Mapping[str, Bus]) -> Branch:
     tail, head = (_known(row, end, bus_of) for end in ("from_bus", "to_bus"))
     if bus_of[tail].carrier == ELECTRICITY:
-        raise row.error(f"bus {tail} has {ELECTRICITY}", "correct its carrier, or declare a line in branches.csv")
+        raise row.error(f"bus {tail} carries {ELECTRICITY}", "correct its carrier, or declare a line in branches.csv")
     return Branch(row.text("id"), tail, head, 0.0, _PIPE_REACTANCE_PU, ratings=Ratings(row.limit("max_mw")))
 
 
@@ -427,7 +427,7 @@ def _check_points(first: _Row, others: Iterable[_Row]) -> None:
             cell, shared = row.cells.get(column), first.cells.get(column)
             if cell and cell != shared:
                 problem = f"{column} is {cell}, but {shared or 'blank'} in line {first.line}"
-                remedy = "leave it blank for another operating point of this converter, or change the id"
+                remedy = "leave it blank if this row is another operating point; otherwise change the id"
                 raise row.error(f"converter {row.text('id')}: {problem}", remedy)
 
 
@@ -447,7 +447,7 @@ def _costs(grid: Grid, point_rows: Iterable[_Row], polynomial_rows: Iterable[_Ro
         point = (row.number("power_mw"), row.number("cost_per_h"))
         if curve and point[0] <= curve[-1][0]:
             problem = f"power_mw {point[0]:g} of unit {unit} is not above the previous value, {curve[-1][0]:g}"
-            raise row.error(problem, "sort the points of a unit by power_mw, and keep each power once")
+            raise row.error(problem, "sort the points of a unit by power_mw, and remove duplicates")
         curve.append(point)
         last_row[unit] = row
     for unit, curve in points.items():
@@ -560,7 +560,7 @@ def write_csv_folder(case: Case, path: Path) -> None:
 
 
 def _cells(name: str, elements: Iterable[Element]) -> Iterable[Sequence[_Cell]]:
-    """Return the cells of elements whose fields are exactly the columns of their file."""
+    """Return a row of cells for each element. Each column is filled from the field of the same name."""
     return map(attrgetter(*_LAYOUTS[name].columns), elements)
 
 

@@ -34,7 +34,7 @@ UNLIMITED_W = 1 << 50
 SUSCEPTANCE_LIMIT_W_PER_RAD = 1 << 46
 """Above this value the integer certificate of a result could overflow.
 
-On 100 MVA, the limit corresponds to a reactance of about 1e-6 per unit.
+On a base of 100 MVA, the limit corresponds to a reactance of about 1e-6 per unit.
 """
 
 
@@ -268,7 +268,7 @@ def build_dc_network(grid: Grid, convention: Convention = "pglib") -> DcNetwork:
             raise GridError(
                 grid.name,
                 branch.label,
-                f"rating and angle limits leave no flow between {low} W and {high} W",
+                f"its rating and angle limits conflict: the flow must be at least {low} W but at most {high} W",
                 "correct the rating or the angle limits",
             )
         susceptances.append(susceptance_w)

@@ -40,7 +40,7 @@ LINK_LOSSES = "link losses"
 def resource_name(prefix: str, element: str, longest: int = 38) -> str:
     """Return the name that an element has in a run.
 
-    Ledgers allow names of 48 characters. `longest` is lower, because the names of meters extend the element's name.
+    Ledgers allow names of 48 characters. `longest` is lower, to leave room for the text that a meter's name adds.
     PyPSA's ids are often too long or contain unsupported characters, such as spaces. Such a name is shortened if
     necessary, and those characters become underscores. A short hash is appended to keep the name unique.
     """
@@ -182,7 +182,7 @@ class Resource:
 
 @dataclass(frozen=True)
 class Grid:
-    """A whole network, with its elements in the order of the input. `name` names the source in errors."""
+    """A whole network, with its elements in the order of the input. Error messages call the grid by its `name`."""
 
     name: str
     base_mva: float

@@ -128,7 +128,7 @@ def _fields(source: str, text: str) -> dict[str, str]:
         assignment = _ASSIGNMENT.fullmatch(statement)
         if assignment is None:
             if _COMPUTATION.match(statement):
-                problem = f"{_shown(statement)} is not a literal table or value, and nothing else is read"
+                problem = f"{_shown(statement)} is code, but only literal tables and values can be read"
                 raise GridError(source, "", problem, "run the file in MATPOWER, and use the file that savecase writes")
             continue
         name, value = assignment.groups()
@@ -139,7 +139,7 @@ def _fields(source: str, text: str) -> dict[str, str]:
         if name not in fields:
             raise GridError(source, f"mpc.{name}", "is missing", "get a complete file of MATPOWER case format 2")
     if fields["version"].strip("'\"") != "2":
-        problem = f"is {_shown(fields['version'])}, and only case format 2 is read"
+        problem = f"is {_shown(fields['version'])}, but only case format 2 is read"
         raise GridError(source, "mpc.version", problem, "convert it with MATPOWER's loadcase and savecase")
     return fields
 
@@ -166,7 +166,7 @@ def _statements(source: str, code: str) -> Iterator[str]:
             raise GridError(source, "", f"{place} closes a bracket that is not open", "balance the brackets")
     rest = code[start:].strip()
     if rest not in ("", "end", "endfunction", "return"):
-        problem = f"{_shown(rest)} is not finished, the file looks truncated"
+        problem = f"{_shown(rest)} is not finished, so the file looks truncated"
         raise GridError(source, "", problem, "get a complete file, or end it with ';' ('];' for a table)")
 
 
@@ -321,7 +321,7 @@ def _points(gencost: _Table, number: int, values: Sequence[float]) -> tuple[tupl
     if len(points) < 2:
         raise gencost.error(number, "a piecewise cost has one point", "give at least two points")
     if any(left[0] >= right[0] for left, right in pairwise(points)):
-        raise gencost.error(number, "the points are not in ascending MW", "sort them and keep each MW once")
+        raise gencost.error(number, "the points are not in ascending MW", "sort them and remove duplicates")
     return points
 
 
@@ -330,7 +330,7 @@ def _polynomial(gencost: _Table, number: int, values: Sequence[float]) -> tuple[
     coefficients = tuple(reversed(values))
     degree = max((power for power, value in enumerate(coefficients) if value), default=0)
     if degree > 2:
-        problem = f"the cost has degree {degree}, and costs are read up to degree 2 (quadratic)"
+        problem = f"the cost has degree {degree}, but costs are read only up to degree 2 (quadratic)"
         raise gencost.error(number, problem, "fit a quadratic (NCOST 3) or give piecewise points (MODEL 1)")
     return coefficients[:3]
 

@@ -114,4 +114,4 @@ def _available_warnings(case: Case) -> Iterator[str]:
 
     units = sorted({row.id for row in filter(is_far_above, case.series)})
     if units:
-        yield counted(f"units whose power in series.csv is over {_FAR} times their max_mw, probably kW", units)
+        yield counted(f"units whose power in series.csv is over {_FAR} times their max_mw (is it in kW?)", units)

@@ -211,11 +211,11 @@ def _warnings(case: Case, model: DcNetwork) -> Iterator[str]:
     elements: tuple[Branch | ControllableLink | Resource, ...] = (*grid.branches, *grid.links, *grid.resources)
     idle = [one.id for one in elements if not one.in_service]
     if idle:
-        yield counted("elements out of service left out", idle)
+        yield counted("elements left out because they are out of service", idle)
     if reserves := [store.id for store in case.stores if store.min_mwh]:
         yield counted("stores whose min_mwh is left out", reserves)
     if grid.measures:
-        yield counted("carriers in MW instead of their own unit", [one.carrier for one in grid.measures])
+        yield counted("carriers exported in MW instead of their own unit", [one.carrier for one in grid.measures])
     constant = [cost.resource for cost in case.costs if cost.polynomial and cost.polynomial[0]]
     if constant:
         yield counted("units whose constant cost c0 is left out", constant)

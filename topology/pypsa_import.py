@@ -254,7 +254,7 @@ class _Reader:
             return tuple(f"{time.isoformat()}+00:00" for time in snapshots)
         if len(snapshots) > 1:
             remedy = "give them times with `n.set_snapshots(pandas.date_range(...))`"
-            raise GridError(self._source, "snapshots", "they are not times", remedy)
+            raise GridError(self._source, "snapshots", "they are not timestamps", remedy)
         return ()
 
     def _add_series(self, element: str, name: str, values_mw: Sequence[float]) -> None:
@@ -320,7 +320,7 @@ class _Reader:
             self._costs.append(CostRow(unit, (0.0, linear, quadratic) if quadratic else (0.0, linear)))
 
     def _outputs(self, name: str, row: Mapping[str, Any]) -> Iterator[Output]:
-        """Return the buses that a link feeds. From `bus2` on, a bus with an efficiency of zero is skipped."""
+        """Return the buses that a link feeds. Extra outputs (`bus2` and up) are skipped if their efficiency is zero."""
         links = self._kinds["links"]
         yield Output(row["bus1"], links.number(name, "efficiency"))
         for port in range(2, len(row)):
@@ -381,9 +381,9 @@ class _Reader:
                 yield counted(f"{kind.replace('_', ' ')} left out", list(rows))
         weights = self._network.snapshot_weightings["objective"].tolist()
         if {timedelta(hours=weight) for weight in weights} != {self._step}:
-            yield "the weightings of snapshots are not read: each interval lasts as long as the shortest step"
+            yield "the weightings of snapshots are not read: the interval length is the shortest time between snapshots"
         if self._lossy:
-            yield counted("links whose losses and costs count in both directions, unlike in PyPSA", self._lossy)
+            yield counted("links whose losses and costs apply in both directions, unlike in PyPSA", self._lossy)
         if self._one_way:
             yield counted("links between carriers, restricted to forward flow", self._one_way)
         shifted = [branch.id for branch in branches if branch.shift_deg]

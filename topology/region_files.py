@@ -1,7 +1,7 @@
 """The files of a grid cut into regions: a public document for the interconnection, and a private one per region.
 
-Each document is one JSON object with its format, its version, and columns of names and whole numbers. Key suffixes give
-the units of measure. A document has no floating-point numbers, and no angles, prices or offers.
+Each document is one JSON object with its format, its version, and columns of names and whole numbers. Keys end in their
+unit of measure, such as `_w` for watts. A document has no floating-point numbers, and no angles, prices or offers.
 
 Reading is strict. Unknown, repeated and missing keys, fractions, wrong lengths and values out of range are errors.
 Nothing in a file is ignored or guessed. Organizations can compare digests to confirm that they have the same public
@@ -255,7 +255,7 @@ def _conversions(fields: _Fields, buses: int) -> Conversions:
 
 def check_same_cut(region: RegionGrid, public: Interconnection, source: str) -> None:
     """Raise GridError unless a region's document belongs to this interconnection."""
-    remedy = "use two documents of the same cut"
+    remedy = "use a region file and an interconnection file that were written together"
     if region.index >= public.region_count or public.region_names[region.index] != region.name:
         raise GridError(source, "index", f"region {region.index} of the interconnection is not {region.name}", remedy)
     boundary = tuple(region.network.bus_ids[bus] for bus in region.boundary)
@@ -277,7 +277,7 @@ def _encoded(format_name: str, columns: dict[str, object]) -> bytes:
 
 
 class _Fields:
-    """The fields of a document. Each is checked when it is read, and a field that nothing reads is an error."""
+    """The fields of a document. Each is checked when it is read. Any field left unread is reported as unknown."""
 
     def __init__(self, document: bytes, source: str, format_name: str) -> None:
         self._source = source

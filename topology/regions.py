@@ -86,7 +86,7 @@ class Interconnection:
         return np.array([link_name(link) in names for link in self.link_ids], dtype=np.bool_)
 
     def without_ties(self, names: Collection[str]) -> Interconnection:
-        """Return the interconnection with these tie-lines and links open. Both limits of an open link are zero.
+        """Return the interconnection with these tie-lines and links out of service. Such links get limits of zero.
 
         Boundary buses keep their positions, even if they are islands now. Raise GridError for a name that is not in
         `tie_names` or `joining_links`.
@@ -306,7 +306,7 @@ def _read_mapping(grid: Grid, path: Path, reader: csv.DictReader[str]) -> dict[s
 
 
 def regions_automatic(network: DcNetwork, count: int) -> tuple[str, ...]:
-    """Return a balanced partition into `count` regions that cuts few strong lines (METIS k-way, fixed seed).
+    """Divide the buses into `count` regions of similar size, with few strong tie-lines (METIS k-way, fixed seed).
 
     Edge weights are susceptances relative to their median. The buses of a converter stay together and count as one
     bus. Raise GridError if there are fewer buses than regions.
@@ -315,7 +315,7 @@ def regions_automatic(network: DcNetwork, count: int) -> tuple[str, ...]:
     most = int(group.max()) + 1
     if not 1 <= count <= most:
         joined = "" if most == network.bus_count else " if the buses of a converter count as one"
-        problem = f"cannot be cut into {count} regions, it has {most} buses{joined}"
+        problem = f"cannot be cut into {count} regions: it has only {most} buses{joined}"
         raise GridError(network.name, "", problem, f"choose between 1 and {most}")
     if count == 1:
         return ("R1",) * network.bus_count

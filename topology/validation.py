@@ -203,7 +203,7 @@ def _carrier_problems(grid: Grid) -> Iterator[_Problem]:
     for element in connections:
         carriers = carrier_of[element.from_bus], carrier_of[element.to_bus]
         if carriers[0] != carriers[1]:
-            remedy = "correct an end, or declare a converter between the two"
+            remedy = "correct from_bus or to_bus, or declare a converter between the two"
             yield _Problem(label(element), f"it connects {carriers[0]} to {carriers[1]}", remedy)
     yield from _loops_of_pipes(grid)
 
@@ -245,7 +245,7 @@ def _converter_problems(converter: Converter, grid: Grid) -> Iterator[_Problem]:
 
 def _branch_problems(branch: Branch) -> Iterator[_Problem]:
     if branch.from_bus == branch.to_bus:
-        yield _Problem(branch.label, "it connects a bus to itself", "correct an end or remove the branch")
+        yield _Problem(branch.label, "it connects a bus to itself", "correct one of its buses or remove the branch")
     if branch.in_service and branch.reactance_pu == 0:
         yield _Problem(branch.label, "reactance is zero", "give its reactance, or merge its two buses into one")
     if branch.tap <= 0:
@@ -273,7 +273,7 @@ def _warnings(grid: Grid) -> Iterator[str]:
         yield counted("branches in service without a normal rating, taken as unlimited", unlimited)
     closed = [b.id for b in grid.branches if b.in_service and 0 in (b.ratings.normal_mw, (b.reverse or b.ratings)[0])]
     if closed:
-        problem = "branches in service with a normal rating of 0, which carry nothing; leave it blank for unlimited"
+        problem = "branches in service that carry nothing because their normal rating is 0 (blank means unlimited)"
         yield counted(problem, closed)
 
 
@@ -292,7 +292,7 @@ def _unserved_islands(grid: Grid) -> Iterator[str]:
             first = min(island, key=grid.bus_position.__getitem__)
             size = "1 bus" if len(island) == 1 else f"{len(island)} buses"
             yield (
-                f"island of {size} from bus {first} has {total_mw:g} MW of demand, "
+                f"the island that contains bus {first} ({size}) has {total_mw:g} MW of demand, but "
                 "no unit in service and no link: its load is not served"
             )
 
@@ -304,7 +304,7 @@ def store_remedy(store: StoreRow, grid: Grid) -> str:
         "give a bus that exists": store.bus in grid.bus_position,
         "give finite numbers of 0 or more": all(0 <= value < math.inf for value in store[2:]),
         "give a capacity above 0": store.max_mwh > 0,
-        "give energies within its capacity": max(store.initial_mwh, store.min_mwh) <= store.max_mwh,
+        "initial and minimum energy must fit its capacity": max(store.initial_mwh, store.min_mwh) <= store.max_mwh,
         "give efficiencies above 0, and at most 1": all(0 < one <= 1 for one in efficiencies),
         "give a loss below 1": store.loss_per_h < 1,
     }

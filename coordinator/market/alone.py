@@ -1,6 +1,7 @@
 """Clearing of a single region without the others. Its exchange with other regions is fixed, and is zero by default.
 
-An excluded region clears this way. Studies also use this clearing as a baseline to measure the benefit of coupling.
+An excluded region clears this way. Studies also compare this clearing with the coupled one, to measure the benefit of
+coupling.
 """
 
 from __future__ import annotations

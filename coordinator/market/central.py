@@ -74,8 +74,8 @@ def solve_central(problem: Problem, algorithm: Algorithm = "simplex") -> Central
 def angle_program(problem: Problem, *, elastic: bool) -> ProgramArrays:
     """Return the B-theta program of an interval: a balance row for each bus, then a row for each limited branch.
 
-    Columns are bus angles, steps and links; with `elastic`, each limited branch adds two violation columns. Power is in
-    `POWER_UNIT_W`.
+    Columns are bus angles, steps and links. With `elastic`, each limited branch gets two more columns for its overload,
+    one per direction. Power is in `POWER_UNIT_W`.
     """
     network, steps = problem.network, problem.steps
     limited = np.flatnonzero(_is_limited(network))
@@ -162,7 +162,7 @@ def _unbounded(limits: FloatArray) -> FloatArray:
 
 
 def solve_central_flowgates(problem: Problem, seed: bytes = b"") -> CentralSolution:
-    """Solve the flowgate program of the whole network: add violated lines and solve again until none is violated.
+    """Solve the flowgate program of the whole network, adding the limits of overloaded lines until all limits hold.
 
     Every round adds at least one line, so the loop terminates. Raises SolverError after `MAXIMUM_ROUNDS`.
     """

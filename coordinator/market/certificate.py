@@ -24,7 +24,7 @@ shadow price. There are five kinds of terms:
 * bus        An allowance for rounded angles and prices. It grows with the errors found in checks 3 and 5.
 * converter  An allowance for rounded power and prices at each bus of a converter.
 
-At a converter, lambda is the value of the outputs less the price of the input (see `coordinator.market.sites`).
+At a converter, lambda is the value of the outputs minus the price of the input (see `coordinator.market.sites`).
 
 If the gap is too large, the error names its largest term. If every term is zero, the clearing satisfies the optimality
 conditions of the problem.
@@ -49,7 +49,7 @@ from topology.arrays import IntArray
 from topology.dc import UNLIMITED_W
 
 ANGLE_BOX_RAD = 256
-"""The largest angle that a clearing may have. The bound limits how much rounded prices can add to the gap."""
+"""The largest angle that a clearing may have. The gap's allowance for rounded prices is proportional to it."""
 _PRICE_TOLERANCE = 1 << (PRICE_BITS - 4)
 _PRICE_TOLERANCE_SHIFT = 34
 _RESIDUAL_BITS = 10
@@ -61,7 +61,7 @@ class TieTerms:
     """The tie-line ends of one region, as its certificate needs them.
 
     `bus` is the bus in the region. `sign` is +1 where the tie-line starts and -1 where it ends. `flow_exact` is in
-    2**-40 W. `price_slack` is the price difference along the tie-line less its shadow price, in fixed point. Flow and
+    2**-40 W. `price_slack` is the price difference along the tie-line minus its shadow price, in fixed point. Flow and
     price slack follow from public integers, so the regions at both ends see the same values.
     """
 
@@ -172,9 +172,9 @@ def highest_price_micro_per_mwh(
     A step with a positive price is in use if any of it is accepted. A step with a negative price is in use unless it is
     fully accepted.
 
-    The announced prices alone are not enough. They are computed from a copy of the problem whose constraints are
-    shifted by a few watts (see `flowgate_program`). If only a few watts of an expensive step are accepted, the shifted
-    problem may not need that step. The step then costs more than every announced price.
+    A step in use can cost more than every announced price. Suppose that the market needs only 5 W of an expensive step.
+    Prices are computed with slightly different demand, say 20 W less (see `flowgate_program`). A cheaper step then sets
+    the price.
     """
     in_use = np.where(price_micro_per_mwh > 0, accepted_w > 0, accepted_w < width_w)
     return max(-(-largest(*announced) >> PRICE_BITS), largest(price_micro_per_mwh[in_use]))
@@ -204,7 +204,7 @@ def _check_shapes(problem: Problem, clearing: Clearing) -> None:
     for name, size in expected.items():
         actual = len(getattr(clearing, name))
         if actual != size:
-            raise CertificateError("shape", name, f"has {actual} entries, the problem has {size}")
+            raise CertificateError("shape", name, f"has {actual} entries, but the problem has {size}")
 
 
 def _check_range(problem: Problem, clearing: Clearing) -> None:
@@ -291,7 +291,7 @@ def _check_limits(problem: Problem, clearing: Clearing, flow_w: IntArray) -> int
         raise CertificateError(
             "limit",
             network.branch_labels[worst],
-            f"carries {int(flow_w[worst])} W, its limits are {low} W and {high} W"
+            f"carries {int(flow_w[worst])} W, but its limits are {low} W and {high} W"
             + (
                 f" with a published violation of {clearing.violation_w[worst]} W" if clearing.violation_w[worst] else ""
             ),
@@ -357,7 +357,7 @@ def _line_terms(problem: Problem, clearing: Clearing, flow_w: IntArray) -> WideA
     if unlimited.size:
         label = network.branch_labels[int(unlimited[0])]
         raise CertificateError(
-            "gap", label, f"has a shadow price of {_money(mu[unlimited[0]])} on a side without limit"
+            "gap", label, f"has a shadow price of {_money(mu[unlimited[0]])} but no limit in that direction"
         )
     price = problem.rules.line_violation_micro_per_mwh << PRICE_BITS
     excessive = np.flatnonzero(np.abs(mu) > price)
@@ -398,7 +398,7 @@ def _raise_largest_term(problem: Problem, clearing: Clearing, gap: int, toleranc
     worst_line = int(line_terms.high.argmax()) if network.branch_count else -1
     step_gap = step_terms.at(worst_step) if worst_step >= 0 else 0
     line_gap = line_terms.at(worst_line) if worst_line >= 0 else 0
-    total = f"the gap is {gap} micro-units per hour, {tolerance} are allowed"
+    total = f"the gap is {gap} micro-units per hour, but only {tolerance} are allowed"
     if network.link_ids:
         link_terms = _link_terms(problem, clearing)
         link = int(link_terms.high.argmax())

@@ -21,11 +21,11 @@ from topology.units import RATIO_BITS
 
 @dataclass(frozen=True)
 class ComponentBalance:
-    """The balance rows as a list of entries: column `column[i]` has the coefficient `ratio[i]` in row `row[i]`.
+    """The balance rows as a list of matrix entries: `matrix[row[i], column[i]] = ratio[i]`.
 
-    Ratios are in 2**-24. Columns are steps, then links. A link within one component has no entry. Plain arrays are much
-    faster here than a sparse matrix, because there are few rows and many short calls. `rounding_w` is explained in
-    `coordinator.market.sites.rounding_w`.
+    Ratios are in 2**-24. Columns are steps, then links. A link within one component does not change its balance, and so
+    has no entry. Plain arrays are much faster here than a sparse matrix, because there are few rows and many short
+    calls. `rounding_w` is explained in `coordinator.market.sites.rounding_w`.
     """
 
     components: int

@@ -1,8 +1,8 @@
 """Converts the cost curves of units, polynomial or piecewise linear as in MATPOWER files, into offers with step curves.
 
-A linear cost converts exactly. A quadratic cost is divided into equal segments. The price of a segment is the slope of
-its secant, so the offer matches the published cost at both ends of each segment. Prices are rounded to micro-units and
-powers to watts, half to even.
+A linear cost converts exactly. A quadratic cost is divided into equal segments. Each segment is priced at its average
+marginal cost, so the offer matches the published cost at both ends of each segment. Prices are rounded to micro-units
+and powers to watts, half to even.
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ def offer_from_cost(
         low = 0.0
     if high < low:
         raise OfferError(
-            f"unit {resource.id} at bus {resource.bus}: {high} MW available is below its minimum of {low} MW; "
+            f"unit {resource.id} at bus {resource.bus}: it has {high} MW available, below its minimum of {low} MW; "
             "lower the minimum or declare the unit out of service"
         )
     start, pieces = _pieces(resource, cost, low, high, segments, relax_minimum)
@@ -92,7 +92,8 @@ def _pieces(
 ) -> tuple[float, list[_Piece]]:
     """Return the cost per hour at the lower end, and the pieces from there to the upper end.
 
-    Slopes are computed from the published numbers, because differences of costs lose precision on narrow ranges.
+    Slopes come directly from the published coefficients or points. Subtracting the costs at the two ends of a narrow
+    piece would lose precision.
     """
     if segments < 1:
         raise OfferError(f"a quadratic cost cannot be cut into {segments} segments; use one or more")
@@ -143,7 +144,7 @@ def _coefficients(resource: Resource, polynomial: Sequence[float]) -> tuple[floa
     """Return the constant, linear and quadratic coefficient. Raises OfferError unless the cost is convex."""
     if any(polynomial[3:]):
         raise OfferError(
-            f"{_name(resource)}: a polynomial cost of degree 3 or more cannot be offered; give it piecewise"
+            f"{_name(resource)}: a polynomial cost of degree 3 or more cannot be offered; give a piecewise linear cost"
         )
     constant, linear, quadratic = (*polynomial, 0.0, 0.0, 0.0)[:3]
     if quadratic < 0:

@@ -4,8 +4,8 @@ A `WideArray` holds value = high * 2**40 + low with 0 <= low < 2**40. This form 
 order of addition. No operation overflows silently: `multiply` checks the range of its factors first.
 
 All agreed numbers have these scales: power in W, angles in 2**-40 rad, factors (sensitivities) in 2**-40, prices in
-2**-20 micro-units per MWh. An offer price in micro-units therefore converts exactly, by a shift. Rounding is half up
-unless a docstring says otherwise.
+2**-20 micro-units per MWh. A bit shift therefore converts an offer's price to this scale without rounding. Rounding is
+half up unless a docstring says otherwise.
 """
 
 from __future__ import annotations

@@ -8,10 +8,10 @@ Here x is the power of each step and each controllable link, and base is the inj
 flow-based market coupling with nodal prices. The hub solves the problem over the steps that regions have published so
 far; the central reference solves it over all steps.
 
-Flowgate rows are elastic: they can be violated at the line violation price. A balance row is elastic only while
-unpublished steps could restore the balance. An imbalance costs ten times the line violation price, or less if there are
-converters. This penalty then sets the component's energy price. The regions see that their unpublished steps would be
-used at such a price, and publish them in the next round.
+Flowgate rows are elastic: they can be violated at the line violation price. Supply and demand may also be out of
+balance, but only while unpublished steps could make up the difference. An imbalance costs ten times the line violation
+price, or less if there are converters. This penalty then sets the component's energy price. The regions see that their
+unpublished steps would be used at such a price, and publish them in the next round.
 
 The prices are the duals of this problem, but they are often not unique. To select one set of prices, the problem is
 solved again with each right-hand side shifted ("displaced") by a few watts. `displacements_w` derives these shifts from
@@ -68,8 +68,8 @@ def imbalance_price_factor(balance: ComponentBalance) -> float:
 def displacements_w(seed: bytes, row_names: Sequence[str], balances: int) -> IntArray:
     """Return each row's displacement. A balance moves up or down by 16 to 63 W; a limit widens by 64 to 111 W.
 
-    Every limit moves further than any balance. A displaced balance causes extra flow, and even a full line must have
-    room for it.
+    Displacing a balance can send up to 63 W more over a line that is already full. Limits widen by more than that, to
+    make room for this flow.
     """
     balance = [_displacement_w(seed, name) for name in row_names[:balances]]
     gates = [abs(_displacement_w(seed, name)) + GATE_EXTRA_W for name in row_names[balances:]]
@@ -87,9 +87,9 @@ def _displacement_w(seed: bytes, row: str) -> int:
 class FlowgateProgram:
     """The public problem. Quantities in W, prices in micro-units per MWh, factors dimensionless.
 
-    `factors` has shape (gates, columns). `row_names` lists the balance rows, then the gates. Unpublished steps could
-    raise each component's injection by `unpublished_more_w`, or lower it by `unpublished_less_w`. Each region reports
-    at most `ROOM_W` for either value.
+    `factors` has shape (gates, columns). `row_names` lists the balance rows, then the flowgates ("gates" for short).
+    Unpublished steps could raise each component's injection by `unpublished_more_w`, or lower it by
+    `unpublished_less_w`. Each region reports at most `ROOM_W` for either value.
     """
 
     price_micro_per_mwh: FloatArray
@@ -133,8 +133,9 @@ def solve_flowgates(program: FlowgateProgram, seed: bytes, likely: BoolArray | N
     """Return the optimal quantities, with prices chosen by the price rule.
 
     The quantities come from the program itself. The prices come from the same program with displaced right-hand sides.
-    The solver begins with the gate rows that are `likely` to bind (all, if there are few). Violated rows are then added
-    until the solution violates none. The result is therefore the optimum of the whole program.
+    If there are many flowgates, the solver begins with only those that are `likely` to bind. It then adds any
+    overloaded flowgates and solves again, until no more are found. The result is therefore the optimum of the whole
+    program.
     """
     shift = displacements_w(seed, program.row_names, program.component_count).astype(np.float64)
     model = _LazyProgram(program, likely)
@@ -347,7 +348,7 @@ class _LazyProgram:
 
 
 def _denoised(shadow_price: FloatArray, ceiling: float) -> FloatArray:
-    """Return shadow prices without the solver's noise, and at most as large as the price of a violation."""
+    """Set tiny shadow prices to zero, and cap the others at the line violation price."""
     size = np.abs(shadow_price)
     noise = max(DUAL_NOISE_MICRO, DUAL_NOISE_SHARE * float(size.max(initial=0.0)))
     return np.clip(np.where(size < noise, 0.0, shadow_price), -ceiling, ceiling)

@@ -23,7 +23,7 @@ from topology.arrays import IntArray
 
 MICRO = 1_000_000
 POWER_LIMIT_W = 1 << 50
-"""Every quantity must be below this value. A line with this value as its limit is unlimited."""
+"""Every quantity must be below this value. As a line limit, the value means "no limit"."""
 PRICE_LIMIT_MICRO_PER_MWH = 1 << 40
 
 
@@ -115,8 +115,8 @@ def check_offer(offer: Offer, rules: MarketRules) -> None:
             raise OfferError(f"{place}: width {step.width_w} W is not below {POWER_LIMIT_W} W; correct the step")
         if previous is not None and price < previous:
             raise OfferError(
-                f"{place}: price {price} is below the step before ({previous} micro-units per MWh): the offer is not "
-                "convex; sort the steps by price or offer the convex envelope"
+                f"{place}: price {price} is below the previous one ({previous} micro-units per MWh): the offer is "
+                "not convex; sort the steps by price or offer the convex envelope"
             )
         if not rules.price_floor_micro_per_mwh <= price <= rules.price_cap_micro_per_mwh:
             raise OfferError(
@@ -198,7 +198,7 @@ def build_book(
 def sheddable_w(fixed_w: int, steps: Sequence[Step]) -> int:
     """Return the withdrawal that is left when all steps of a curve are accepted.
 
-    Only this part can be shed, because the steps already put a price on the rest.
+    For example, a 10 MW load offers to give up 3 MW at some price. Only the other 7 MW can be shed.
     """
     return max(0, -fixed_w - sum(step.width_w for step in steps))
 

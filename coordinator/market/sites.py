@@ -1,7 +1,7 @@
 """Converts between sites and buses. An offer is at a site: a bus, or a converter between buses.
 
-An offer at a converter is measured by the power that the converter draws at its input bus. Each output bus receives
-this power times a ratio. The price at a converter is therefore the value of its outputs less the price of its input.
+The quantities in a converter's offer refer to the power that it draws at its input bus. Each output bus receives
+this power times a ratio. The price at a converter is therefore the value of its outputs minus the price of its input.
 For example, take a heat pump with a ratio of 3. If heat costs 20 and electricity 50, the price at the heat pump is 3 *
 20 - 50 = 10. With power and price defined this way, a converter clears like any other unit.
 

@@ -71,7 +71,7 @@ def test_a_link_loses_in_both_directions(tmp_path: Path, ends: str, used: str) -
         ("carriers.csv", "m3,4", "m3,0", "kwh_per_unit is 0"),
         ("carriers.csv", "m3,4", "m3,4\ngas,m3,10", "water already has the unit m3"),
         ("carriers.csv", "water", "milk", "carrier 'milk' does not exist"),
-        ("pipes.csv", "terminal,town-gas", "harbour,works", "bus harbour has electricity"),
+        ("pipes.csv", "terminal,town-gas", "harbour,works", "bus harbour carries electricity"),
         ("pipes.csv", "0.02,95", "0.02,", "pipes.csv: line 3: inside_c is blank"),
     ],
 )
@@ -101,7 +101,7 @@ def test_a_store_of_the_case_plans_like_one_of_the_scenario(tmp_path: Path) -> N
     assert lake.store == replace(tank.store, name="storage-old_lake-9aa8f8b5")
     assert "stores that stay idle" in Study(case, Settings()).warnings[-1]
     (tmp_path / "stores.csv").write_text(rows.replace(",24", ",49"), encoding="utf-8")
-    with pytest.raises(GridError, match="line 2: store old lake is not valid; give energies within its capacity"):
+    with pytest.raises(GridError, match="line 2: store old lake is not valid; initial and minimum energy must fit"):
         read_case(tmp_path)
 
 

@@ -51,7 +51,7 @@ FILES = {
     ),
 }
 
-ZERO_RATING = "branches in service with a normal rating of 0, which carry nothing; leave it blank for unlimited: 1 (a)"
+ZERO_RATING = "branches in service that carry nothing because their normal rating is 0 (blank means unlimited): 1 (a)"
 
 
 def folder(path: Path, changed: dict[str, str | None] | None = None) -> Path:
@@ -158,7 +158,7 @@ def test_rows_with_the_same_id_are_operating_points(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("row", "part"),
     [
-        ("chp,,,30,1,0.5,,", "line 4: converter chp: max_mw is 30, but 20 in line 2; leave it blank for another"),
+        ("chp,,,30,1,0.5,,", "line 4: converter chp: max_mw is 30, but 20 in line 2; leave it blank if this row"),
         ("chp,,heat,,1,0.5,,", "line 4: converter chp: from_bus is heat, but gas in line 2"),
         ("chp,,,,1,0.4,heat,0.45", "line 4: converter chp: this operating point is given twice"),
         ("chp,,,,gas,0.5,,", "line 4: converter chp:2: it turns gas into gas"),

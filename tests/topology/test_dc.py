@@ -111,7 +111,7 @@ def test_angle_limits_apply_to_the_bus_angles_without_the_phase_shift() -> None:
         (line(reactance=1e-9), "outside what the integer model can hold"),
         (line(reactance=-1e-9), "outside what the integer model can hold"),
         (line(reactance=1e12), "outside what the integer model can hold"),
-        (line(ratings=Ratings(10.0), angle_min_deg=5.0, angle_max_deg=6.0), "leave no flow"),
+        (line(ratings=Ratings(10.0), angle_min_deg=5.0, angle_max_deg=6.0), "limits conflict"),
     ],
 )
 def test_a_branch_that_cannot_be_modelled_is_named(branch: Branch, problem: str) -> None:

@@ -65,7 +65,7 @@ def test_demand_in_kw_is_an_error_with_the_likely_cause() -> None:
     [
         (with_series("demand", "b", 500.0), "is 500 MW, and all units in service produce 400 MW at most"),
         (with_series("demand", "b", 0.05), "is the file in GW?"),
-        (with_series("available", "gen74", 300_000.0), "probably kW: 1 (gen74)"),
+        (with_series("available", "gen74", 300_000.0), "(is it in kW?): 1 (gen74)"),
         (Case(replace(GRID, buses=(Bus("a", demand_mw=900.0), Bus("b")))), "demand of all buses is 900 MW"),
     ],
 )

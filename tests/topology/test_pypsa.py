@@ -79,7 +79,7 @@ def test_everything_that_a_case_cannot_hold_is_named(pypsa: Any, tmp_path: Path)
     for expected in (
         "stores left out (give finite numbers of 0 or more): 1 (tank)",
         "attributes of generators that are not read: ramp_limit_up",
-        "links whose losses and costs count in both directions, unlike in PyPSA: 1 (pipe)",
+        "links whose losses and costs apply in both directions, unlike in PyPSA: 1 (pipe)",
         "values of links that vary and are replaced by their average: 1 (efficiency of boiler)",
     ):
         assert expected in warnings

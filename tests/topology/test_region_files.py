@@ -228,5 +228,5 @@ def test_random_damage_is_a_grid_error_or_harmless(seed: int, public: bool) -> N
 
 def test_a_region_of_another_cut_does_not_fit() -> None:
     whole, other = cut(), make_market(Recipe(seed=9, buses=14, extra_lines=8, links=2, regions=3)).cut()
-    with pytest.raises(GridError, match="use two documents of the same cut"):
+    with pytest.raises(GridError, match="that were written together"):
         check_same_cut(other.regions[1], whole.interconnection, "the file")

@@ -225,7 +225,7 @@ def test_islands_and_buses_without_lines_can_be_partitioned(count: int) -> None:
 
 @pytest.mark.parametrize("count", [-1, 0, 5])
 def test_an_impossible_number_of_regions_is_an_error(count: int) -> None:
-    with pytest.raises(GridError, match=f"cannot be cut into {count} regions, it has 4 buses; choose between 1 and 4"):
+    with pytest.raises(GridError, match=f"cut into {count} regions: it has only 4 buses; choose between 1 and 4"):
         regions_automatic(chain(4), count)
 
 

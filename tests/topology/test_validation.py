@@ -100,7 +100,7 @@ def test_a_converter_supplies_a_network_of_another_carrier() -> None:
     assert validate(HEATED) == ()
     idle = replace(HEATED, resources=(UNIT, Resource("pump", "pump", 0.0, 9.0, in_service=False)))
     (warning,) = validate(idle)
-    assert "island of 3 buses from bus h1 has 15 MW of demand" in warning
+    assert "the island that contains bus h1 (3 buses) has 15 MW of demand" in warning
 
 
 @pytest.mark.parametrize(
@@ -172,7 +172,8 @@ def test_an_island_with_demand_and_no_supply_gives_a_warning() -> None:
     buses = (*GRID.buses, Bus("7", demand_mw=3.0), Bus("8", shunt_mw=0.5), Bus("9"))
     grid = replace(GRID, buses=buses, branches=(*GRID.branches, Branch("c", "7", "8", 0, 0.1, ratings=RATED)))
     warning = (
-        "island of 2 buses from bus 7 has 3.5 MW of demand, no unit in service and no link: its load is not served"
+        "the island that contains bus 7 (2 buses) has 3.5 MW of demand, but "
+        "no unit in service and no link: its load is not served"
     )
     assert validate(grid) == (warning,)
     off = Resource("off", "8", 0.0, 9.0, in_service=False)
@@ -189,7 +190,7 @@ def test_unlimited_and_zero_ratings_of_branches_in_service_give_warnings() -> No
     zero = Branch("zero", "1", "2", 0, 0.1, ratings=Ratings(0.0))
     assert validate(replace(GRID, branches=(*lines, off, zero))) == (
         "branches in service without a normal rating, taken as unlimited: 6 (u0, u1, u2, u3, u4, ...)",
-        "branches in service with a normal rating of 0, which carry nothing; leave it blank for unlimited: 1 (zero)",
+        "branches in service that carry nothing because their normal rating is 0 (blank means unlimited): 1 (zero)",
     )
 
 

@@ -4,8 +4,8 @@ Once per topology, each region publishes its boundary equivalent as a matrix (se
 everybody computes the boundary impedance, which turns injections at boundary buses into voltage angles.
 
 A flowgate is a line whose limit matters. The region that owns the line publishes how the line's flow depends on the
-angles at the region's boundary. Every region can then privately compute its factors. A factor is the flow on a flowgate
-per W injected at one of the region's buses.
+angles at the region's boundary. Every region can then privately compute the flow on that line per W injected at each of
+its own buses. These numbers are called factors.
 
 A region publishes only the offers that are priced near the expected LMP. It assumes that cheaper offers will be
 accepted and more expensive ones rejected.
@@ -19,7 +19,7 @@ wire             conversions between arrays and messages
 public           the boundary impedance and the active flowgates, which everybody knows
 interval_state   the state of a region while an interval is coupled
 region           a region's side: publishes offers and votes on each result
-published        the steps, sums and factors that regions have published
+published        the hub's record of the offers and factors that regions have published
 price_rule       checks the choice of prices when several are optimal
 round_problem    the clearing problem of a round
 rounding         rounds the solver's quantities to whole watts that balance
@@ -28,7 +28,7 @@ boundary_state   angles and prices at boundary buses
 adoption         checks the result that another hub node announces
 agreement        the outcome that all regions accepted, and its certificate
 congestion_rent  payments between regions after a coupling
-excluded_region  creates the messages of a region that is silent or still objects
+excluded_region  stands in for a region that is silent or still objects after the last round
 hub              the hub's side: solves each round
 session          all rounds of an interval in one process
 """

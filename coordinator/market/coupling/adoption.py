@@ -5,14 +5,13 @@ announced imbalances must follow from the quantities exactly, except for roundin
 violations must match the flows within a tolerance. Prices must follow the price rule (`price_rule`), and the accepted
 quantities must be optimal at these prices, up to the permitted gap.
 
-A node cannot announce an imbalance in an AC component if the published steps could remove it. It would have to announce
-the extreme penalty price for that component. At that price, a result is optimal only if it uses every published step
-that reduces the imbalance.
+The checks also catch a node that invents a shortage or a surplus. For example, a shortage is valid only together with
+an extremely high penalty price. At that price, the optimality check fails if the result leaves useful supply unused.
 
 One input is not exact: the constant flow that phase shifters cause on a flowgate. It comes from a matrix inverse in
 floating point, so it differs slightly between machines. `Hub.tally` checks the flows again when it counts the votes.
-This module's tolerance is tighter than the tally's by `VERIFIER_MARGIN_FINE`. Otherwise one node's tally could reject a
-result that another node has adopted.
+A borderline result must not pass here and then fail there on another machine. This module is therefore stricter, by
+`VERIFIER_MARGIN_FINE`.
 """
 
 from __future__ import annotations
@@ -65,7 +64,7 @@ def _check_quantities(problem: RoundProblem, announced: Announcement, rules: Mar
 def _check_violations(
     displaced: DisplacedProblem, announced: Announcement, quantity: IntArray, rules: MarketRules
 ) -> None:
-    """Check that announced violations equal the excess of each flow over its limits, within the tolerance."""
+    """Check that each flowgate's announced overload matches its actual overload, within the tolerance."""
     if not len(displaced.gate_min_w):
         return
     flow = _flow_fine(displaced, quantity)
@@ -104,4 +103,4 @@ def _check_gap(displaced: DisplacedProblem, announced: Announcement, rules: Mark
     if gap > allowed:
         worst = int(terms.high.argmax()) if len(quantity) else 0
         element = f"published step {worst}" if worst < steps else f"controllable link {worst - steps}"
-        raise CertificateError("gap", element, f"the gap is {gap} micro-units per hour, {allowed} are allowed")
+        raise CertificateError("gap", element, f"the gap is {gap} micro-units per hour, but only {allowed} are allowed")

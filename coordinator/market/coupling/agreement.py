@@ -73,7 +73,7 @@ def check_vote(public: PublicNetwork, region: int, vote: pb.IntervalVote, certif
     foreign = [gate.branch for gate in vote.flowgates if gate.region != region]
     expect(not foreign, region, f"publishes flowgate {''.join(foreign[:1])} of another region")
     is_complete = vote.accept or vote.flowgates or vote.misplaced_steps
-    expect(bool(is_complete), region, "objects without naming a line or a step; accept, or name one")
+    expect(bool(is_complete), region, "its objection reports no overloaded line and no misplaced step")
     if vote.accept and certified:
         expect(len(vote.link_end_price) == ends, region, f"{len(vote.link_end_price)} link prices for {ends} ends")
         expect(not vote.gap_exact.startswith("-"), region, "its gap is negative; publish zero instead")
@@ -138,14 +138,15 @@ class PublicCertificate:
             worst = gaps.index(max(gaps))
             name = self.public.interconnection.region_names[worst]
             responsible = worst if gap_micro_per_h(public_gap) <= tolerance else -1
-            problem = f"the sum of gaps is {bound} micro-units per hour, {tolerance} are allowed"
+            problem = f"the sum of gaps is {bound} micro-units per hour, but only {tolerance} are allowed"
             raise CertificateError("gap", f"region {name}", problem, responsible)
         return Agreement(objective, bound, self.problem.step_count)
 
     def _dearest_micro_per_mwh(self) -> int:
         """Return the highest price in the clearing, from public numbers.
 
-        Unpublished steps need not be included, because their regions have compared them with the LMPs.
+        Unpublished steps are left out. Each region has already checked that its LMPs justify accepting or rejecting
+        them.
         """
         steps, displaced, announced = self.problem.step_count, self.problem.displaced, self.announced
         prices = announced.energy_price, announced.shadow_price, self.outcome.boundary_price

@@ -120,7 +120,7 @@ def read_announcement(problem: RoundProblem, message: pb.IntervalResult) -> Anno
         (len(message.link_w), links, "flows for the controllable links"),
         (len(message.link_witness_fine), links, "witnesses for the controllable links"),
     ):
-        expect(size == wanted, HUB, f"{size} {what} instead of {wanted}")
+        expect(size == wanted, HUB, f"the result has {size} {what} instead of {wanted}")
     quantity = _quantity_w(displaced, message)
     announcement = Announcement(
         message=message,
@@ -144,7 +144,7 @@ def _quantity_w(problem: DisplacedProblem, message: pb.IntervalResult) -> IntArr
     except ProtocolError:
         raise
     except ValueError as error:
-        raise ProtocolError(HUB, f"an acceptance: {error}") from error
+        raise ProtocolError(HUB, f"the accepted steps cannot be decoded: {error}") from error
 
 
 def check_canonical(problem: RoundProblem, announced: Announcement) -> None:
@@ -155,8 +155,8 @@ def check_canonical(problem: RoundProblem, announced: Announcement) -> None:
     message, shadow, violation = announced.message, announced.shadow_price, announced.violation_w
     sparse = list(message.priced_gate) == np.flatnonzero(shadow).tolist()
     sparse = sparse and list(message.violated_gate) == np.flatnonzero(violation).tolist()
-    expect(sparse, HUB, "flowgates without shadow price or violation are listed; leave them out")
+    expect(sparse, HUB, "the result lists shadow prices or violations that are zero; leave them out")
     witness = witness_fine(problem.displaced, message)[: problem.step_count]
     for region, part in enumerate(_acceptances(problem, announced.accepted_w, witness)):
-        reason = f"the acceptance of region {region} is not encoded as full steps, then partial ones, then moved ones"
+        reason = f"the accepted steps of region {region} are not in canonical form; encode them as `announce` does"
         expect(part == message.acceptances[region], HUB, reason)

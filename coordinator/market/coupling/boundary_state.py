@@ -22,13 +22,13 @@ ROUNDING_SHARE = 2.0**-34
 """An additional tolerance, as a share of `angle_magnitude` or `price_magnitude` (see `ComputedBoundary`).
 
 The share is half a million times the rounding error of one floating-point operation, because an ill-conditioned
-impedance can amplify such errors. This does no harm: for 100 GW the allowed difference is 6 W, a tenth of the bus
-balance tolerance. Besides, certificates check the announced integers themselves."""
+impedance can amplify such errors. The tolerance is still tiny: 6 W in 100 GW. By default, the balance of a bus may be
+off by ten times as much. Besides, certificates check the announced integers themselves."""
 
 
 @dataclass(frozen=True, slots=True)
 class BoundaryState:
-    """Per boundary bus: the angle in 2**-40 rad, and the LMP less the energy price of its component.
+    """Per boundary bus: the angle in 2**-40 rad, and the LMP minus the energy price of its component.
 
     Prices are in 2**-20 micro-units per MWh.
     """
@@ -41,8 +41,9 @@ class BoundaryState:
 class ComputedBoundary:
     """The boundary state that this node computed.
 
-    Each angle and each price is a sum of many terms. The rounding error grows with the total magnitude of the terms.
-    `angle_magnitude` and `price_magnitude` are the largest such totals.
+    Each angle and each price is a sum of many terms. Large terms cause large rounding errors, even if they cancel out.
+    `angle_magnitude` is therefore the largest angle that would result if all terms were positive. `price_magnitude` is
+    the same for prices.
     """
 
     state: BoundaryState

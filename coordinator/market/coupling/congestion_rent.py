@@ -14,8 +14,8 @@ angle.
 E_k is the value of the region's exports at boundary prices, and F_k is its compensation for loop flows: power that
 enters the region at one boundary bus and leaves at another. A positive amount is paid to the region. All regions
 together pay -sum (E_k + F_k) into a pool called the interface fund. This fund equals the total rent of the tie-lines.
-The regions at the two ends of a tie-line share its rent equally. Rents are -mu * flow, which is >= 0 if zero flow is
-within the limits.
+The regions at the two ends of a tie-line share its rent equally. The rent of a line is -mu * flow. It can be negative
+only if the line's limits force it to carry power.
 
 The owner of a controllable link buys power from the sending region and sells it to the receiving region, each at the
 local LMP. A phase shifter is worth -shift_flow * (lambda_from - lambda_to - mu). This value belongs to the interface

@@ -1,11 +1,11 @@
 """Uses public data to create messages on behalf of a region that is silent or still objects after the last round.
 
-The messages are those of a region without offers, so the hub needs no special case. The region's exchange follows the
+To the hub, the excluded region looks like an ordinary region that has no offers. The region's exchange follows the
 consortium's fallback rule: zero, or the boundary injection to which the region last agreed.
 
 The region's lines and tie-lines stay in the network model and carry the flows that other regions cause. No certificate
 covers the inside of the region, but its tie-lines are metered. At zero exchange the model ignores the region's phase
-shifters, because only the region's own messages could show the flows that they cause.
+shifters, because only the region knows their effect.
 """
 
 from __future__ import annotations
@@ -54,7 +54,7 @@ class ExcludedRegion:
         return pb.Scope(carrier="electricity", asset=self.asset, topology_id=topology, region=self.index)
 
     def commit(self, interval: pb.Interval) -> bytes:
-        """Return a commitment to an empty list of steps."""
+        """Return the offer commitment of a region without offers: the root of an empty Merkle tree."""
         commitment = pb.IntervalCommitment(interval=interval, offers_root=_NOTHING.root, offers_size=_NOTHING.size)
         return pb.OfferCommitment(scope=self._scope, intervals=[commitment]).SerializeToString(deterministic=True)
 

@@ -84,7 +84,7 @@ class Hub:
         beacon: bytes = b"",
         silent: Collection[int] = (),
     ) -> None:
-        """Start an interval at gate closure: store every region's commitment before any region publishes steps.
+        """Start an interval at gate closure: store the hash of each region's offers before any offer is published.
 
         `beacon` is a value that nobody could know when offers were made. On a hub chain it is the digest of the block
         that closes the gate. If several prices are optimal, a hash of the beacon and the interval decides between them
@@ -184,7 +184,7 @@ class Hub:
     def _store_submission(self, region: int, message: pb.IntervalSubmission) -> None:
         """Check a submission against its commitment and store it."""
         publishes_nothing = region in self._must_publish and len(message.bus) == 0
-        expect(not publishes_nothing, region, "objected because of unpublished steps but publishes none; publish them")
+        expect(not publishes_nothing, region, "it objected because of unpublished steps, so it must now publish them")
         expect(message.round == self._round, region, f"the submission is for round {message.round}, not {self._round}")
         self._published[region].take(message, len(self.gates), self._public.component_count)
         for block in message.factors:
@@ -237,7 +237,7 @@ class Hub:
         return from_fine(np.concatenate(parts))
 
     def _check_sums(self, region: int, injection_fine: IntArray) -> None:
-        """Check that a region's boundary injection adds up to its base injection plus accepted steps, per component."""
+        """Check that a region's net export in each component matches its fixed injection, accepted steps and links."""
         public, columns = self._public, self._problem.steps_of(region)
         balance = self._problem.displaced.balance
         accepted_w = np.zeros(balance.columns, dtype=np.int64)
@@ -249,13 +249,13 @@ class Hub:
         here = public.impedance.component[public.interconnection.boundary_of(region)]
         for component, wanted_w in enumerate(expected.tolist()):
             miss = abs(exact_sum(injection_fine[here == component]) - (wanted_w << FINE_BITS))
-            reason = f"its boundary injection differs from its base and accepted steps by {miss >> FINE_BITS} W"
+            reason = f"its boundary injection differs from its scheduled net export by {miss >> FINE_BITS} W"
             expect(miss <= self._rules.tolerance_w << FINE_BITS, region, reason)
 
     def _check_loadings(self, region: int, injection_w: FloatArray) -> None:
         """Check the flow that a region's boundary injection causes on the flowgates of others.
 
-        This flow must be consistent with the region's published sums and factors.
+        The hub can also compute this flow from the region's submission and its accepted steps. Both values must match.
         """
         foreign = [i for i, gate in enumerate(self.gates) if gate.owner != region]
         if not foreign:
@@ -274,15 +274,14 @@ class Hub:
         miss = np.abs(rows @ injection_w - expected)
         worst = int(miss.argmax())
         name = self.gates[foreign[worst]].name
-        reason = f"its boundary injection differs from its published loading of {name} by {miss[worst]:.0f} W"
+        reason = f"its boundary injection and its submission disagree by {miss[worst]:.0f} W about the flow on {name}"
         expect(bool(miss[worst] <= self._rules.tolerance_w), region, reason)
 
     def tally(self, votes: Sequence[bytes]) -> Decision:
         """Return the agreement if nobody objects, and the flowgates that become active next.
 
-        After an objection, the new flowgates are the lines and tie-lines that are overloaded or close to their limits.
-        After an agreement, they are the lines and tie-lines close to their limits. Activating these early avoids
-        objections in the next interval.
+        Lines and tie-lines become flowgates when they are overloaded or nearly full. Nearly full lines are added even
+        if all regions accept the result. This avoids objections in the next interval.
         """
         balanced = self._announced.balanced
         parsed = self._parsed(pb.Vote, votes)
@@ -361,5 +360,5 @@ class Hub:
         check_price_rule(self.displaced_problem(), self._announced.message)
 
     def displaced_problem(self) -> DisplacedProblem:
-        """Return the public problem of the round in integers, with the displacement of each row."""
+        """Return the public problem of the round in integers, including the small shifts that `price_rule` explains."""
         return self._problem.displaced

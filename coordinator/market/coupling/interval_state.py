@@ -28,7 +28,7 @@ class PublicationWindow:
     largest_share: float = 0.3
 
     def reach(self, steps: StepTable, reference: FloatArray) -> float:
-        """Return the half-width to use, in micro-units per MWh."""
+        """Return how far the window extends above and below the last LMP, in micro-units per MWh."""
         offers = steps.kind == StepKind.OFFER
         distance = np.sort(np.abs(steps.price_micro_per_mwh - reference[steps.bus])[offers])
         allowed = int(self.largest_share * len(distance))
@@ -67,8 +67,9 @@ class IntervalState:
     def widen_to_next(self, balance: ComponentBalance, reference: FloatArray, sign: int, wanted: BoolArray) -> None:
         """Widen the window to include the next offer in each component.
 
-        The next offer is the first to react when the component's price rises (`sign` is 1) or falls (`sign` is -1).
-        `wanted` selects the entries of `balance` to consider. `reference` has the last price at each site.
+        Suppose that the component's price rises (`sign` is 1) or falls (`sign` is -1). The next offer is the first one
+        whose accepted power would change. `wanted` selects the entries of `balance` to consider. `reference` has the
+        last price at each site.
         """
         price, site = self.steps.price_micro_per_mwh[balance.column], self.steps.bus[balance.column]
         distance = sign * (price - reference[site]) / balance.coefficient

@@ -29,7 +29,7 @@ from protos.gridaccord.v1 import coupling_pb2 as pb
 from topology.arrays import BoolArray, IntArray
 
 WITNESS_TOLERANCE_FINE = 4 << 10
-"""A witness may violate a constraint by 4 W. This is well below the smallest displacement, 16 W."""
+"""The witness may violate a constraint by 4 W. That is too little to hide a displacement, which is at least 16 W."""
 
 
 @dataclass(frozen=True)
@@ -56,7 +56,7 @@ class DisplacedProblem:
 def check_price_rule(problem: DisplacedProblem, result: pb.IntervalResult) -> bool:
     """Raise CertificateError unless the result's prices are duals of the displaced problem.
 
-    Return True if these duals are provably unique, and False if even the displaced optimum is degenerate.
+    Return True if these prices are provably unique, and False if other prices might be optimal too.
     """
     witness, shadow = witness_fine(problem, result), _shadow_price(problem, result)
     _check_bounds(problem, witness)
@@ -94,7 +94,7 @@ def _shadow_price(problem: DisplacedProblem, result: pb.IntervalResult) -> IntAr
 
 
 def witness_fine(problem: DisplacedProblem, result: pb.IntervalResult) -> IntArray:
-    """Return the witness in 2**-10 W: the accepted quantities with the changes that the result lists."""
+    """Return the witness in 2**-10 W: it equals the accepted quantities, except where the result lists other values."""
     accepted = accepted_w(problem, result)
     parts, first = [], 0
     for size, acceptance in zip(problem.region_sizes, result.acceptances, strict=True):
@@ -118,8 +118,9 @@ def accepted_w(problem: DisplacedProblem, result: pb.IntervalResult) -> IntArray
 def _signed_displacement(problem: DisplacedProblem, result: pb.IntervalResult) -> IntArray:
     """Return the displacements of the balance rows with their announced signs.
 
-    The result may reverse or omit a component's displacement only if the component's steps cannot absorb the extra
-    watts. Raises CertificateError if they clearly could. `_interdependent` names the components that are exempt.
+    A displacement may be impossible: for example, demand cannot rise if all supply is in use. Only then may the result
+    reverse or omit it. Raises CertificateError if the change was clearly unnecessary. The check skips the components
+    that `_interdependent` marks.
     """
     rows = len(problem.base_w)
     sign = integers(result.balance_sign)
@@ -135,7 +136,7 @@ def _signed_displacement(problem: DisplacedProblem, result: pb.IntervalResult) -
     if unjust.size:
         name = problem.row_names[int(unjust[0])]
         raise CertificateError(
-            "price rule", name, "its displacement differs from the hashed one although there was room"
+            "price rule", name, "its displacement was reversed or omitted, although the offers could absorb it"
         )
     return hashed * sign
 
@@ -143,9 +144,9 @@ def _signed_displacement(problem: DisplacedProblem, result: pb.IntervalResult) -
 def _interdependent(problem: DisplacedProblem, result: pb.IntervalResult) -> BoolArray:
     """Return True for each component whose ability to absorb a displacement may depend on other components.
 
-    Only a solver could check such a component. The function marks either all components joined by links or converters,
-    or none. It marks none if the result balances and each of them can absorb its displacement with its own published
-    steps.
+    Only a solver could check such a component. Components that have links or converters are treated as one group. The
+    whole group is marked if any member lacks enough published steps of its own. It is also marked if the result does
+    not balance.
     """
     balance, accepted = problem.balance, accepted_w(problem, result).astype(np.float64)
     lower, upper = (np.where(balance.joins, accepted, bound) for bound in (problem.lower_w, problem.upper_w))
@@ -157,7 +158,7 @@ def _interdependent(problem: DisplacedProblem, result: pb.IntervalResult) -> Boo
 def _check_bounds(problem: DisplacedProblem, witness: IntArray) -> None:
     bad = np.flatnonzero((witness < problem.lower_w << 10) | (witness > problem.upper_w << 10))
     if bad.size:
-        raise CertificateError("price rule", f"published step {bad[0]}", "the witness is outside the step")
+        raise CertificateError("price rule", f"published step {bad[0]}", "its power in the witness is out of range")
 
 
 def _missed_fine(problem: DisplacedProblem, witness: IntArray, displacement_w: IntArray) -> IntArray:
@@ -167,7 +168,7 @@ def _missed_fine(problem: DisplacedProblem, witness: IntArray, displacement_w: I
 
 def _raise_if_missed(problem: DisplacedProblem, missed_fine: IntArray, refused: BoolArray) -> None:
     for row in np.flatnonzero(refused)[:1]:
-        reason = f"the witness misses the displaced balance by {missed_fine[row] >> 10} W"
+        reason = f"in the witness, supply differs from the displaced demand by {missed_fine[row] >> 10} W"
         raise CertificateError("price rule", problem.row_names[int(row)], reason)
 
 
@@ -182,7 +183,7 @@ def _check_gates(problem: DisplacedProblem, witness: IntArray, shadow: IntArray,
     slack = np.where(shadow > 0, below, above) > tolerance_fine
     for wrong, reason in (
         (size > ceiling + tolerance, "its shadow price exceeds the line violation price"),
-        ((size < ceiling - tolerance) & misses, "the witness exceeds the displaced limit"),
+        ((size < ceiling - tolerance) & misses, "its flow in the witness exceeds the displaced limit"),
         ((shadow != 0) & slack, "it has a shadow price, but its limit does not bind"),
     ):
         if wrong.any():

@@ -42,7 +42,7 @@ without the margin. The cost is up to a third more traffic.
 
 LAPLACIAN_LIMIT_FINE = 1 << 56
 TIE = -1
-"""The owner of a flowgate that is a tie-line."""
+"""The value of `ActiveFlowgate.owner` for a tie-line, which belongs to no single region."""
 
 
 @dataclass(frozen=True)
@@ -66,7 +66,7 @@ class ActiveFlowgate:
 
     @property
     def name(self) -> str:
-        """The name that the price rule hashes. This name does not depend on how the grid is cut into regions."""
+        """The flowgate's name, which goes into the price rule's hash. It does not depend on the choice of regions."""
         return f"branch/{self.branch}"
 
 
@@ -230,7 +230,7 @@ class PublicNetwork:
             raise CertificateError("limit", public.tie_labels[tie], f"carries {int(flow[tie])} W, beyond its limit")
         limit = np.where(shadow_price > 0, public.tie_flow_min_w, public.tie_flow_max_w)
         for tie in np.flatnonzero((shadow_price != 0) & (np.abs(limit) >= UNLIMITED_W))[:1]:
-            raise CertificateError("gap", public.tie_labels[tie], "has a shadow price on a side without limit")
+            raise CertificateError("gap", public.tie_labels[tie], "has a shadow price but no limit in that direction")
         cost = rules.line_violation_micro_per_mwh << PRICE_BITS
         terms = complementarity(shadow_price, flow, limit)
         return (terms + multiply(np.full_like(flow, cost), violation_w)).total()
@@ -239,8 +239,8 @@ class PublicNetwork:
 def objection_margin(round_number: int) -> float:
     """Return the margin for objections: a line is reported once its flow comes this close to its limit.
 
-    The margin is a share of the limit. It grows with the rounds, because later rounds are closer to the outcome: a line
-    near its limit is then more likely to reach it. The margin halves the number of rounds when a congested grid starts
+    The margin is 5 % of the limit in the first round, 10 % in the second, and 20 % after that. Reporting a line before
+    it is overloaded can save a later objection. The margin halves the number of rounds when a congested grid starts
     with no active flowgates.
     """
     return float(min(0.05 * 2 ** (round_number - 1), 0.2))
@@ -251,7 +251,7 @@ def loaded_lines(
 ) -> BoolArray:
     """Return True for lines that are overloaded or nearly full.
 
-    Each limit is first tightened by the fraction `margin`. A flow must then exceed it by more than `tolerance_w`.
+    For example, with a `margin` of 0.1, a 100 MW line is nearly full above 90 MW plus `tolerance_w`.
     """
     has_most, has_least = flow_max_w < UNLIMITED_W, flow_min_w > -UNLIMITED_W
     limited = has_most | has_least
@@ -262,7 +262,7 @@ def loaded_lines(
 
 
 def flowgate_content(branch: str, row_fine: IntArray, flow_min_w: int, flow_max_w: int) -> bytes:
-    """Return a line's data for the region's Merkle tree. If the line becomes a flowgate, its data must match."""
+    """Return the bytes that represent a line in the region's Merkle tree. Published flowgates are checked with them."""
     name = branch.encode()
     limits = np.array([flow_min_w, flow_max_w], dtype=">i8").tobytes()
     return len(name).to_bytes(4, "big") + name + limits + row_fine.astype(">i8").tobytes()
@@ -306,10 +306,10 @@ def _check_equivalents(interconnection: Interconnection, parsed: Sequence[pb.Bou
             )
         labels, links = set(message.internal_component), len(interconnection.link_ids)
         known = all(end.internal_component in labels and end.link < links for end in message.link_end)
-        expect(known, region, "a link end names an unknown link or component")
+        expect(known, region, "a link end refers to an unknown link or component")
         sides = {True: interconnection.link_to_region, False: interconnection.link_from_region}
         owned = all(sides[end.delivers][end.link] == region for end in message.link_end)
-        expect(owned, region, "it names the end of a link in another region")
+        expect(owned, region, "it lists a link end that belongs to another region")
         if len(message.laplacian_fine) != size * (size + 1) // 2:
             raise ProtocolError(region, f"the boundary Laplacian needs {size * (size + 1) // 2} entries")
         _check_laplacian(region, message)

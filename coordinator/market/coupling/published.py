@@ -1,6 +1,7 @@
 """The data that regions have published to the hub.
 
-Steps, and the sums over unpublished steps, are valid for one interval. Factors stay valid until the topology changes.
+A region publishes some steps individually, and only totals for the rest. Both are valid for one interval. Factors stay
+valid until the topology changes.
 """
 
 from __future__ import annotations
@@ -32,8 +33,8 @@ MAXIMUM_BUSES = 1 << 17
 class Published:
     """The data that one region has published for the interval: its steps in order of publication, and its latest sums.
 
-    At gate closure, the region committed to all its steps in a Merkle tree with this `root` and `size`. Every step that
-    it publishes must be in that tree.
+    At gate closure, the region put all its steps into a Merkle tree, and sent the tree's `root` and `size`. Every step
+    that it publishes must be in that tree.
     """
 
     region: int
@@ -117,10 +118,10 @@ class Published:
         self.component.append(component)
         self.base_w = integers(message.base_w, region)
         self.rest_fine = integers(rest, region)
-        expect(largest(self.rest_fine) < MAXIMUM_BUSES << FINE_BITS, region, "the rest of its base is out of range")
+        expect(largest(self.rest_fine) < MAXIMUM_BUSES << FINE_BITS, region, "`base_rest_fine` is out of range")
         self.loading_fine = integers(message.gate_loading_fine, region)
-        expect(largest(self.base_w) < POWER_LIMIT_W, region, "its base is out of range")
-        expect(largest(self.loading_fine) < POWER_LIMIT_W << FINE_BITS, region, "a loading is out of range")
+        expect(largest(self.base_w) < POWER_LIMIT_W, region, "its fixed injection (`base_w`) is out of range")
+        expect(largest(self.loading_fine) < POWER_LIMIT_W << FINE_BITS, region, "a flowgate flow is out of range")
         self.unpublished_more_w = np.minimum(integers(message.unpublished_more_w), ROOM_W)
         self.unpublished_less_w = np.minimum(integers(message.unpublished_less_w), ROOM_W)
 
@@ -196,5 +197,5 @@ class FactorCache:
         rows, columns = self._values.shape
         factors = self._values[:gate_count, buses] if buses.max() < columns and gate_count <= rows else None
         if factors is None or (factors == _UNKNOWN).any():
-            raise ProtocolError(region, "a factor of a published step on an active flowgate is missing; publish it")
+            raise ProtocolError(region, "a factor is missing; publish one for each published step and active flowgate")
         return factors

@@ -106,7 +106,7 @@ class RegionAgent:
         return hashlib.sha256(b"\0".join((self._secret, self.name.encode(), *parts))).digest()
 
     def _commit_lines(self) -> None:
-        """Commit to all limited lines in a salted Merkle tree.
+        """Build a salted Merkle tree of all lines that have a flow limit.
 
         The tree later proves that a published flowgate is one of these lines.
         """
@@ -172,7 +172,7 @@ class RegionAgent:
         self._last_price = price
 
     def commit(self, interval: pb.Interval, steps: StepTable, window: PublicationWindow) -> bytes:
-        """Take the interval's steps at gate closure and return a commitment to them.
+        """Store the interval's steps at gate closure, and return a message with their Merkle root (the commitment).
 
         `window` selects the steps that the region publishes first.
         """
@@ -207,12 +207,12 @@ class RegionAgent:
         return pb.OfferCommitment(scope=self._scope, intervals=[commitment]).SerializeToString(deterministic=True)
 
     def _widen_for_carriers(self, state: IntervalState, reference: FloatArray) -> None:
-        """Widen the window to reach up to four more offers in each component.
+        """Widen the price window in a grid with several carriers, so that a few more offers are published.
 
-        A carrier such as heat has few offers, so its price can jump out of the window. The links and the steps in the
-        window may be unable to balance the region's part of a component. The window then grows to include the next
-        offer. If other regions share the component, they can move its price up or down. The window then also includes
-        the next converter offer in each direction.
+        A carrier such as heat has few offers, so its price can jump out of the window. The region checks whether it can
+        balance its part of each component, using only links and the steps in the window. If not, it adds the next offer
+        in order of price. If other regions share the component, they can move its price up or down. The window then
+        also includes the next converter offer in each direction.
         """
         steps, network, public = state.steps, self._region.network, self._public.interconnection
         balance = self._balance(steps)
@@ -270,7 +270,7 @@ class RegionAgent:
         expect(
             opening.round == self._current.round + 1,
             HUB,
-            f"round {opening.round} is opened after {self._current.round}",
+            f"round {opening.round} cannot follow round {self._current.round}",
         )
         self._put_in_force(message)
 
@@ -294,7 +294,7 @@ class RegionAgent:
         self._openings = (*self._openings, message)
 
     def activate(self, gates: list[ActiveFlowgate]) -> None:
-        """Compute the region's factors on new flowgates. Factors on the region's own lines include a private term."""
+        """Compute the region's factors on new flowgates. For its own lines, add `KronReduction.private_rows`."""
         if not gates:
             return
         rows = np.array([gate.row[self._block] for gate in gates])
@@ -317,7 +317,7 @@ class RegionAgent:
         """Return the region's submission for the next round.
 
         It publishes the steps in the current price window, unless an earlier round has published them. Cheaper steps
-        are assumed to be accepted, and appear only in sums.
+        are assumed to be accepted, and only their totals are published.
         """
         state, network = self._current, self._region.network
         steps = state.steps
@@ -462,7 +462,7 @@ class RegionAgent:
         expect(
             covered and public.interval == state.interval,
             HUB,
-            "the boundary state is incomplete or of another interval",
+            "the boundary state is incomplete or belongs to another interval",
         )
         angle, difference = integers(public.angle), integers(public.price_difference)
         expect(largest(angle) < ANGLE_LIMIT, HUB, "an angle is out of range")

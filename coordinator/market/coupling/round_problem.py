@@ -45,7 +45,7 @@ class RoundProblem:
 
 @dataclass(frozen=True, slots=True)
 class PublishedMarket:
-    """All public data of a round. Links that end in a region of `silent` carry nothing."""
+    """All public data of a round. `silent` lists the excluded regions, whose links carry no power."""
 
     public: PublicNetwork
     gates: Sequence[ActiveFlowgate]

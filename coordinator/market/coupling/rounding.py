@@ -33,8 +33,8 @@ def rounded_with_links(
     """Round steps and links to whole watts so that they inject `total_w` into each component.
 
     A fully accepted or rejected step is changed only if the sum would otherwise miss `total_w` by more than `slack_w`.
-    `links` has the flows from the solver, then their lower and upper limits. If steps have no room for the watts that
-    are left after rounding, a link takes them. Raises SolverError if no link can.
+    `links` has the flows from the solver, then their lower and upper limits. If the steps cannot absorb the rounding
+    error, the flow on a link is adjusted instead. Raises SolverError if that fails too.
     """
     link_w, moved = links[0].copy(), set[int]()
     nothing = np.zeros_like(width_w)
@@ -80,8 +80,8 @@ def cost_preserved(problem: RoundProblem, optimum: Optimum, rounded_w: IntArray)
 
     Converters deliver fractions of a watt, so whole watts cannot balance their components exactly. If each quantity is
     rounded separately, the costs of the rounding errors add up. A small integer program finds adjustments that make
-    these costs cancel out. A component with converters may be out of balance by `_MISS_W`, or by its previous error if
-    that is larger. All other components stay balanced. If the search finds no better schedule, the function returns
+    these costs cancel out. A component with converters may be out of balance by `_MISS_W`, or by as much as before the
+    adjustment. All other components stay balanced. If the search finds no better schedule, the function returns
     `rounded_w` unchanged.
     """
     program, error_w = problem.program, rounded_w - optimum.quantity_w

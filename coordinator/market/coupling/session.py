@@ -3,8 +3,9 @@
 The coupling always ends. In each round all regions agree, or somebody objects. An objection has one of two reasons.
 Either a line is overloaded and is not a flowgate yet, or a region wrongly assumed that an unpublished step would be
 accepted or rejected. The next round includes this line or step. Within an interval, the numbers of published steps and
-active flowgates only grow. Therefore there are at most (limited lines + steps + 1) rounds. Every round has a solution:
-at every bus demand can be shed and fixed injections can be curtailed, and limits can be violated at a price.
+active flowgates only grow. Each objection adds at least one, so there are at most (limited lines + steps + 1) rounds.
+Every round has a solution: at every bus demand can be shed and fixed injections can be curtailed, and limits can be
+violated at a price.
 
 An outcome without objection is optimal for the whole grid. The published steps are cleared optimally, no further line
 is overloaded, and the prices confirm the assumptions about the unpublished steps. The sum of the certificates proves

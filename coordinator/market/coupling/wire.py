@@ -54,7 +54,7 @@ def expect_scope(scope: _Scope, expected: _Scope, sender: int) -> None:
         same, sender, f"a message about {scope.carrier} in {scope.asset}, not {expected.carrier} in {expected.asset}"
     )
     expect(scope.topology_id == expected.topology_id, sender, "a message for another topology; publish it again")
-    expect(sender < 0 or scope.region == sender, sender, f"a message in the name of region {scope.region}")
+    expect(sender < 0 or scope.region == sender, sender, f"the message gives its sender as region {scope.region}")
 
 
 def expect(condition: bool, sender: int, problem: str) -> None:
@@ -82,7 +82,7 @@ def overwritten(base: IntArray, index: Sequence[int], values: Sequence[int], sen
 
 def _overwrite(target: IntArray, index: Sequence[int], values: Sequence[int], sender: int, subject: str) -> None:
     positions = integers(index)
-    expect(len(positions) == len(values), sender, f"{subject}: positions and values differ in number")
+    expect(len(positions) == len(values), sender, f"{subject}: each position needs exactly one value")
     ascending = bool((np.diff(positions) > 0).all())
     in_range = not positions.size or (positions[0] >= 0 and positions[-1] < len(target))
     expect(ascending and in_range, sender, f"{subject}: positions must ascend and be less than {len(target)}")
@@ -133,7 +133,7 @@ def from_runs(values: Iterable[int], limit: int, total: int) -> IntArray:
     position = 0
     for first, count in pairs:
         if first < position or count < 1 or first + count > limit:
-            raise ValueError(f"a run of {count} from {first} is out of order or beyond {limit}")
+            raise ValueError(f"the run of {count} numbers starting at {first} is out of order or goes beyond {limit}")
         position = first + count
     return np.concatenate([np.arange(f, f + c) for f, c in pairs]) if pairs else np.zeros(0, dtype=np.int64)
 
@@ -147,7 +147,7 @@ def from_bitmap(data: bytes, size: int) -> BoolArray:
     """Decode `bitmap`. Raises ValueError if the length is wrong or bits beyond `size` are set."""
     bits = np.unpackbits(np.frombuffer(data, dtype=np.uint8), bitorder="little").astype(np.bool_)
     if len(data) != -(-size // 8) or bits[size:].any():
-        raise ValueError(f"a bitmap of {len(data)} bytes does not fit {size} flags")
+        raise ValueError(f"a bitmap of {len(data)} bytes is not a valid encoding of {size} flags")
     return bits[:size]
 
 
@@ -162,7 +162,7 @@ def topology_without(topology: bytes, names: Collection[str]) -> bytes:
 
 
 def step_contents(columns: Sequence[IntArray], converted: tuple[IntArray, IntArray, IntArray]) -> list[bytes]:
-    """Return the bytes to which a region commits for each step.
+    """Return the bytes that represent each step in the region's Merkle tree.
 
     `columns` are bus, price, width and component. `converted` has the step, component and ratio of each conversion.
     """
