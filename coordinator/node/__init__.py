@@ -1,6 +1,6 @@
 """The node process that each organization runs: its validators, the services between chains, and an API for clients.
 
-It connects the other packages of `coordinator` to network, clock and disk. The rules are in those packages.
+The other packages of `coordinator` contain the rules. This package connects them to the network, clock and disk.
 
 setup/         the folder of a node: settings, keys, certificates, genesis documents
 network/       streams between nodes, and who may call what

@@ -43,10 +43,10 @@ from protos.gridaccord.v1 import service_pb2 as pb
 
 _BLOCK_REPLY_BYTES = 8 * 2**20
 _READINGS_VALID_BLOCKS = 64
-"""Number of blocks after which a commitment to readings expires.
+"""A transaction with the hash of a batch of readings expires after this many blocks.
 
-If a batch conflicts with final readings, no block can include its commitment. All later transactions of this node then
-wait until that commitment expires.
+If a batch conflicts with final readings, no block can include its transaction. All later transactions of this node then
+wait until that one expires.
 """
 _CONNECTIONS_MAX = 2_048
 _FILES_MIN = _CONNECTIONS_MAX + 512
@@ -83,7 +83,7 @@ class Node:
         own = read_identity(self._trust.credentials.certificate, self._trust.credentials.authority)
         self._trust.check(own)
         if own.public_key != self._signer.public_key:
-            raise ConfigurationError(f"{home.path}: the certificate is not bound to keys/validator.key; renew it")
+            raise ConfigurationError(f"{home.path}: the certificate does not match keys/validator.key; renew it")
         self._gate = Gate(self._trust, self._metrics, self._log)
         self._transport = Transport(self._signer.public_key, settings.peers, self._trust, self._gate, self._log)
         self._followed = self._followed_chains(home)
@@ -118,7 +118,7 @@ class Node:
 
     @property
     def hosts(self) -> Mapping[bytes, ChainHost]:
-        """The validated chains by chain ID. They are open once the node runs."""
+        """The chains that this node validates, by chain ID. `run` opens their files."""
         return self._hosts
 
     @property
@@ -183,7 +183,9 @@ class Node:
         soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
         allowed = max(soft, min(hard, _FILES_MIN)) if hard != resource.RLIM_INFINITY else max(soft, _FILES_MIN)
         if allowed < _FILES_MIN:
-            raise ConfigurationError(f"this process may open {hard} files but needs {_FILES_MIN}; raise `ulimit -Hn`")
+            raise ConfigurationError(
+                f"open files are limited to {hard}, but a node needs {_FILES_MIN}; raise `ulimit -Hn`"
+            )
         resource.setrlimit(resource.RLIMIT_NOFILE, (allowed, hard))
 
     def _close_page(self) -> None:

@@ -4,5 +4,5 @@ alerts        conditions that an operator must act on
 batch_intake  receives meter readings from gateways
 reading       answers queries about a chain
 server        the methods of the API
-proving       verifies replies on the client's side, from a trusted genesis document
+proving       lets a client verify a node's replies against a genesis document that it trusts
 """

@@ -16,11 +16,11 @@ from coordinator.node.setup.identity import Identity
 
 _CERTIFICATE_DAYS = 60
 _CLOCK_S = 5.0
-"""The node warns if its clock is off by more than this. At twice this error, validators refuse each other's blocks."""
+"""The node warns if its clock is off by more than this. If it is off by 10 s, validators refuse each other's blocks."""
 BLOCKED_BLOCKS = 100
 """A transaction that waits for more than this many blocks counts as blocked."""
 _CLEARING_S = 60
-"""A schedule is overdue this long after its interval starts. The gate may stay open until that start."""
+"""A schedule is overdue if it is still missing this many seconds after the start of its interval."""
 FREE_BYTES = 2 * 2**30
 """With less free space, the node warns that the disk is almost full."""
 
@@ -36,7 +36,9 @@ def alerts(
     days = (identity.not_after - now).days
     found = []
     if days < _CERTIFICATE_DAYS:
-        found.append(f"the certificate ends on {identity.not_after:%Y-%m-%d}, in {days} days: run `gridaccord renew`")
+        found.append(
+            f"the certificate expires on {identity.not_after:%Y-%m-%d}, in {days} days: run `gridaccord renew`"
+        )
     free_bytes = shutil.disk_usage(folder).free
     if free_bytes < FREE_BYTES:
         found.append(
@@ -45,9 +47,9 @@ def alerts(
     ahead_s = max((host.clock_ahead_s for host in hosts), key=abs, default=0.0)
     if abs(ahead_s) > _CLOCK_S:
         place = "ahead of" if ahead_s > 0 else "behind"
-        found.append(f"the clock is {abs(ahead_s):,.0f} s {place} those of the other validators: synchronise it by NTP")
+        found.append(f"the clock is {abs(ahead_s):,.0f} s {place} the other validators' clocks: synchronise it by NTP")
     if market_fault:
-        found.append(f"the node signs no statements about market intervals: {market_fault}")
+        found.append(f"the node cannot sign statements about market intervals: {market_fault}")
     return found + [f"chain {host.genesis.name} {alert}" for host in hosts for alert in _of_chain(host, now)]
 
 
@@ -55,10 +57,10 @@ def _of_chain(host: ChainHost, now: datetime.datetime) -> Iterator[str]:
     state = host.durable_state
     coming = protocol(state.view).pending_version
     if coming not in host.machine.versions:
-        yield f"will soon use version {coming}: install the release that has it"
+        yield f"will soon switch to protocol version {coming}: install a release that supports this version"
     signer, since = host.mempool.oldest or ("", state.header.height)
     if state.header.height - since > BLOCKED_BLOCKS:
-        remedy = f"ask {signer} to check its sequence numbers, its readings and its allowance of bytes"
+        remedy = f"ask {signer} to check for a skipped sequence number, invalid readings or a used-up byte allowance"
         yield f"has not included a transaction that arrived at height {since:,}: {remedy}"
     if host.genesis.has_module(INTERVALS):
         yield from _of_market(RegionIntervals.of(state.view), now)
@@ -67,7 +69,7 @@ def _of_chain(host: ChainHost, now: datetime.datetime) -> Iterator[str]:
 def _of_market(region: RegionIntervals, now: datetime.datetime) -> Iterator[str]:
     """Yield an alert if a region has no schedule or is not coupled.
 
-    A schedule is never overdue if a participant (the stepper) closes the gates instead of the clock.
+    Normally the clock closes the gates. If a participant (the stepper) closes them by hand, no schedule is overdue.
     """
     last, parameters = region.scheduled_topic, region.parameters
     until_s = parameters.opens_s if last is None else last.interval.end_s

@@ -1,9 +1,9 @@
-"""Receives batches of readings from gateways, checks and stores them, and commits to them on the chain.
+"""Receives batches of readings from gateways, checks and stores them, and records their hashes on the chain.
 
-A commitment is a transaction that contains the batch's Merkle root. The node signs it with its validator key, as the
-participant `<organization>-validator`. A caller can send one batch at a time, and the total size of all uploads in
-progress is limited. The node's own organization is exempt from the size limit, so that slow uploads by others cannot
-block its readings.
+The transaction that records a batch's hash (its Merkle root) is called a commitment. The node signs it with its
+validator key, as the participant `<organization>-validator`. A caller can send one batch at a time, and the total size
+of all uploads in progress is limited. The node's own organization is exempt from the size limit, so that slow uploads
+by others cannot block its readings.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ class BatchIntake:
         self._one = asyncio.Lock()
 
     async def submit(self, caller: Identity, first: pb.ReadingsPart, rest: AsyncIterable[pb.ReadingsPart]) -> Outcome:
-        """Receive a batch, and return the outcome of the transaction that commits to it.
+        """Receive a batch, and return the outcome of the transaction that records its hash.
 
         Raises DecodeError, InvalidReadings, InvalidTransaction, Busy, ServiceError.
         """
@@ -56,7 +56,7 @@ class BatchIntake:
                 _, committing = self._under_way[digest]
         finally:
             del self._coming[caller.name]
-        # The commitment continues if the caller disconnects. A caller that retries waits for the same outcome.
+        # The node submits the transaction even if the caller disconnects. A caller that retries gets the same outcome.
         return await asyncio.shield(committing)
 
     def _begin(self, digest: bytes, wanted: Wanted) -> None:
@@ -78,7 +78,7 @@ class BatchIntake:
             raise Busy(f"{caller.name} is already sending a batch; send one after another")
         waiting, coming = self._batches.kept_bytes, sum(self._coming.values())
         if waiting + size > KEPT_BYTES_MAX:
-            raise Busy(f"{waiting} bytes of readings wait for a block; try again later")
+            raise Busy(f"{waiting} bytes of readings are already waiting for a block; try again later")
         if coming + size > _COMING_BYTES_MAX and caller.organization != self._organization:
             raise Busy(f"others are sending {coming} bytes of readings; try again later, or use your own node")
         self._coming[caller.name] = size
@@ -98,13 +98,13 @@ async def _collect(first: pb.ReadingsPart, rest: AsyncIterable[pb.ReadingsPart])
             async with asyncio.timeout(_PART_S):
                 part = await anext(following)
         except TimeoutError:
-            raise InvalidReadings(f"no further part within {_PART_S:.0f} s") from None
+            raise InvalidReadings(f"the next part of the batch did not arrive within {_PART_S:.0f} s") from None
         except StopAsyncIteration:
-            raise InvalidReadings(f"the parts end after {size} of {first.size} bytes") from None
+            raise InvalidReadings(f"the upload ended after {size} of {first.size} bytes") from None
         if not part.data:
-            raise InvalidReadings("a part has no data")
+            raise InvalidReadings("the upload contains an empty part")
         parts.append(part.data)
         size += len(part.data)
     if size > first.size:
-        raise InvalidReadings(f"the parts are longer than the {first.size} bytes that the first one declares")
+        raise InvalidReadings(f"the batch is longer than its declared size of {first.size} bytes")
     return b"".join(parts)

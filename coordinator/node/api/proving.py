@@ -17,7 +17,7 @@ from protos.gridaccord.v1 import service_pb2 as pb
 
 
 def verify_finality(proof: pb.FinalityProof, genesis: Genesis, scheme: Scheme) -> Header:
-    """Return the header that a proof shows to be final. Raises InvalidProof, DecodeError."""
+    """Check the proof that a block is final, and return its header. Raises InvalidProof, DecodeError."""
     client = follow(genesis, map(decode_boundary, proof.boundaries), scheme)
     certified, header = decode_header(proof.certified), decode_header(proof.header)
     try:
@@ -33,7 +33,7 @@ def verify_finality(proof: pb.FinalityProof, genesis: Genesis, scheme: Scheme) -
 def verify_account(
     proof: pb.StateEntryProof, owner: str, asset: str, genesis: Genesis, scheme: Scheme
 ) -> tuple[Header, Account]:
-    """Return a final header and the account after that block.
+    """Return the header of a final block, and the account as it was after that block.
 
     The account is empty if the proof shows that it does not exist.
     """

@@ -96,7 +96,7 @@ class Reader(StoreThread[TransactionIndex]):
         elif not inclusion and 0 < size <= tree.size:
             proof = tree.prove_consistency(size, tree.size)
         else:
-            raise NotFound(f"the history has {tree.size} headers, genesis among them")
+            raise NotFound(f"the history has {tree.size} headers, including genesis; the request is out of range")
         return pb.HistoryReply(size=tree.size, root=tree.root, proof=proof)
 
     def checkpoint(self) -> pb.CheckpointReply:
@@ -105,7 +105,7 @@ class Reader(StoreThread[TransactionIndex]):
 
     def _finality(self, store: Store, header: Header) -> pb.FinalityProof:
         if header.height == 0:
-            raise NotFound("nothing is final yet; genesis needs no proof")
+            raise NotFound("the chain has no final block yet; its initial state is in the genesis file")
         certificate, certified, history = prove_finality(store, header.height)
         return pb.FinalityProof(
             boundaries=[one.encode() for one in store.boundaries() if one.header.epoch < certified.epoch],

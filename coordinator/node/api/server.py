@@ -98,8 +98,8 @@ class LedgerService:
             )
             reason += f" {organization} to the `readers` of {region} in node.yaml"
         elif not _has_key(host, caller):
-            reason = f"the certificate of {caller.name} is bound to a key that {organization} does not have in {region}"
-            reason += "; renew it"
+            reason = f"the key in the certificate of {caller.name} is not registered to {organization} in {region}"
+            reason += "; renew the certificate"
         if reason:
             await context.abort(grpc.StatusCode.PERMISSION_DENIED, reason)
 
@@ -132,7 +132,7 @@ class LedgerService:
         finally:
             final.cancel()
         if outcome is None:
-            reason = f"no block can include it: sequence number {transaction.sequence} is used, or it has expired"
+            reason = f"the transaction has expired, or its sequence number {transaction.sequence} is already used"
             await context.abort(grpc.StatusCode.UNAVAILABLE, f"{reason}; sign it again")
             raise ServiceError(reason)
         return _reply(outcome)
@@ -265,7 +265,7 @@ def _reply(outcome: Outcome) -> pb.SubmitReply:
 
 
 def chain_status(host: ChainHost) -> pb.ChainStatus:
-    """Return the status of a validated chain, without its settlements."""
+    """Return the status of a chain that this node validates, without its settlements."""
     status, metrics = host.core.status, host.metrics
     header = host.writer.store.state.header
     finality, sync = metrics.finality_samples, metrics.sync_samples

@@ -9,11 +9,11 @@ followed_ledger     the ledger of a chain that this node does not validate
 following           fetches and verifies the blocks of such a chain
 own_transactions    transactions that the node signs itself
 registering         registers regions on the hub
-turns               which of several nodes submits an item first
+turns               decides which node submits a proof or statement first
 relay               carries proofs between the hub and a region
 signature_exchange  collects validators' signatures on statements
 statement_signer    decides when a validator asks for signatures, and when it submits a statement
 interval_engine     takes part in the intervals of the node's chains
-paying              a payment from one region to another
+paying              signs a payment from one region to another
 interregional       starts these services for the node's chains
 """

@@ -35,7 +35,7 @@ class EventPlace:
 
 
 class EscrowIndex:
-    """The places of events by kind and settlement.
+    """Finds an event in the ledger, given its kind and its settlement id.
 
     Writes are not synced to disk, because rows lost in a crash can be rebuilt from the ledger.
     """

@@ -27,7 +27,7 @@ class EscrowReader(StoreThread[EscrowIndex]):
     def __init__(self, ledger: Ledger) -> None:
         super().__init__(ledger, "prove", lambda store: EscrowIndex(store.path.with_name("escrow.sqlite")))
         self._settlements: tuple[bytes, pb.ChainStatus] | None = None
-        """The last result of `add_settlements`, with the digest of the block after which it was computed."""
+        """A cache for `add_settlements`: the digest of a block, and the result for that block."""
 
     def _now(self) -> Store:
         store = super()._now()
@@ -35,7 +35,7 @@ class EscrowReader(StoreThread[EscrowIndex]):
         return store
 
     def boundary(self, epoch: int) -> bytes | None:
-        """Return the proof of the validators that take over after `epoch`, or None if that epoch is not over."""
+        """Return a proof that shows which validators take over after `epoch`, or None if that epoch is not over."""
         found = self._now().boundary(epoch)
         return None if found is None else found.encode()
 
@@ -60,7 +60,7 @@ class EscrowReader(StoreThread[EscrowIndex]):
         return prove_event(store, height, place, number, first).encode()
 
     def blocks(self, first: int, last: int) -> list[FinalBlock]:
-        """Return the final blocks of these heights with their receipts, as far as this ledger has them."""
+        """Return the final blocks from `first` to `last` with their receipts. Skip blocks that the ledger lacks."""
         store = self._now()
         found = ((store.block(height), store.receipts(height)) for height in range(first, last + 1))
         return [(block, receipts) for block, receipts in found if block is not None]

@@ -1,4 +1,4 @@
-"""The ledger of a followed chain. It stores only blocks that are proved final from genesis on.
+"""The ledger of a followed chain. Starting at genesis, it checks that each block is final before storing it.
 
 A certificate must be signed by the validators listed in the chain's own state. The certificate proves that its block
 and all ancestors are final. The node then executes every block itself, so it does not have to trust a peer's copy of
@@ -23,7 +23,7 @@ from coordinator.ledger.storage.store import Finalized, Store
 from coordinator.node.setup.errors import ConfigurationError
 
 Claim = tuple[Block, Certificate | None]
-"""A block that a peer claims to be final. The certificate is None if a later block's certificate proves the claim."""
+"""An unverified block from a peer, and its certificate (None if a later block's certificate makes it final)."""
 _T = TypeVar("_T")
 
 
@@ -33,12 +33,14 @@ def check_finality(machine: Machine, state: LedgerState, block: Block, certifica
     if certificate.kind is not VoteKind.FINALIZE or certificate.digest != header.digest:
         raise InvalidCertificate("the certificate does not finalize the block that it came with")
     if certificate.epoch != header.epoch:
-        raise InvalidCertificate(f"the certificate is of epoch {certificate.epoch}, the block of epoch {header.epoch}")
+        raise InvalidCertificate(
+            f"the certificate is from epoch {certificate.epoch}, but its block is from epoch {header.epoch}"
+        )
     verify_certificate(certificate, state.epoch_configs()[0].validators, machine.scheme)
 
 
 def finalized_run(machine: Machine, state: LedgerState, run: Sequence[Claim]) -> list[Finalized]:
-    """Verify and execute a run of blocks. Each must be the parent of the next, and the last needs a certificate.
+    """Verify and execute consecutive blocks. The last block must have a certificate.
 
     Raises InvalidCertificate, or SafetyViolation if a final block is not valid. A SafetyViolation means that too many
     validators are faulty, or that this node runs a different software version than they do.
@@ -88,11 +90,11 @@ class FollowedLedger:
             self.store = Store.create(self._path, self._genesis, self._machine)
         if self.store.genesis.chain_id != self._genesis.chain_id:
             raise ConfigurationError(
-                f"{self._path}: the ledger has another genesis; delete this file, and the node fetches the chain again"
+                f"{self._path}: this ledger belongs to another chain; delete it, and the node will fetch the right one"
             )
 
     def take(self, run: Sequence[Claim]) -> list[Finalized]:
-        """Verify blocks above the tip and write them to disk. Raises StoreError, and the errors of `finalized_run`."""
+        """Verify the next blocks and write them to disk. Raises StoreError, and the errors of `finalized_run`."""
         found = finalized_run(self._machine, self.store.state, run)
         self.store.commit(found)
         return found

@@ -48,7 +48,7 @@ _AHEAD_BLOCKS = 16
 _RUN_BLOCKS, _RUN_BYTES = 4096, 16 * PAYLOAD_MAX
 """Maximum number and total size of the blocks that a source may send before it sends a certificate for them."""
 _IN_VAIN = 10
-"""After this many periods of `Pace.stalled_after_s` without a block, the node also reads from non-validators.
+"""If no block arrives for this many times `Pace.stalled_after_s`, the node tries all peers, not just validators.
 
 The chain may have new validators that this node does not know yet. Any source is safe, because the node verifies every
 block."""
@@ -111,7 +111,7 @@ class _Peer:
         self._lies = 0
 
     def rest(self, *, lied: bool = False) -> None:
-        """Do not use the source for a while. The pause grows with each lie and with each further failure in a row."""
+        """Do not use the source for a while. The pause grows if the source keeps failing or lying."""
         self._lies += lied
         pause_s = max(self._pause_s, _FIRST_PAUSE_S * 2.0 ** min(self._lies, 10))
         self.rests_until = time.monotonic() + min(_LAST_PAUSE_S, pause_s)
@@ -314,7 +314,7 @@ class FollowedChain:
             raise PeerRefused(f"it sent {len(peer.run)} blocks, but no certificate that proves them final")
 
     def _add(self, peer: _Peer, block: Block, certificate: Certificate | None) -> None:
-        """Add a new block to the run of the peer. If this height is final already, check that the block is the same."""
+        """Append a new block to `peer.run`. If the ledger already has a block at this height, compare the two."""
         tip, header = self.durable_state.header, block.header
         before = peer.run[-1][0].header if peer.run else tip
         if header.height > tip.height:
@@ -324,9 +324,9 @@ class FollowedChain:
             return
         known = self._digests.get(header.height)
         if known is None:
-            raise _Withholds(f"it is at height {header.height}, others at {tip.height}")
+            raise _Withholds(f"it is at height {header.height}, but others have reached {tip.height}")
         if known != header.digest:
-            raise self._contradiction(block, certificate, "is not the one that is final")
+            raise self._contradiction(block, certificate, "differs from the final block at that height")
         peer.helped()
 
     def _contradiction(self, block: Block, certificate: Certificate | None, reason: str) -> Exception:

@@ -47,7 +47,7 @@ SIGNATURE_CHANNEL = hashlib.sha256(b"gridaccord/v1/letters").digest()
 _IDLE_S = 0.5
 _PATIENCE_DELAYS = 2
 _MESSAGES_MAX, _MESSAGES_BYTES_MAX = 1_024, 16 * 2**20
-"""Limits on the waiting messages of one peer."""
+"""Maximum number and total size of the queued messages from one peer."""
 _TOO_LATE = ("unexpected", "gate_closed", "again", "other_epoch", "bad_version", "no_such_interval")
 """The chain rejects a statement with one of these codes if another validator has already submitted it."""
 Post = Callable[[bytes, bytes, bytes], None]
@@ -267,7 +267,8 @@ class IntervalEngine:
     def _follow_for_hub(self, seat: RegionSeat) -> None:
         """Update the region's statements for the hub.
 
-        The hub tracks the region with a light client, and accepts signatures only from validators known to that client.
+        The hub learns of a region's new validators with a delay. It accepts signatures only from the validators that it
+        already knows.
         """
         hub, region = self._hub_state.view, seat.side.host.durable_state.view
         chains = HubIntervals.of(hub).escrow.chains

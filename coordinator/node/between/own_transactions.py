@@ -1,8 +1,8 @@
 """Signs and submits the node's own transactions, and waits until they are final.
 
 Each transaction gets the next free sequence number. A transaction becomes void if it expires or another transaction
-uses its sequence number. The node then signs it again. Before it signs, it waits for a durable block to prove that the
-first copy is void. The transaction therefore cannot be carried out twice.
+uses its sequence number. The node then signs a new copy, but only after a final block on its disk shows that the first
+copy is void. The transaction therefore cannot be carried out twice.
 
 This guarantee does not survive a restart: a caller may then submit a transaction that is already in a block. Callers
 must therefore submit only transactions that are safe to repeat.
@@ -67,8 +67,8 @@ class Transactions(ABC):
             if before_again is not None:
                 await before_again()
         raise ServiceError(
-            f"{kind} of {self._participant}: gave up after {_ATTEMPTS} attempts, because other transactions used its"
-            " sequence numbers or its validity ended; check that no other node signs with the same key"
+            f"{kind} of {self._participant}: gave up after {_ATTEMPTS} attempts, because each one expired or lost its"
+            " sequence number to another transaction; check that no other node signs with the same key"
         )
 
     @abstractmethod

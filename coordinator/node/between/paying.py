@@ -65,7 +65,7 @@ def payment(owner: str, source: str, target: str, asset: str, amount: int) -> Pa
     if not (region and separator and account):
         raise ConfigurationError(f"{target}: this is not an account in a region; give REGION:ACCOUNT")
     if region == source:
-        raise ConfigurationError(f"both accounts are in {source}; within a region, use submit transfer")
+        raise ConfigurationError(f"both accounts are in {source}; within a region, use `submit transfer`")
     if not 0 < amount <= AMOUNT_MAX:
         raise ConfigurationError(f"the amount is {amount}; it must be from 1 to {AMOUNT_MAX}")
     return Payment(owner, source, region, account, asset, amount)
@@ -74,8 +74,8 @@ def payment(owner: str, source: str, target: str, asset: str, amount: int) -> Pa
 def sign_payment(wanted: Payment, hub: Genesis, height: int, signer: Signer, window_blocks: int = 0) -> Opening:
     """Return the signed OPEN of a payment. `height` is the hub's present height. Raises DecodeError.
 
-    The regions have `window_blocks` hub blocks to vote on the payment. The value 0 selects the same voting window as
-    for a netting.
+    The regions have `window_blocks` hub blocks to vote on the payment. If `window_blocks` is 0, they get as much time
+    as they do for a netting.
     """
     legs = (
         Leg(wanted.source, wanted.owner.encode(), wanted.asset, -wanted.amount),

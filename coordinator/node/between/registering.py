@@ -1,7 +1,7 @@
 """Registers regions on the hub.
 
 Each validator of the hub looks for the genesis files of regions in its folder. For each region, it submits a signal: a
-transaction that requests the registration. The hub registers a region that a quorum has signalled.
+transaction that requests the registration. The hub registers the region once a quorum of validators has requested it.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ def regions_of(home: Home, hub_chain_id: bytes) -> tuple[Registration, ...]:
 async def register(
     hub: FinalChain, own: Transactions, validator: str, regions: Sequence[Registration], log: Log
 ) -> None:
-    """Signal the regions one after another. Return when each is registered or refused."""
+    """Ask the hub to register each region in turn. Return once all of them are registered or refused."""
     for region in regions:
         while not _is_registered(hub, region, log):
             new_block = hub.new_block
@@ -47,7 +47,7 @@ def _has_to_signal(hub: FinalChain, region: Registration, validator: str) -> boo
 
 
 async def _signal(own: Transactions, region: Registration, log: Log) -> bool:
-    """Signal a region. Return False if the hub refuses it. An already registered name does not count as a refusal."""
+    """Ask the hub to register a region. Return False if it refuses for any reason other than `name_taken`."""
     try:
         receipt = (await own.submit("escrow_region", region.content)).receipt
     except (InvalidTransaction, ServiceError) as error:
@@ -66,7 +66,7 @@ def _is_registered(hub: FinalChain, region: Registration, log: Log) -> bool:
     if entry is not None and entry.chain_id != region.chain_id:
         known, here = entry.chain_id.hex(), region.chain_id.hex()
         log.error(
-            "the hub has another chain for this region; compare genesis files",
+            "the hub has registered this region with a different chain id; compare the genesis files",
             region=region.region,
             known=known,
             here=here,

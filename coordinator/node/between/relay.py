@@ -1,9 +1,9 @@
 """Carries proofs between the hub and a region, in both directions. It makes no decisions about settlements.
 
-The relay carries two kinds of items: settlement events, and epoch boundaries (proofs of a chain's next validators). The
-function `missing` compares the final states of both chains to find the items that have not arrived yet. `turns` decides
-which node submits an item. `escrow_reader` creates the proof from the ledger of the chain that has the item. If two
-nodes submit the same item, the second submission changes nothing.
+The relay carries two kinds of items: settlement events, and epoch boundaries, which prove who validates a chain next.
+The function `missing` compares the final states of both chains to find the items that have not arrived yet. `turns`
+decides which node submits an item. `escrow_reader` creates the proof from the ledger of the chain that has the item. If
+two nodes submit the same item, the second submission changes nothing.
 """
 
 from __future__ import annotations
@@ -74,7 +74,7 @@ class Relay:
                 await asyncio.sleep(max(_ROUND_S, _REST * took_s))
 
     def _submit_due(self) -> None:
-        """Start to submit the items for which it is this node's turn."""
+        """Start to submit each missing item if it is this node's turn."""
         now = self._now()
         for item in self._turns.due(now):
             target = self._hub if item.to_hub else self._region
@@ -84,7 +84,7 @@ class Relay:
                 self._tasks.create_task(self._carry_and_forget(item, target))
 
     async def _find_missing(self) -> None:
-        """Update the missing items, and the turns in which nodes submit them."""
+        """Find the items that either chain still lacks, and work out when this node should submit each."""
         hub, region = self._hub.host.durable_state, self._region.host.durable_state
         seen, self._seen = self._seen, (hub, region)
         if seen is None or _has_changed(seen[0], hub, ESCROW_HUB) or _has_changed(seen[1], region, ESCROW_REGION):

@@ -1,4 +1,4 @@
-"""Settlements in the replies to clients: single settlements on the hub, and an overview of each chain."""
+"""Describes settlements to clients: either one settlement on the hub, or an overview of a whole chain."""
 
 from __future__ import annotations
 

@@ -1,7 +1,8 @@
 """Collects validators' signatures on statements by exchanging messages between nodes. It does no I/O itself.
 
-The validator whose turn it is asks the others to sign its message. Each of them replies with a signature if it agrees
-with the message. A statement with the signatures of a quorum is complete. The validator that asked then submits it.
+Validators take turns. One of them drafts a message and asks the others to sign it. Each of them replies with a
+signature if it agrees with the message. A statement with the signatures of a quorum is complete. The validator that
+asked then submits it.
 """
 
 from __future__ import annotations
@@ -19,7 +20,7 @@ from coordinator.ledger.formats.codec import Hash, OneOf, Record, Signature
 
 ASK_AGAIN_S = 1.0
 _REQUESTS, _REQUESTS_BYTES = 16, 2 * MESSAGE_MAX
-"""Limits on the stored requests of one validator. Later requests replace earlier ones."""
+"""Maximum number and total size of the requests kept from one validator. The oldest are dropped first."""
 
 
 class Author(Protocol):
@@ -78,7 +79,7 @@ class _Collection:
 
 
 class SignatureExchange:
-    """Collects and gives signatures for one validator. The statements are for the chain `target`."""
+    """Collects signatures on one validator's statements for the chain `target`, and signs those of its peers."""
 
     def __init__(self, signer: Signer, scheme: Scheme, target: bytes) -> None:
         self._signer = signer
@@ -112,7 +113,7 @@ class SignatureExchange:
             found.signatures[index] = reply.signature
 
     def follow(self, author: Author, due: Collection[Topic], validators: ValidatorSet) -> None:
-        """Drop this validator's statements that are no longer due or correct, or belong to another epoch."""
+        """Stop collecting signatures for a statement if it is no longer needed, now wrong, or from another epoch."""
         self._validators = validators
         for topic, found in tuple(self._collections.items()):
             is_current = topic in due and found.statement.epoch == validators.epoch

@@ -29,7 +29,7 @@ class Agenda:
 
 @dataclass(frozen=True, slots=True)
 class Output:
-    """Messages with the keys of their receivers, and complete statements that this validator must submit."""
+    """The messages to send, each with its recipient's key, and the fully signed statements to submit."""
 
     messages: list[tuple[bytes, SignatureMessage]] = field(default_factory=list)
     statements: list[Statement] = field(default_factory=list)
@@ -47,7 +47,7 @@ class _Delivery:
 
 
 class StatementSigner:
-    """Signs a chain's statements for one of its validators.
+    """Signs statements on behalf of one validator of a chain.
 
     The statements go to the hub if `to_hub` is true, and to the region's chain otherwise.
     """

@@ -2,8 +2,8 @@
 
 The nodes take turns in a fixed circular order. The item's hash determines which node goes first. The first node submits
 the item at once. Each further node submits the item only if it is still missing after a delay. The delay ends only when
-enough seconds have passed and the target chain has made enough blocks. A slow chain therefore does not get extra
-copies. Waiting times are only in memory; after a restart a node waits again.
+enough seconds have passed and the target chain has made enough blocks. Counting blocks keeps nodes from submitting
+duplicates just because the chain is slow. Waiting times are only in memory; after a restart a node waits again.
 """
 
 from __future__ import annotations
@@ -62,9 +62,9 @@ class Turns(Generic[_D]):
     def update(self, items: Iterable[_D], ring: Sequence[str], now: Moment, others: Sequence[str] = ()) -> None:
         """Set the items that still need to be submitted. An item that was already waiting keeps its due time.
 
-        Nodes in `ring` validate both the hub and the region; nodes in `others` validate only the region. All of them
-        take equal turns for items to the region. For items to the hub, `others` come after `ring`. Any other node comes
-        last.
+        Nodes in `ring` validate both the hub and the region; nodes in `others` validate only the region. If an item
+        goes to the region, a node from either group may be first. If it goes to the hub, the nodes in `ring` try before
+        those in `others`. Any other node comes last.
         """
         self._size = max(1, len(ring) + len(others))
         known = self._turns

@@ -3,13 +3,13 @@
 writer        writes to disk in separate threads
 commits       holds messages back until the data they depend on is durable
 deliveries    final blocks that wait for their readings
-execution     executes blocks above the last final one
+execution     executes new blocks and caches the results
 application   proposes blocks and checks those of others
 alarms        the timers of the core
 intake        limited queues of messages from peers
 accusations   faults of peers, and the evidence for them
-serve_store   answers to peers that catch up
+serve_store   sends stored headers to peers that are catching up
 host          the core, combined with all of the above
-final_chain   the interface to a chain's final blocks for services between chains
+final_chain   the interface through which relays and other services read final blocks
 store_thread  reads the durable ledger in a separate thread
 """

@@ -1,8 +1,8 @@
 """Counts and logs the faults of peers, and submits evidence to the chain if a fault can be proven.
 
-The evidence is two votes of a validator that contradict each other. Every node that received both votes can submit the
-evidence. Each node first waits a random time and then checks the chain, so one transaction is usually enough. A single
-conviction per epoch already costs a validator its seat. Further evidence for the same validator and epoch is not
+The evidence consists of two contradictory votes from the same validator. Every node that received both votes can submit
+the evidence. Each node first waits a random time and then checks the chain, so one transaction is usually enough. One
+proven fault is enough for a validator to lose its seat. Further evidence for the same validator and epoch is not
 submitted, so a faulty validator cannot flood the chain by misbehaving repeatedly. A restart forgets evidence that is
 not on the chain yet, but the log and other nodes still have it.
 """
@@ -76,7 +76,7 @@ class Accusations:
 
 
 def is_needed(state: LedgerState, evidence: Evidence) -> bool:
-    """Return whether evidence still counts, and the chain has not convicted the same validator for that epoch yet."""
+    """Return False if the evidence is too old, or if the validator is already convicted for that epoch."""
     accused = accused_by(state.view, state.epoch_configs()[0].epoch, evidence)
     if accused is None:
         return False

@@ -1,7 +1,7 @@
 """Builds blocks for consensus to propose, and checks the blocks that others propose.
 
-Small blocks are executed at once, and large blocks in a thread. If a block commits to batches of meter readings,
-this node approves the block only after it has received and verified all these batches.
+Small blocks are executed at once, and large blocks in a thread. A block may refer to batches of meter readings by their
+hashes. This node approves such a block only after it has received and verified all those batches.
 """
 
 from __future__ import annotations
@@ -149,5 +149,5 @@ class Application:
 
 
 def _batches_of(candidates: Sequence[SignedTransaction]) -> int:
-    """Return how many of these transactions commit to readings."""
+    """Return how many of these transactions refer to a batch of readings."""
     return sum(one.transaction.kind == READINGS for one in candidates)

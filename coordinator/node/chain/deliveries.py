@@ -1,7 +1,8 @@
-"""Passes final blocks to the disk in order. A block that commits to readings waits until this node has those readings.
+"""Passes final blocks to the disk in order. A block that refers to readings waits until this node has those readings.
 
-The ledger therefore stores each block with its readings, unless they are old and no validator supplies them. While a
-block waits, later blocks wait too. After a restart, consensus delivers all waiting blocks again.
+The ledger therefore stores each block with its readings. The only exception is an old block whose readings the other
+validators have already deleted. While a block waits, later blocks wait too. After a restart, consensus delivers all
+waiting blocks again.
 """
 
 from __future__ import annotations

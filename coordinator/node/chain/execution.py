@@ -76,14 +76,14 @@ class Execution:
         return self._applied.get(digest)
 
     def apply(self, parent: LedgerState, block: Block) -> Applied | None:
-        """Execute a block. Return None if it is invalid; it is then invalid on every node. Any thread may call this."""
+        """Execute a block. Return None if it is invalid. All nodes get the same result. Any thread may call this."""
         try:
             return self.machine.apply(parent, block)
         except InvalidBlock:
             return None
 
     def keep(self, applied: Applied) -> None:
-        """Keep the result of a block above the last delivered one."""
+        """Cache the result of a block, unless consensus has already delivered a block at that height."""
         header = applied.state.header
         if header.height > self.delivered.header.height:
             self._applied[header.digest] = applied

@@ -20,7 +20,7 @@ class Ledger(Protocol):
 
 
 class FinalChain(Protocol):
-    """A chain's final blocks, as they become durable here."""
+    """Gives access to a chain's final blocks once they are on this node's disk."""
 
     genesis: Genesis
     pace: Pace

@@ -5,8 +5,8 @@ millisecond. Steps collect their writes and messages in a `writer.Batch` (not to
 As soon as the disk is free, this batch is written, and then its messages are sent. The loop continues during a write,
 so under load one sync covers many steps.
 
-The host reports a block's payload to the core as stored while the payload still waits in a batch. This is safe because
-batches are written in order. The payload reaches the disk before any message that depends on it is sent.
+The host tells the core that a block's payload is stored before the payload has actually reached the disk. This is safe
+because batches are written in order. The payload reaches the disk before any message that depends on it is sent.
 """
 
 from __future__ import annotations
@@ -244,7 +244,7 @@ class ChainHost:
         return self.core.status.may_vote and self._signer.public_key in seated
 
     def serves(self, peer: bytes) -> bool:
-        """Return whether the peer may get the chain's data. Only validators of this epoch and the next may."""
+        """Return whether the peer may get the chain's data. It must be a validator in this epoch or the next."""
         return peer in self._seated
 
     def _note_seats(self) -> None:
@@ -279,7 +279,7 @@ class ChainHost:
         return self.mempool.encoded()
 
     def add_input(self, event: Input) -> None:
-        """Queue an input of this node for the core."""
+        """Queue an input for the core that comes from this node rather than from a peer."""
         self._answers.append(event)
         self._wake.set()
 
@@ -294,7 +294,7 @@ class ChainHost:
     # Steps.
 
     def _turn(self) -> bool:
-        """Process some inputs, fairly from all peers. Return whether there are more."""
+        """Process some inputs, taking one from each peer in turn. Return whether there are more."""
         self._fire_timers()
         taken = 0
         while taken < _INPUTS_PER_TURN:
@@ -337,7 +337,7 @@ class ChainHost:
         return is_new
 
     def _report_waiting(self) -> None:
-        """Tell consensus whether the waiting transactions need a block, if this has changed."""
+        """Check whether the waiting transactions need a block now. Tell consensus if the answer has changed."""
         state = self.execution.delivered
         wait_s = self._lingering.wait_s(state.view, self.mempool.waiting(state), time.time())
         if self._reminder is not None:
@@ -388,7 +388,7 @@ class ChainHost:
         self._answers.append(PayloadStored(effect.digest))
 
     def _stored_payload(self, digest: bytes) -> bytes | None:
-        """Return a payload from the batch that waits for its write, or else from the disk.
+        """Return a payload. Look first in the batch that is not written yet, and then on the disk.
 
         A payload that is being written right now is found too, because the journal thread finishes the write first.
         """
@@ -428,7 +428,7 @@ class ChainHost:
     async def _prune_readings(self) -> None:
         """Drop readings that can no longer be corrected, and old batches that no block has included."""
         rules = reading_rules(self.execution.delivered.view)
-        # The time of a reading can be later than that of its block, by at most `early_limit_s`.
+        # A reading's timestamp can be up to `early_limit_s` ahead of its block, so keep readings that much longer.
         late_limit_s = rules.late_limit_s + rules.early_limit_s
         dropped = await asyncio.wrap_future(self.writer.submit(self.writer.store.prune_readings, late_limit_s))
         await self.batches.forget(self.execution.delivered.header.height)

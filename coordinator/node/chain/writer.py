@@ -9,10 +9,10 @@ written in this order:
 
 The messages are sent once the ledger and the journal are durable. Without final blocks, this takes only one sync.
 
-A crash between these writes is harmless. After write 1, the guard may hold a vote that was never sent. At the next
-start, the core gets this vote back and signs nothing that conflicts with it. After write 2, the ledger has the batch's
-blocks, but its journal records are lost. The node does not need them: they concern either views that are already over,
-or messages that were never sent.
+A crash between these writes is harmless. If the node crashes after the first write, the guard may hold a vote that was
+never sent. At the next start, the core gets this vote back and signs nothing that conflicts with it. If the node
+crashes after the second write, it keeps the blocks but loses the batch's journal records. It does not need those
+records: they concern either views that are already over, or messages that were never sent.
 """
 
 from __future__ import annotations
@@ -166,7 +166,7 @@ class Writer:
         )
 
     def _payloads(self, records: Sequence[Record]) -> dict[bytes, bytes]:
-        """Return the payloads of certified blocks. Drop the others, which consensus forgets in a restart."""
+        """Return the payloads of certified blocks. Drop all other payloads: after a restart, consensus ignores them."""
         digests = {record.header.payload_digest for record in records if isinstance(record, CertifiedRecord)}
         found = {digest: self._payload(digest) for digest in digests}
         self.journal.retain(digests)

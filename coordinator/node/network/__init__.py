@@ -1,8 +1,8 @@
 """Connections between nodes, and from clients to nodes, over gRPC with mutual TLS.
 
 waiting    waits for the first of several events
-frames     consensus messages as frames of a stream
+frames     packs consensus messages into the frames of a stream
 access     decides who may call which method, how often and for how long
 transport  one stream between each pair of nodes, for all chains
-client     calls to a node
+client     calls the API of a node
 """

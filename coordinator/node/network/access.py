@@ -1,6 +1,6 @@
 """Decides who may call which method, how often and for how long.
 
-Callers and the log get the reason for each refusal.
+When the node refuses a call, it tells the caller why and logs the reason.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ _ALLOWED: tuple[tuple[str, tuple[Role, ...]], ...] = (
     ("/grpc.health.v1.Health/", _ALL),
     ("/grpc.reflection.", _ALL),
 )
-"""The first prefix that matches a method decides. Nobody may call a method that matches none."""
+"""The roles that may call each method. The first matching prefix applies. If no prefix matches, the call is refused."""
 _TLS_VERSION = b"TLSv1.3"
 _CALLS_PER_S, _CALLS_BURST = 5_000.0, 10_000.0
 _CONCURRENT_CALLS = 2_048
@@ -198,7 +198,7 @@ class Gate(grpc.aio.ServerInterceptor):
                 async with asyncio.timeout(deadline_s):
                     return await behavior(request, context)
             except TimeoutError:
-                await context.abort(grpc.StatusCode.DEADLINE_EXCEEDED, f"not done within {deadline_s:.0f} s")
+                await context.abort(grpc.StatusCode.DEADLINE_EXCEEDED, f"the call timed out after {deadline_s:.0f} s")
             finally:
                 caller.calls -= 1
 
@@ -229,7 +229,7 @@ class Gate(grpc.aio.ServerInterceptor):
             await self.refuse(context, grpc.StatusCode.UNAUTHENTICATED, method, peer, str(refusal))
             raise
         if not any(role in allowed(method) for role in identity.roles):
-            reason = f"{identity.name} has the roles {', '.join(identity.roles)}; they may not call {method}"
+            reason = f"{identity.name} has the roles {', '.join(identity.roles)}; calling {method} needs another role"
             await self.refuse(context, grpc.StatusCode.PERMISSION_DENIED, method, peer, reason)
         if len(self._callers) > _IDENTITIES_MAX:
             self._callers = {key: caller for key, caller in self._callers.items() if caller.calls}

@@ -81,7 +81,7 @@ class Client:
     async def submit_readings(
         self, chain_id: bytes, batch: MeterBatch, deadline_s: float = _READINGS_DEADLINE_S
     ) -> pb.SubmitReply:
-        """Send a batch, and return the outcome once the node's commitment to it is final. Raises CallFailed."""
+        """Send a batch, and return the outcome once its hash is in a final block. Raises CallFailed."""
         encoded = batch.encode()
 
         async def parts() -> AsyncIterator[pb.ReadingsPart]:

@@ -21,7 +21,7 @@ CHUNK_BYTES = 64 * 2**10
 FRAME_BYTES = 128 * 2**10
 TRANSACTIONS_BYTES = 1 * 2**20 + 4096
 STREAM_MESSAGE_BYTES = max(FRAME_BYTES, TRANSACTIONS_BYTES) + CHUNK_BYTES + 4096
-"""Size limit of a frame, with room for one extra chunk of meter readings. gRPC refuses longer frames unread."""
+"""Size limit of a frame, with room for one extra chunk of meter readings. gRPC refuses any longer frame."""
 _SMALL_MAX = 4_096
 _LONG_BYTES_MAX = 4 * MAX_MESSAGE_BYTES
 _TRANSACTION_BYTES_MAX = 16 * 2**20
@@ -151,7 +151,7 @@ class Assembly:
 
 
 def messages_of(frame: pb.Frame, assembly: Assembly) -> Iterator[tuple[bytes, bytes]]:
-    """Yield the chain ID and the bytes of each consensus message that a frame completes. Raises PeerRefused."""
+    """Yield the chain ID and the bytes of each consensus message that ends in this frame. Raises PeerRefused."""
     for entry in frame.messages:
         if entry.consensus:
             yield entry.chain_id, entry.consensus

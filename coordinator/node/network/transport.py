@@ -1,4 +1,4 @@
-"""Keeps one bidirectional stream to every other node, for all chains. The node with the lower key dials and redials.
+"""Keeps one bidirectional stream to every other node, for all chains. In each pair, the node with the lower key dials.
 
 The node that is dialed identifies the caller by the certificate of the connection. The dialer cannot do the same,
 because gRPC does not show it the server's certificate. gRPC only guarantees that the consortium issued the certificate
@@ -158,7 +158,7 @@ class Transport:
         for task in self._dialing.values():
             task.cancel()
         for link in self.links.values():
-            link.end("this node stops")
+            link.end("this node is shutting down")
         await asyncio.gather(*self._dialing.values(), return_exceptions=True)
 
     def post(self, chain_id: bytes, peer: bytes, data: bytes) -> None:
@@ -250,7 +250,7 @@ class Transport:
     # Being dialed.
 
     async def serve(self, _: Any, context: Any) -> None:
-        """Serve the method Connect. The gate has already checked the caller's certificate and role."""
+        """Serve the method Connect. `access.Gate` has already checked the caller's certificate and role."""
         identity = self._gate.authenticate(context.auth_context())
         link = self.links.get(identity.public_key)
         if link is None or not identity.public_key < self._own_key:
@@ -260,7 +260,7 @@ class Transport:
         is_early = link.streams.take() > 0
         if is_early or link.barred_s:
             link.streams.give_back()
-            reason = f"{identity.name} broke the protocol on its last stream, or opens too many; wait a minute"
+            reason = f"{identity.name} broke the protocol on its last stream, or reconnects too often; wait a minute"
             await self._gate.refuse(context, grpc.StatusCode.RESOURCE_EXHAUSTED, CONNECT, str(context.peer()), reason)
         try:
             async with asyncio.timeout(_GREETING_S):
@@ -313,7 +313,7 @@ class Transport:
         reading, writing = loop.create_task(self._read(link, read)), loop.create_task(self._write(link, write))
         try:
             await asyncio.wait((reading, writing), return_when=asyncio.FIRST_COMPLETED)
-            # If a write fails, the stream has ended. Only the read shows why.
+            # If a write fails, the stream has ended. Wait for the reading task, because only it learns the reason.
             await asyncio.wait((reading,), timeout=_LAST_READ_S)
             if reading.done():
                 reading.result()

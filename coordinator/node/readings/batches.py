@@ -1,10 +1,10 @@
 """Tracks one chain's batches of meter readings, and fetches a batch if a block needs it and this node lacks it.
 
-A transaction commits to each batch by the Merkle root of its readings. A validator that receives the transaction
-fetches the batch from the node that signed the transaction. The validator proposes the transaction only once it has the
-batch. Before it votes for a block, it stores the block's batches and checks them against the readings in earlier
-blocks. Until then it does not vote, and the view may time out. It never declares a block invalid because of missing or
-wrong readings, since other validators may have a correct copy.
+For each batch, the chain gets a transaction that contains the Merkle root of the readings. A validator that receives
+the transaction fetches the batch from the node that signed the transaction. The validator proposes the transaction only
+once it has the batch. Before it votes for a block, it stores the block's batches and checks them against the readings
+in earlier blocks. Until then it does not vote, and the view may time out. It never declares a block invalid because of
+missing or wrong readings, since other validators may have a correct copy.
 """
 
 from __future__ import annotations
@@ -53,7 +53,7 @@ _T = TypeVar("_T")
 
 @dataclass(slots=True)
 class _Above:
-    """A block above the last durable one.
+    """A recent block that is not in the ledger file yet.
 
     If `is_ready`, this node has all of the block's batches, and `roots` lists them.
     """
@@ -169,7 +169,7 @@ class Batches:
         return wanted
 
     async def check_again(self, wanted: Wanted) -> None:
-        """Raise InvalidReadings unless a block could still commit to this stored batch."""
+        """Raise InvalidReadings unless a block could still include this stored batch."""
         state = self._delivered()
         above = await self._ancestors(state.header.digest)
         await self._in_thread(self._checks.check_kept, wanted, state, above, int(time.time()))
@@ -181,7 +181,8 @@ class Batches:
     ) -> list[SignedTransaction]:
         """Return the candidates that a block may include.
 
-        A batch that is left out is held back, and tried again after more readings have become final.
+        If a batch is left out, its transaction stays in the queue. The node tries it again after more readings have
+        become final.
         """
         above = await self._ancestors(parent.header.digest)
         selected = await self._in_thread(self._checks.select, above, parent, candidates, time_ms)
@@ -366,5 +367,5 @@ class Batches:
 
 
 def committed_roots(receipts: Sequence[Receipt]) -> list[bytes]:
-    """Return the roots of the batches that a block commits to."""
+    """Return the roots of the batches that a block refers to."""
     return [event.payload for receipt in receipts for event in receipt.events if event.kind == READINGS_COMMITTED]

@@ -66,7 +66,8 @@ class Above:
 class _Copy:
     """A decoded batch, with the results of slow computations and checks.
 
-    `holds_after` records which readings preceded the batch in its latest successful checks.
+    The validity of a batch depends on the readings before it. `holds_after` identifies those readings for each of the
+    last few checks that the batch passed.
     """
 
     def __init__(self, batch: MeterBatch) -> None:
@@ -75,7 +76,7 @@ class _Copy:
         self.devices = frozenset(signed.column.device for signed in batch.columns)
         self.holds_after: deque[_Below] = deque(maxlen=_REMEMBERED_CHECKS)
         self.signed_under: object = _UNCHECKED
-        """The state tree's device entries, as they were when the signatures were last verified."""
+        """The registered devices at the time of the last signature check. If they change, the check is repeated."""
 
 
 class BatchChecks:
@@ -183,7 +184,7 @@ class BatchChecks:
     def check_block(self, above: Sequence[Above], before: LedgerState, block: Block, applied: Applied) -> None:
         """Check a block's batches against earlier readings. Raises InvalidReadings if one is missing or invalid.
 
-        This is the check of `block_readings.check_block_readings`, without computing the roots again.
+        This does the same as `block_readings.check_block_readings`, but does not compute the roots again.
         """
         with snapshot(self._connection):
             below = self._roots(above)
@@ -197,7 +198,7 @@ class BatchChecks:
     def select(
         self, above: Sequence[Above], parent: LedgerState, candidates: Sequence[SignedTransaction], time_ms: int
     ) -> list[SignedTransaction]:
-        """Return the candidates for the next block after `parent`, without batches that would be invalid in it.
+        """Choose transactions for the block after `parent`. Leave out any whose batch would be invalid there.
 
         Later transactions of the same signer are left out too, because their sequence numbers would have a gap.
         """

@@ -1,8 +1,8 @@
-"""Fetches batches of readings from other validators, by root and in windows of `WINDOW_BYTES`.
+"""Fetches batches of readings from other validators. A request identifies a batch by its Merkle root.
 
-The peer sends one window per request, so the receiver sets the pace. The batch's commitment states the number of
-readings, and the receiver refuses a batch that is too large for that number. Frames that were not requested are
-dropped. The caller must check that the bytes match the commitment.
+The peer sends at most `WINDOW_BYTES` per request, so the receiver sets the pace. The batch's transaction (its
+commitment) says how many readings to expect. The receiver refuses more bytes than these readings could need. Frames
+that were not requested are dropped. The caller must check that the bytes match the commitment.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ PostFrame = Callable[[bytes, pb.Frame], bool]
 
 @dataclass(frozen=True, slots=True)
 class Wanted:
-    """A batch to fetch, by its commitment. `height` and `place` locate its final transaction, if known."""
+    """A batch to fetch. If its transaction is in a block, `height` and `place` give the block and the index in it."""
 
     commitment: ledger_pb2.ReadingsCommitment
     height: int = 0
@@ -57,7 +57,7 @@ def commitment_of(transaction: Transaction) -> ledger_pb2.ReadingsCommitment:
 
 
 def check_commitment(transaction: Transaction) -> None:
-    """Raise InvalidTransaction if a transaction of kind `readings` commits to an impossible batch."""
+    """Raise InvalidTransaction if a transaction of kind `readings` has a malformed root or impossible counts."""
     if transaction.kind != READINGS:
         return
     try:
@@ -65,7 +65,7 @@ def check_commitment(transaction: Transaction) -> None:
     except DecodeError as error:
         raise InvalidTransaction(f"readings: {error}") from None
     if len(commitment.root) != _ROOT_SIZE or not 0 < commitment.columns <= commitment.size <= BATCH_READINGS_MAX:
-        raise InvalidTransaction("readings: no batch can have this root or these sizes")
+        raise InvalidTransaction("readings: the batch's root, number of columns or number of readings is invalid")
 
 
 class BatchNotFound(Exception):

@@ -1,7 +1,7 @@
-"""Stores batches of readings in a file beside the ledger, until a final block commits to them.
+"""Stores batches of readings in a file beside the ledger, until their hashes are in a final block.
 
-A batch is durable here before this node votes for a block that commits to it. Once that block is final, the readings
-are in the ledger. A node that has lost this file fetches the batches it needs from its peers again.
+The node writes a batch to this file before it votes for a block that refers to the batch. Once that block is final, the
+readings are in the ledger. A node that has lost this file fetches the batches it needs from its peers again.
 """
 
 from __future__ import annotations

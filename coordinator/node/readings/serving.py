@@ -96,7 +96,7 @@ class Serving:
         return self._committed(request) if waiting is None else waiting
 
     def _committed(self, request: pb.BatchRequest) -> bytes | None:
-        """Return the batch in the ledger if the transaction at that height and place commits to this root."""
+        """Read a batch from the ledger. Return None unless the requested transaction contains the requested root."""
         if not 0 < request.height < 2**62:
             return None
         with snapshot(self._connection):

@@ -1,7 +1,8 @@
 """Issues, renews and revokes the certificates in a node's folder.
 
-If the authority's key and the organization's keys are in different places, a renewal takes three steps. `request_all`
-creates new TLS keys and certificate requests, `certify_all` issues the certificates, and `install` stores them.
+The certificate authority and the organization may keep their keys on different machines. A renewal then takes three
+steps. `request_all` creates new TLS keys and certificate requests, `certify_all` issues the certificates, and `install`
+stores them.
 """
 
 from __future__ import annotations
@@ -149,14 +150,14 @@ def _claims(identity: Identity) -> tuple[object, ...]:
 
 
 def install(home: Home, certificates: bytes) -> list[str]:
-    """Store the certificates for the new keys of `request_all`. Return their holders. Raises ConfigurationError."""
+    """Store the certificates that `request_all` asked for. Return their holders. Raises ConfigurationError."""
     folder, installed = home.path / "tls", []
     for match in _PEM.finditer(certificates):
         certificate = match[0]
         keys = [folder / f"{one}.key{end}" for one in HOLDERS for end in (".new", "")]
         key = next((key for key in keys if _fits(key, certificate)), None)
         if key is None:
-            raise ConfigurationError(f"{folder}: a certificate fits none of the keys; request certificates again")
+            raise ConfigurationError(f"{folder}: a certificate matches none of the keys here; request new certificates")
         authority = (folder / "authority.pem").read_bytes()
         read_identity(certificate, authority)
         holder = key.name.partition(".")[0]

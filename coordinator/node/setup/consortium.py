@@ -19,9 +19,9 @@ An organization has two keys. `validator.key` signs votes and belongs to the par
 `participant.key` signs transactions and belongs to the participant `<organization>`. `roles.py` describes the further
 settings of a chain with a `role`.
 
-An organization can create its own keys. The consortium file then lists the path of its `member.yaml` under `members`,
-instead of an entry under `organizations`. For such an organization, `init` writes a folder that contains no keys. The
-organization merges it into its own folder, which has the keys.
+An organization can create its own keys. In that case, leave it out of `organizations`, and list the path of its
+`member.yaml` under `members`. For such an organization, `init` writes a folder that contains no keys. The organization
+copies these files into the folder that holds its keys.
 
 An organization may validate a region but not the hub. Its node then follows the hub: it reads and verifies the hub's
 blocks, but does not vote. `init` gives the node the hub's genesis file and the public part of the grid. `init` also
@@ -194,7 +194,9 @@ def _check(consortium: Consortium) -> None:
                 f"chain {chain.name}: all organizations can read this chain; remove `readers`, which only regions have"
             )
         if chain.role is not None and any(module in chain.modules for module in ESCROW_MODULES):
-            raise ConfigurationError(f"chain {chain.name}: its role adds the escrow module; leave it out")
+            raise ConfigurationError(
+                f"chain {chain.name}: `role` already adds the escrow module; remove the module from `modules`"
+            )
     check_roles({chain.name: chain for chain in consortium.chains})
 
 

@@ -52,7 +52,7 @@ class ContractTerms(Strict):
     values: dict[str, int] = Field(default_factory=dict)
     """Numbers that the formula uses by name."""
     covers_percent: Annotated[float, Field(ge=0, le=100)] = 0.0
-    """The part of the meter's energy that the contract covers. A meter's contracts may total at most 100%."""
+    """The share of the meter's energy that the contract covers. The shares of all its contracts cannot exceed 100%."""
     payer_collateral: Annotated[int, Field(ge=0)] = 0
     """Micro-units that the payer locks up during the contract. They cover payments if the payer's account is empty."""
     payee_collateral: Annotated[int, Field(ge=0)] = 0

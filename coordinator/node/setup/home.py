@@ -58,7 +58,7 @@ class Pace(Strict):
     """The network delay from which timeouts are derived."""
     heartbeat_ms: Annotated[int, Field(ge=0, le=3_600_000)] = 1_000
     """How long a leader without transactions waits before it makes an empty block. Use at most 1000 on a chain with a
-    market: each block advances the market's timers by at most one second."""
+    market. Each block advances the market's timers by at most one second, so with fewer blocks the timers run slow."""
     minimum_interval_ms: Annotated[int, Field(ge=0, le=60_000)] = 0
     block_transactions: Annotated[int, Field(ge=1, le=10_000)] = 500
 
@@ -217,7 +217,7 @@ def read_settings(path: Path, kind: type[_Settings]) -> _Settings:
         line = f"line {mark.line + 1}: " if mark else ""
         raise ConfigurationError(f"{path}: {line}is not YAML; check indentation, brackets and quotes") from None
     except ValueError as error:
-        raise ConfigurationError(f"{path}: has an impossible number: {error}") from None
+        raise ConfigurationError(f"{path}: has a number that cannot be read: {error}") from None
     try:
         return kind.model_validate(content)
     except ValidationError as error:

@@ -8,8 +8,8 @@ identify the holder:
     URI  gridaccord:key:<hex>          the Ed25519 key, which is the consensus key if the holder is a validator
     URI  gridaccord:binding:<hex>      the "binding": the certificate's TLS key, signed with the Ed25519 key
 
-Only the holder of an Ed25519 key can create the binding. Without it, not even the authority can issue a valid
-certificate for that key.
+Only the holder of an Ed25519 key can create the binding. Even the authority therefore cannot issue a valid certificate
+for that key without the holder's help.
 """
 
 from __future__ import annotations

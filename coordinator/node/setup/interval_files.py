@@ -49,7 +49,8 @@ def read_public(hub: Path, topology: bytes) -> PublicNetwork:
     if public.topology_id != topology:
         expected = topology.hex()[:16]
         raise ConfigurationError(
-            f"{hub}: topology is {public.topology_id.hex()[:16]}, genesis expects {expected}; copy the files again"
+            f"{hub}: the grid files have topology id {public.topology_id.hex()[:16]},"
+            f" but the genesis file expects {expected}; copy the files again"
         )
     return public
 
@@ -69,7 +70,7 @@ def region_knowledge(view: View, public: PublicNetwork, folder: Path) -> RegionK
     parameters = RegionIntervals.of(view).parameters
     if parameters.topology != public.topology_id:
         raise ConfigurationError(
-            f"{folder}: the genesis files of region and hub name different topologies; copy them again"
+            f"{folder}: the region and the hub have different topologies in their genesis files; copy both files again"
         )
     try:
         grid = read_region(folder / GRID)

@@ -7,10 +7,10 @@ intervals:
   asset: EUR
   opens: 2020-01-27T00:00:00+00:00   # start of the first interval
   duration_s: 3600
-  gate_closure_s: 900                # gates close this many seconds before an interval, unless there is a stepper
+  gate_closure_s: 900                # gates close this many seconds before an interval (but see `stepper`)
   billing_delay_s: 3600              # the bill waits this long for missing meter readings
-  opening_s: 30                      # seconds after gate closure in which owners must open their sealed offers
-  unopened_penalty: 1000000000       # paid by an owner that does not open its offers, in micro-units
+  opening_s: 30                      # owners must reveal their sealed offers within this time after gate closure
+  unopened_penalty: 1000000000       # paid by an owner that does not reveal its offers, in micro-units
   stepper: alpha                     # a participant that closes the gates by hand, or one per region: {"1": alpha}
   owners: {"1": alpha, "2": beta}    # owner of each region's resources; default: the first organization
   grace_s: 1209600                   # a contract ends if one side does not pay for this many seconds
@@ -27,7 +27,7 @@ intervals:
     disagreement: schedule           # the value used otherwise: mean, smaller, larger, from_end, to_end or schedule
     patience_s: 600                  # after the first region's readings, the hub waits this long for the others
     collateral: 100000000000         # additional collateral of each region until the differences are settled
-  suspects:                          # meters that show too little, according to feeder meters
+  suspects:                          # rules for meters that seem to under-report, judging by the feeder meter
     substitute: feeder               # suspects pay for the unaccounted energy; alternatives: schedule, reading
     unaccounted: everyone            # with no suspect, the feeder's customers share that energy; alternative: operator
     accredited: [delta]              # participants whose check meters override suspected meters
@@ -93,7 +93,7 @@ class ExtraResource(Strict):
     owner: Name | None = None
     """Default: the owner of the region's resources."""
     agent: Name | None = None
-    """Somebody who makes the offers for the owner."""
+    """A participant that makes the offers for the owner."""
 
 
 class TieMeters(Strict):
@@ -104,7 +104,8 @@ class TieMeters(Strict):
     patience_s: Seconds = 600
     collateral: Micro = 0
     unbilled_per_mille: Annotated[int, Field(ge=0, le=1000)] = 80
-    """The part of a region's energy that its grid may lose. The hub reports bills that miss the tie-lines by more."""
+    """The allowance for grid losses, in thousandths of the energy that passes through a region. The hub compares the
+    region's billed energy with its tie-line readings, and reports any difference that exceeds the allowance."""
 
 
 class SuspectSettings(Strict):
@@ -142,9 +143,9 @@ class IntervalSettings(Strict):
     billing_delay_s: Annotated[int, Field(ge=0, le=31_536_000)] = 3600
     """How long a bill waits for missing meter readings after its interval ends. Later readings correct the bill."""
     opening_s: Seconds = 30
-    """Seconds after gate closure in which owners must open their sealed offers."""
+    """Owners must reveal their sealed offers within this many seconds after gate closure."""
     unopened_penalty: Micro = 10**9
-    """Penalty for an owner that does not open its offers for an interval, in micro-units."""
+    """Penalty for an owner that does not reveal its sealed offers for an interval, in micro-units."""
     stepper: Name | dict[str, Name] | None = None
     owners: dict[str, Name] = Field(default_factory=dict)
     resources: tuple[ExtraResource, ...] = ()

@@ -71,7 +71,7 @@ class Organization(Strict):
     @field_validator("name")
     @classmethod
     def _is_no_validator(cls, name: str) -> str:
-        """Refuse a name such as `alpha-validator`. Its key would replace the one with which alpha votes."""
+        """Refuse a name such as `alpha-validator`. That name is reserved for the validator of organization alpha."""
         if name.endswith(VALIDATOR):
             raise ValueError(f"an organization's name must not end with {VALIDATOR}")
         return name
@@ -138,7 +138,7 @@ def certify_member(authority: Authority, member: Member, now: datetime.datetime,
         wanted_key = bytes.fromhex(member.validator_key if key == "validator" else member.participant_key)
         wanted = certificate_name(member.name, holder), member.name, wanted_key, roles
         if not request.is_signature_valid or (found.name, found.organization, found.public_key, found.roles) != wanted:
-            raise PeerRefused(f"a request of {member.name} does not match the member's name, role or key")
+            raise PeerRefused(f"a certificate request from {member.name} does not match the member's name, role or key")
         certificates[holder] = certificate
     return certificates
 

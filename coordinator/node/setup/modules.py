@@ -1,6 +1,6 @@
 """The state machine modules that a node can run. The genesis document of each chain selects some of them.
 
-Installed packages can add modules through entry points in the group `gridaccord.modules`. Each names a `Module`.
+Installed packages can add modules through entry points in the group `gridaccord.modules`. Each points to a `Module`.
 All validators of a chain need the same packages.
 """
 

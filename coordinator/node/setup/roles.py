@@ -3,11 +3,11 @@
 chains:
   - name: hub
     role: hub
-    escrow: {window_min: 60, window_max: 6000, netting_window: 240}     # hub blocks; default: computed
+    escrow: {window_min: 60, window_max: 6000, netting_window: 240}     # in hub blocks; default: computed
   - name: north
     role: region
     limits: {EUR: 5000000}            # how much the region may owe the others, in micro-units
-    openers: [alpha, beta]            # may open payments from the region; default: its organizations
+    openers: [alpha, beta]            # may submit payments out of the region; default: its organizations
 """
 
 from __future__ import annotations
@@ -71,7 +71,7 @@ def check_roles(chains: Mapping[str, ChainSettlement]) -> None:
         raise ConfigurationError(f"chains {hubs[0]} and {hubs[1]} are both the hub; give only one of them role: hub")
     for name, chain in chains.items():
         if chain.role is not ChainRole.HUB and chain.escrow is not None:
-            raise ConfigurationError(f"chain {name}: only the hub has escrow windows; set role: hub")
+            raise ConfigurationError(f"chain {name}: only the hub has escrow windows; remove `escrow` or set role: hub")
         if chain.role is not ChainRole.REGION and (chain.limits or chain.openers):
             raise ConfigurationError(f"chain {name}: only regions have limits and openers; set role: region")
         if chain.role is ChainRole.REGION and not hubs:
@@ -83,7 +83,7 @@ def windows(validators: int, pace: Pace, slowest: Pace) -> Windows:
 
     A region's vote takes several network delays on both chains. Windows are counted in hub blocks, so this time is
     divided by the block time of a busy hub. A busy hub is assumed to need a fifth of `delay_ms` for each block.
-    Further blocks are added because several faulty leaders in a row may leave the vote out.
+    Further blocks are added because several faulty leaders in a row may leave the region's vote out of their blocks.
     """
     block_ms = max(pace.minimum_interval_ms, pace.delay_ms // _DELAYS_PER_TIMEOUT, 1)
     round_trip_ms = _DELAYS_PER_ROUND_TRIP * (pace.delay_ms + slowest.delay_ms) + 2 * slowest.minimum_interval_ms

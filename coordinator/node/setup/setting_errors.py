@@ -1,4 +1,4 @@
-"""Explains an error in a settings file in one line: the key, its value, the allowed values and the nearest name."""
+"""Explains an error in a settings file in one line: the key, its value, the allowed values and a spelling hint."""
 
 from __future__ import annotations
 
@@ -98,7 +98,7 @@ def _key(place: tuple[int | str, ...]) -> str:
 
 
 def _other_key(kind: type[BaseModel | Record], place: tuple[int | str, ...]) -> str:
-    """Return a hint that suggests a similar key for an unknown one. Prefer keys of the same group."""
+    """Return a "did you mean" hint for an unknown key. Prefer keys in the same section of the file."""
     *way, name = place
     beside = kind
     for part in way:

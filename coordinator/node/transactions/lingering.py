@@ -1,12 +1,13 @@
-"""Decides when waiting transactions need a block, so that a market interval takes few blocks.
+"""Decides when waiting transactions need a block, with the aim of using few blocks per market interval.
 
-Most transactions get a block at once. While a market is clearing, two groups wait briefly (linger) for a shared block:
+Most transactions get a block at once. While a market is clearing, two kinds wait briefly (linger) so that they can
+share a block:
 
 - Proofs of settlements, and the first version of each bill. The next step of the interval does not depend on them.
-- Statements of regions on the hub, because a step ends only when the last region has made its statement.
+- Statements that regions send to the hub. The hub must wait for the last region's statement anyway.
 
-The rule affects only the time at which a leader proposes. Every block includes the lingering transactions as well, and
-validators need not agree on the rule.
+The rule affects only the time at which a leader proposes. If it proposes a block for another reason, it includes the
+lingering transactions too. Validators therefore need not agree on the rule.
 """
 
 from __future__ import annotations
@@ -27,7 +28,7 @@ LINGER_S = 0.5
 CLEARING_S = 3.0
 """After each statement, the market is assumed to be clearing for this many seconds. Transactions linger only then."""
 _MARGIN_S = 3.0
-"""No statement lingers this close to the deadline of its step."""
+"""Statements stop lingering this many seconds before the deadline of their protocol step."""
 _LINGERING_MAX = 128
 _PROOFS = ("escrow_event", "escrow_receipt")
 
@@ -80,7 +81,7 @@ def _topic_of(transaction: Transaction) -> Topic | None:
 
 
 def _expected(hub: HubIntervals, now_s: float) -> int:
-    """Return how many statements of regions are worth waiting for in the hub's current step."""
+    """Return how many regions have yet to send a statement in the hub's current step, or 0 if it should not wait."""
     running = hub.running
     if hub.absent and (running is None or running.waiting_for is Step.COMMIT):
         return 0

@@ -31,7 +31,7 @@ AFTER_GAP_MAX, AFTER_GAP_BYTES = 256, 2**20
 class Mempool:
     """Waiting transactions by signer and sequence number. They stay here until they are final.
 
-    A transaction is held, and not offered to blocks, while its batch of readings is missing or not valid yet.
+    The queue holds a transaction back while its batch of readings is missing or not valid yet.
     """
 
     def __init__(
@@ -115,18 +115,20 @@ class Mempool:
     def _check(self, state: LedgerState, signed: SignedTransaction, participant: Participant) -> None:
         transaction = signed.transaction
         if transaction.kind not in self._kinds:
-            raise InvalidTransaction(f"this chain has no transactions of kind {transaction.kind[:60]!r}")
+            raise InvalidTransaction(f"this chain does not support transactions of kind {transaction.kind[:60]!r}")
         waiting = self._by_signer.get(transaction.signer, {})
         if participant.frozen:
             raise InvalidTransaction(f"signer {transaction.signer} is frozen; a quorum of validators can release it")
         first = participant.next_sequence
         if not first <= transaction.sequence < first + SIGNER_MAX:
-            given = f"sequence {transaction.sequence} is not possible"
-            raise SequenceTaken(f"{given}; the next of {transaction.signer} is {first}")
+            given = f"sequence number {transaction.sequence} is already used or too far ahead"
+            raise SequenceTaken(f"{given}; the next number for {transaction.signer} is {first}")
         if transaction.sequence in waiting:
             raise SequenceTaken(f"another transaction of {transaction.signer} already has this sequence number")
         if transaction.valid_until_height <= state.header.height:
-            raise InvalidTransaction(f"it expired at height {transaction.valid_until_height}; sign it again")
+            raise InvalidTransaction(
+                f"the transaction expired at height {transaction.valid_until_height}; sign it again"
+            )
         self._check_gap(state, signed)
 
     def _check_gap(self, state: LedgerState, signed: SignedTransaction) -> None:
@@ -139,7 +141,7 @@ class Mempool:
         size = sum(len(one.encoded) for one in after) + len(signed.encoded)
         if len(after) >= AFTER_GAP_MAX or (after and size > AFTER_GAP_BYTES):
             raise InvalidTransaction(
-                f"too many transactions of {signer} wait for number {missing}; submit that one first"
+                f"too many transactions of {signer} are waiting for sequence number {missing}; submit that one first"
             )
 
     def _make_room(self, signer: str, room: int) -> None:
@@ -176,12 +178,12 @@ class Mempool:
         return found[:limit]
 
     def hold(self, digest: bytes) -> None:
-        """Do not offer this transaction to blocks until it is released."""
+        """Keep this transaction out of blocks until it is released."""
         if digest in self._digests:
             self._held.add(digest)
 
     def release(self, digests: Iterable[bytes]) -> None:
-        """Offer these held transactions to blocks again."""
+        """Allow these held transactions into blocks again."""
         held = len(self._held)
         self._held.difference_update(digests)
         if len(self._held) < held:

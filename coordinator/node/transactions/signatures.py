@@ -1,4 +1,4 @@
-"""Remembers valid signatures, so that a transaction or a column of readings is verified on arrival and not again."""
+"""Remembers valid signatures, so that a transaction or a column of readings is verified only once."""
 
 from __future__ import annotations
 

@@ -88,7 +88,7 @@ def test_a_transaction_that_no_block_can_include_is_refused_with_a_reason(runnin
         wrong = running.transfer("alpha", 0, "beta")
         async with running.client("alpha") as client:
             known = await next_sequence(running, "alpha", "alpha")
-            with pytest.raises(CallFailed, match=rf"sequence {known + 10**6}"):
+            with pytest.raises(CallFailed, match=rf"sequence number {known + 10**6}"):
                 await client.call("Submit", running.request(running.transfer("alpha", known + 10**6, "beta")))
             request = pb.SubmitRequest(chain_id=running.chain_id, transaction=wrong.encoded[:-1])
             with pytest.raises(CallFailed, match="failed_precondition"):
@@ -248,7 +248,7 @@ def test_status_warns_before_a_certificate_ends(running: Cluster) -> None:
     while not alerts() and time.monotonic() < deadline:
         time.sleep(0.5)
     (alert,) = alerts()
-    assert re.fullmatch(r"the certificate ends on \S+, in (29|30) days: run `gridaccord renew`", alert)
+    assert re.fullmatch(r"the certificate expires on \S+, in (29|30) days: run `gridaccord renew`", alert)
     assert "ALERT: the certificate ends" in gridaccord("status", home).stdout
     gridaccord("renew", running.folder, "delta")
 

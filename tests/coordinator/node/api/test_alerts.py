@@ -50,9 +50,9 @@ def test_a_healthy_node_has_no_alerts(tmp_path: Path) -> None:
 
 
 def test_each_condition_has_a_sentence_with_the_remedy(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    assert alerts(tmp_path, days=14) == ["the certificate ends on 2030-01-15, in 14 days: run `gridaccord renew`"]
+    assert alerts(tmp_path, days=14) == ["the certificate expires on 2030-01-15, in 14 days: run `gridaccord renew`"]
     (clock,) = alerts(tmp_path, clock_ahead_s=-3600.0)
-    assert clock == "the clock is 3,600 s behind those of the other validators: synchronise it by NTP"
+    assert clock == "the clock is 3,600 s behind the other validators' clocks: synchronise it by NTP"
     (fault,) = alerts(tmp_path, market_fault="GATE 0.0: the grid has no bus 7")
     assert fault.endswith("the grid has no bus 7")
     monkeypatch.setattr(module, "FREE_BYTES", 2**80)

@@ -46,7 +46,7 @@ def test_slow_gateways_of_others_do_not_keep_out_the_own_one() -> None:
             await intake.submit(gateway("beta"), first, nothing())
         with pytest.raises(Busy, match="use your own node"):
             await intake.submit(gateway("delta"), first, nothing())
-        with pytest.raises(InvalidReadings, match="the parts end after 1 of"):
+        with pytest.raises(InvalidReadings, match="the upload ended after 1 of"):
             await intake.submit(gateway("alpha"), first, nothing())
         for task in slow:
             task.cancel()

@@ -340,7 +340,7 @@ def test_a_source_that_is_far_behind_is_replaced(tmp_path: Path) -> None:
         async with hub.followed() as chain:
             await hub.until(lambda: set(chain.sources) == {"v0", "v3"})
             hub.grow(300)
-            await hub.until(lambda: any("others at" in one["reason"] for one in hub.events("source withholds")))
+            await hub.until(lambda: any("have reached" in one["reason"] for one in hub.events("source withholds")))
             late.pause_s = 0.0
             await hub.until(lambda: set(chain.sources) == {"v0", "v3"})
 

@@ -280,7 +280,9 @@ def test_a_repeated_transaction_is_executed_once(quartet: Cluster) -> None:
             reply = await client.call("Submit", quartet.request(signed), 60.0)
             assert reply.code == ""
             for _ in range(3):
-                with pytest.raises(CallFailed, match=f"sequence {sequence} .*; the next of gamma is {sequence + 1}"):
+                with pytest.raises(
+                    CallFailed, match=f"number {sequence} .*; the next number for gamma is {sequence + 1}"
+                ):
                     await client.call("Submit", quartet.request(signed))
             with pytest.raises(CallFailed, match="is not on this node"):
                 await client.call("Submit", pb.SubmitRequest(chain_id=bytes(32), transaction=signed.encoded))

@@ -125,8 +125,8 @@ def test_the_authority_cannot_read_in_the_name_of_a_validator(consortium: Consor
         async with Client(f"127.0.0.1:{consortium.ports[OWNER]}", forged) as client:
             return await code_of(client, "GetBlock", pb.BlockRequest(chain_id=region, height=1))
 
-    assert f"bound to a key that {OWNER} does not have in north" in asyncio.run(refused(OWNER))
-    assert "bound to a key" in asyncio.run(refused("")), "nobody has an empty name"
+    assert f"is not registered to {OWNER} in north" in asyncio.run(refused(OWNER))
+    assert "is not registered to" in asyncio.run(refused("")), "nobody has an empty name"
 
 
 def test_a_node_without_a_seat_gets_no_transactions_blocks_or_readings(consortium: Consortium) -> None:

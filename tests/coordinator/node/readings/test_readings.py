@@ -221,7 +221,7 @@ def test_a_batch_with_a_wrong_size_is_refused(running: Cluster) -> None:
     cases: list[tuple[str, list[pb.ReadingsPart]]] = [
         ("declares 0 bytes", [pb.ReadingsPart(chain_id=running.chain_id, data=encoded)]),
         ("1 to 67108864", [pb.ReadingsPart(chain_id=running.chain_id, size=2**31, data=encoded)]),
-        ("end after", [pb.ReadingsPart(chain_id=running.chain_id, size=len(encoded) + 1, data=encoded)]),
+        ("ended after", [pb.ReadingsPart(chain_id=running.chain_id, size=len(encoded) + 1, data=encoded)]),
         ("longer than", [pb.ReadingsPart(chain_id=running.chain_id, size=len(encoded) - 1, data=encoded)]),
         ("MeterBatch", [pb.ReadingsPart(chain_id=running.chain_id, size=3, data=b"\xff\xff\xff")]),
         ("not on this node", []),

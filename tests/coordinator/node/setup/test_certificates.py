@@ -95,7 +95,7 @@ def test_wrong_files_are_refused(folder: Path) -> None:
         certificates.certify_all(folder, b"", NOW, 1)
     with pytest.raises(ConfigurationError, match="has no certificates"):
         certificates.install(home, b"")
-    with pytest.raises(ConfigurationError, match="fits none of the keys"):
+    with pytest.raises(ConfigurationError, match="matches none of the keys"):
         certificates.install(home, Home(folder / "alpha").credentials().certificate)
 
 

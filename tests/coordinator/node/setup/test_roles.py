@@ -127,7 +127,7 @@ def test_the_neutral_account_is_usable_but_has_no_owner(tmp_path: Path) -> None:
         ),
         ((HUB, {**NORTH, "openers": ["nobody"]}), "opener nobody is not listed under organizations"),
         ((HUB, {**NORTH, "limits": {"GBP": 1}}), "chain north.*GBP"),
-        ((HUB, {**NORTH, "modules": {"escrow_region": {}}}), "leave it out"),
+        ((HUB, {**NORTH, "modules": {"escrow_region": {}}}), "already adds the escrow module"),
         ((HUB, {**NORTH, "name": "hub"}), "chain hub"),
         (({**HUB, "role": "centre"},), r"chains\[0\].role: 'centre' is not allowed; use hub, region"),
         (({**HUB, "windows": 3},), "windows"),

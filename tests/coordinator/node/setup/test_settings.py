@@ -43,7 +43,7 @@ def settings(folder: Path, text: str) -> Consortium:
         (GRID + ", stepper: [alpha]}", "intervals.stepper: ['alpha'] is not text"),
         ("a: &a [" + "x, " * 1100 + "]\nb: &b [" + "*a, " * 1000 + "]", "has over 1,000,000 values; use fewer aliases"),
         ("chains: &chains [*chains]", "has over 1,000,000 values; use fewer aliases"),
-        ("name: " + "9" * 5000, "has an impossible number"),
+        ("name: " + "9" * 5000, "has a number that cannot be read"),
         ("chains: [", "line 3: is not YAML; check indentation, brackets and quotes"),
     ],
 )

@@ -47,7 +47,7 @@ def test_a_signer_cannot_fill_the_queue_behind_a_gap_in_its_sequence() -> None:
     chain = Chain()
     queue = queue_of(chain)
     accepted = 0
-    with pytest.raises(InvalidTransaction, match="wait for number 0; submit that one first"):
+    with pytest.raises(InvalidTransaction, match="waiting for sequence number 0; submit that one first"):
         for place in range(1, 1_000):
             queue.add(chain.state, chain.pay("alice", "bob", 1, ahead=place))
             accepted += 1
@@ -75,7 +75,7 @@ def test_a_full_queue_makes_room_at_the_cost_of_the_signer_that_uses_the_most(mo
 
 def test_a_transaction_of_an_unknown_kind_is_refused() -> None:
     chain = Chain()
-    with pytest.raises(InvalidTransaction, match="no transactions of kind 'junk'"):
+    with pytest.raises(InvalidTransaction, match="not support transactions of kind 'junk'"):
         queue_of(chain).add(chain.state, chain.transaction("alice", "junk", b"x" * 1000))
 
 
