@@ -7,15 +7,15 @@ A settlement consists of legs: each credits or debits one account. The regions w
 are two kinds of settlement. A payment is signed by the owners of the debited accounts, and a submitter sends it to the
 hub. A netting settles a market interval, and the hub creates it itself.
 
-The hub opens a settlement (OPEN). Each region locks its debits and votes YES, or votes NO. The hub decides COMMIT or
-ABORT, and the regions apply the decision. All deadlines are block heights of the hub, and no rule reads a clock. A
-chain learns about another chain only from events in finalized blocks (`proofs.ProvenEvent`), so anyone can relay these
-events.
+The hub starts a settlement with a message called an OPEN. Each region either votes NO, or moves the money for its
+debits into escrow and votes YES. The hub decides COMMIT or ABORT, and the regions apply the decision. All deadlines are
+block heights of the hub, and no rule reads a clock. A chain learns about another chain only from events in finalized
+blocks (`proofs.ProvenEvent`), so anyone can relay these events.
 
     D            deadline: the last hub height at which a YES counts
     sid          settlement id: the height of the hub block with the OPEN, and a serial number within that block
     open_digest  SHA-256 of the exact bytes of the OPEN in the hub's block
-    watermark    a sid that marks progress: this settlement and all earlier ones are closed
+    watermark    the sid up to which the hub has closed all settlements
 
     Hub record     NONE -> OPEN -> (COMMIT | ABORT) -> CLOSED
       H1 OPEN      The hub opens a settlement only if all of these conditions hold:
@@ -56,16 +56,17 @@ Reasons for some of the rules:
     only from submitters that the debited regions trust. Every region still checks the signatures itself.
   * Account owners sign the whole body of the OPEN (hub, nonce, kind, D, legs). If they signed only the nonce, others
     could change the legs.
-  * A decision names its participants. Otherwise anyone could relay the decision to a region that does not take part. By
-    P2, a COMMIT would halt this region, and ABORTs would fill its state with tombstones.
-  * When a netting aborts, the hub opens a replacement without the regions at fault, and takes their debits from their
-    collateral. If a NO causes the abort before D, some regions may not have voted yet. They stay in the replacement,
-    because they have missed no deadline.
-  * A region may receive the OPEN of a replacement before the ABORT of the old netting. The new OPEN therefore names the
-    old netting in `replaces`, which proves the ABORT. The region refunds the old escrow before it checks its funds.
+  * Each decision includes the list of participants. Otherwise anyone could relay the decision to a region that does not
+    take part. By P2, a COMMIT would halt this region, and ABORTs would fill its state with tombstones.
+  * When a netting aborts, the hub opens a replacement without the regions at fault, and their collateral pays what they
+    owe. If a NO causes the abort before D, some regions may not have voted yet. They stay in the replacement, because
+    they have missed no deadline.
+  * A region may receive the OPEN of a replacement before the ABORT of the old netting. The new OPEN therefore refers to
+    the old netting in its field `replaces`. The hub replaces only aborted nettings, so this reference proves the ABORT.
+    The region refunds the old escrow before it checks its funds.
   * The hub also records a vote that arrives after the decision. If that vote conflicts with the region's earlier vote,
     the hub still freezes the region.
-  * A COMMIT must not fail. Money in escrow therefore cannot be spent, and a region votes NO if a credit could overflow
-    an account's int64 balance. If a credit or refund would overflow all the same, the ledger sets the amount aside ("in
-    suspense") until the account has room.
+  * A COMMIT must not fail. For this reason, owners cannot spend money in escrow, and a region votes NO if a credit
+    could overflow an account's int64 balance. If a credit or refund would still cause an overflow, the ledger sets the
+    amount aside ("in suspense") until the account has room.
 """

@@ -62,7 +62,7 @@ class StoreCorrupt(StoreError):
 
 
 class StoreFull(StoreError):
-    """The disk is full, or the file has reached its size limit. Nothing of the last commit was stored."""
+    """The disk is full, or the file has reached its size limit. None of the new data was stored."""
 
 
 class SigningRefused(RuntimeError):

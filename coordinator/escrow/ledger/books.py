@@ -16,7 +16,7 @@ due, close, when, member                  see `hub_index`
 Region                                    entry
 name                                      the region's name, and the hub's chain id
 record/<sid>                              RegionRecord
-mandate/<nonce><account> 0x00 <asset>     the amount that the region computed for a netting, int64 micro-units
+mandate/<nonce><account> 0x00 <asset>     the amount that the region expects in a netting, int64 micro-units
 pending/<account> 0x00 <asset>            the most that undecided settlements can add to the balance, in 16 bytes
 suspense/<account> 0x00 <asset>           money set aside because the balance would overflow, in 16 bytes
 watermark                                 the latest watermark received from the hub
@@ -163,7 +163,7 @@ class HubLedger:
         return money(self.records, money_key(b"limit/", region.encode(), asset))
 
     def claim(self, region: str, asset: str) -> int:
-        """Return what a region owes for debits paid from its collateral. Negative if the hub owes the region."""
+        """Return a region's debt to the hub for the use of its collateral. Negative if the hub owes the region."""
         return money(self.records, money_key(b"claim/", region.encode(), asset))
 
     def put_limit(self, region: str, asset: str, amount: int) -> None:
@@ -314,7 +314,7 @@ class RegionLedger:
         held = self.suspense(account, asset)
         amount = min(held, AMOUNT_MAX - max(0, self.free(account, asset))) if held else 0
         if amount <= 0:
-            raise Rejected("no_suspense", f"the account has no {asset} in suspense, or cannot hold more")
+            raise Rejected("no_suspense", f"no {asset} is set aside for this account, or its balance is at the maximum")
         accounts.mint(self.context.view, asset, account.decode(), amount)
         self._add(_SUSPENSE, account, asset, -amount)
 
@@ -330,7 +330,7 @@ class RegionLedger:
         return money(self.records, money_key(b"mandate/" + nonce, account, asset)) or None
 
     def put_mandate(self, nonce: bytes, account: bytes, asset: str, amount: int) -> None:
-        """Store the leg that this region computed for a netting. The region votes YES only for the same amount."""
+        """Store the amount that this region expects in a netting. The region votes NO if the hub's amount differs."""
         set_money(self.records, money_key(b"mandate/" + nonce, account, asset), amount)
 
     def authorises(self, account: bytes, message: bytes, signature: bytes) -> bool:

@@ -1,9 +1,9 @@
 """Light clients of other chains, stored in a chain's own state (rule P4 in `coordinator.escrow`).
 
-A light client advances one epoch boundary at a time. A boundary is the last block of an epoch, together with the
-validators of the next epoch. A light client keeps the validators of the current and the previous epoch. It therefore
-cannot check certificates from earlier epochs. A block from such an epoch is proved through a recent block, whose
-`history_root` covers all blocks before it.
+A light client tracks who another chain's validators are, so that it can check their signatures. It advances one epoch
+boundary at a time. A boundary is the last block of an epoch, together with the validators of the next epoch. A light
+client keeps the validators of the current and the previous epoch. It therefore cannot check certificates from earlier
+epochs. A block from such an epoch is proved through a recent block, whose `history_root` covers all blocks before it.
 
 Key                        entry
 chain/<chain id>           blocks per epoch, current epoch
@@ -94,7 +94,10 @@ class Chains:
         """Return the validators of a chain's current or previous epoch. Raises KeyError for other epochs."""
         found = self.records.find(_keys_key(chain_id, epoch), _Keys)
         if found is None:
-            raise KeyError(f"epoch {epoch} is not known; relay epoch boundaries, or use a later block's certificate")
+            raise KeyError(
+                f"the validators of epoch {epoch} are not known; relay the missing epoch boundaries, "
+                "or use a later block's certificate"
+            )
         return ValidatorSet(chain_id, epoch, found.public_keys)
 
     def advance(self, boundary: bytes) -> int:
@@ -124,7 +127,9 @@ class Chains:
         except InvalidProof as error:
             raise Rejected("proof_refused", str(error)) from None
         if proven.event.kind != ESCROW_EVENT or proven.header.chain_id != chain_id:
-            raise Rejected("proof_refused", f"the proof is of an event of kind {proven.event.kind!r}, not of escrow")
+            raise Rejected(
+                "proof_refused", f"the proven event has kind {proven.event.kind!r}; expected an escrow event"
+            )
         return ProvenEvent(chain_id, decoded.certified.epoch, proven.header.height, proven.event.payload)
 
     def fork(self, fork: Fork) -> ProvenFork:

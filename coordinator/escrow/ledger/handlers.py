@@ -5,7 +5,7 @@ escrow_open      a proposed payment (OPEN)         escrow_event     proof of a h
 escrow_receipt   proof of a region's receipt       escrow_boundary  the hub's next epoch boundary
 escrow_boundary  a region's next epoch boundary    escrow_suspense  a request to pay out money in suspense
 escrow_fork      two different final blocks of a region at one height
-escrow_region    a validator's signal to register a region
+escrow_region    a validator's request to register a region
 
 An epoch boundary proves the validators of the next epoch. Money in suspense was set aside during a settlement, because
 it would have overflowed an account's balance.
@@ -46,7 +46,7 @@ _NEUTRAL_KEY_DOMAIN = b"gridaccord/v1/escrow/neutral account\x00"
 
 @dataclass(frozen=True, slots=True)
 class NewRegion(Record):
-    """The content of `escrow_region`: a region, its genesis validators, and its limit for each asset in micro-units.
+    """The content of `escrow_region`: a region, its first validators, and how much it may owe in micro-units.
 
     `openers` are participants of the hub that may submit payments which debit the region.
     """
@@ -100,7 +100,7 @@ def _hub_boundary(context: Context, content: bytes) -> None:
 
 
 def _register(context: Context, content: bytes) -> None:
-    """Store a validator's signal. Register the region once a quorum of this epoch's validators sent the same bytes."""
+    """Store a validator's request to register a region. Register it once a quorum has sent identical requests."""
     current = committee(context.view, CURRENT)
     if context.signer not in current.names:
         raise Rejected("not_validator", f"{context.signer} is not a validator of this epoch; a validator must sign")
@@ -130,7 +130,7 @@ def _add_region(books: HubLedger, region: NewRegion) -> None:
     if any(amount < 0 for _, amount in region.limits):
         raise Rejected("bad_amount", f"a limit of {region.name} is negative; use 0 or more")
     if "" in region.openers:
-        raise Rejected("bad_name", f"an opener of {region.name} has no name")
+        raise Rejected("bad_name", f"the list `openers` of {region.name} contains an empty name; remove it")
     books.chains.follow(region.chain_id, region.epoch_length, region.public_keys)
     books.put_region(RegionEntry(region.name, region.chain_id, 0, openers=region.openers))
     for asset, amount in region.limits:

@@ -7,8 +7,8 @@ when/<sid>                   points to the settlement's current `due` or `close`
 member/<region> 0x00 <sid>   the region takes part in this unclosed settlement
 
 A frozen region is one whose chain has contradicted itself. An undecided settlement with a frozen participant is filed
-under height 0. That height has always passed, so the settlement is aborted at the end of the current block. Closing
-does not wait for frozen participants.
+under height 0. This makes it overdue at once, so the settlement is aborted at the end of the current block. The hub
+also closes a settlement without waiting for frozen participants to apply the decision.
 """
 
 from __future__ import annotations

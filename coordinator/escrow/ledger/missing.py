@@ -54,7 +54,7 @@ class Item:
 
     @property
     def subject(self) -> str:
-        """The key that assigns this item to a relay. Consecutive boundaries share a key, so that they stay in order."""
+        """A label that selects the item's relay. Consecutive boundaries share one, so that they arrive in order."""
         return str(self) if self.epoch is None else f"{self.region} {self.to_hub} {self.epoch // BOUNDARIES_MAX}"
 
     def __str__(self) -> str:
@@ -74,7 +74,7 @@ def missing(hub: HubLedger, region: RegionLedger) -> tuple[Item, ...]:
 
 
 def check_agreement(hub: HubLedger, region: RegionLedger) -> None:
-    """Raise RegionHalted if the final states of the two chains contradict each other. Mere lag is no error."""
+    """Raise RegionHalted if the final states of the two chains contradict each other. Lagging is not an error."""
     for sid in hub.index.unclosed_of(region.region):
         settled, here = hub.record(sid), region.record(sid)
         if settled is None or here is None or settled.outcome is None:
@@ -119,7 +119,7 @@ def _decisions(hub: HubLedger, region: RegionLedger, name: str) -> Iterator[Item
 
 
 def _receipts(hub: HubLedger, region: RegionLedger, name: str) -> Iterator[Item]:
-    """Yield verdicts on undecided settlements, and confirmations that the region applied a decision."""
+    """Yield the region's votes on undecided settlements, and confirmations that the region applied a decision."""
     for sid in hub.index.unclosed_of(name):
         settled, here = hub.record(sid), region.record(sid)
         assert settled is not None, f"{sid} is listed as unclosed and has no record"

@@ -58,7 +58,7 @@ def read_region_section(section: Mapping[str, object]) -> RegionSection:
 
 def _limits(value: object) -> Mapping[str, int]:
     if not isinstance(value, dict) or len(value) > LIMITS_MAX:
-        raise GenesisError(f"escrow: `limits` must be an object with an amount for each of at most {LIMITS_MAX} assets")
+        raise GenesisError(f"escrow: `limits` must map assets to amounts, and may list at most {LIMITS_MAX} assets")
     for asset, amount in value.items():
         if type(amount) is not int or not 0 <= amount <= INT64_MAX:
             raise GenesisError(f"escrow: the limit in {asset} must be an integer from 0 to {INT64_MAX} (micro-units)")

@@ -2,10 +2,10 @@
 
 The docstring of `coordinator.escrow` specifies the rules. "Books" are the state of the hub or of a region.
 
-errors         errors, with the rule that an input violates
+errors         the protocol's errors, which say which rule was violated
 types          the messages between chains about a settlement
 proofs         proven events and forks of other chains
-records        a settlement in the books of the hub and of a region
+records        the data that the hub and a region store about a settlement
 books          the interfaces through which the rules read the state
 guards         the conditions of the rules, one function each
 netting        all payments of an interval as one settlement

@@ -4,8 +4,9 @@ In each asset, the collateral of a region limits what the region may owe:
 
     net debit so far + debits of undecided settlements + collateral reserved for couplings  <=  limit
 
-Before a coupling, the hub reserves collateral for the netting that will follow. That netting must not count twice, so
-the region's reservation is subtracted from its debit. Only the excess, if any, counts as an undecided debit.
+Before a coupling, the hub reserves collateral for the netting that will follow. The sum above must not include this
+money twice. For example, if 100 EUR are reserved and the netting debits 120 EUR, it adds only 20 EUR to the undecided
+debits.
 """
 
 from __future__ import annotations
@@ -37,12 +38,12 @@ def check_payment(books: HubBooks, opening: Opening, height: int, signer: str = 
     """Raise InvalidSettlement unless H1 allows this payment."""
     content = opening.open
     if content.kind is not Kind.PAYMENT or content.replaces is not None or content.legs_of(HUB):
-        raise InvalidSettlement("H1", "only the hub opens nettings and moves its own accounts; submit a payment")
+        raise InvalidSettlement("H1", "only the hub opens nettings or uses the hub's accounts; submit a payment")
     if len(content.participants) < 2:
         raise InvalidSettlement("H1", "a payment within one region needs no hub; transfer on the region's chain")
     debited = tuple(sorted({(leg.region, leg.account) for leg in content.legs if leg.amount < 0}))
     if debited != tuple((item.region, item.account) for item in content.authorisations):
-        raise InvalidSettlement("H1", "every debited account, and no other, needs one authorisation by its owner")
+        raise InvalidSettlement("H1", "include one authorisation for each debited account, and none for others")
     for name in content.participants:
         entry = books.region(name)
         if entry is None or not entry.active or entry.frozen:
@@ -54,7 +55,7 @@ def check_payment(books: HubBooks, opening: Opening, height: int, signer: str = 
     if not guards.deadline_in_bounds(height, content.deadline_height, shortest, longest):
         raise InvalidSettlement(
             "H1",
-            f"the deadline {content.deadline_height} is not possible at height {height}; "
+            f"the deadline {content.deadline_height} is too near or too far from the current height, {height}; "
             f"choose {height + shortest} to {height + longest}",
         )
     _check_legs(books, content)
@@ -70,9 +71,15 @@ def _check_unclosed(books: HubBooks, opening: Opening, signer: str) -> None:
         raise InvalidSettlement("H1", "this payment was opened before; sign a new one with another nonce")
     payments = [record for record in unclosed if record.opening.open.kind is Kind.PAYMENT]
     if len(payments) >= parameters.payments_max:
-        raise InvalidSettlement("H1", f"{parameters.payments_max} payments are not closed; wait until some are closed")
+        raise InvalidSettlement(
+            "H1", f"{parameters.payments_max} payments are not closed yet, which is the limit; try again later"
+        )
     if sum(record.signer == signer for record in payments) >= parameters.signer_max:
-        raise InvalidSettlement("H1", f"{parameters.signer_max} payments of {signer!r} are not closed; try again later")
+        raise InvalidSettlement(
+            "H1",
+            f"{parameters.signer_max} payments of {signer!r} are not closed yet, "
+            "which is the limit for one submitter; try again later",
+        )
     _check_amounts(books, opening.open, unclosed)
 
 
@@ -86,7 +93,9 @@ def check_netting(books: HubBooks, opening: Opening, height: int) -> None:
         if record.opening.open.nonce == content.nonce:
             raise InvalidSettlement("H1", f"this netting is open already, as settlement {record.sid}")
     if len(nettings) >= books.parameters.nettings_max:
-        raise InvalidSettlement("H1", f"{books.parameters.nettings_max} nettings are not closed; wait until some are")
+        raise InvalidSettlement(
+            "H1", f"{books.parameters.nettings_max} nettings are not closed yet, which is the limit; try again later"
+        )
     for region in content.participants:
         for asset in content.assets:
             if content.net(region, asset) < 0 and not books.reserved(content.nonce, region, asset):
@@ -99,7 +108,7 @@ def _check_legs(books: HubBooks, content: Open) -> None:
     if content.hub_chain_id != books.chain_id:
         raise InvalidSettlement("H1", "the OPEN is for another hub; sign for this one")
     if any(leg.amount == 0 for leg in content.legs):
-        raise InvalidSettlement("H1", "a leg moves nothing; leave out legs of 0")
+        raise InvalidSettlement("H1", "a leg has an amount of 0; leave it out")
     if len(content.assets) > ASSETS_MAX:
         raise InvalidSettlement("H1", f"the legs are in {len(content.assets)} assets; use at most {ASSETS_MAX}")
     for asset in content.assets:
@@ -146,12 +155,14 @@ def reserve(books: HubBooks, nonce: bytes, region: str, asset: str, amount: int)
     if amount <= 0 or books.reserved(nonce, region, asset):
         raise InvalidSettlement("H1", "reserve a positive amount, once for each coupling, region and asset")
     if not guards.covered(exposure(books, region, asset) + amount, books.limit(region, asset)):
-        raise InvalidSettlement("H1", f"{region} lacks {amount} micro-{asset} of free collateral, so it is not coupled")
+        raise InvalidSettlement(
+            "H1", f"{region} has less than {amount} micro-{asset} of free collateral, so it is not coupled"
+        )
     return HubTransition(reserved=(Reservation(nonce, region, asset, amount),))
 
 
 def _uncovered(books: HubBooks, content: Open, region: str, asset: str) -> int:
-    """Return the region's debit beyond the collateral that is reserved for the settlement."""
+    """Return the part of the region's debit that its reserved collateral does not cover."""
     reserved = books.reserved(content.nonce, region, asset) if content.kind is Kind.NETTING else 0
     return max(0, -content.net(region, asset) - reserved)
 

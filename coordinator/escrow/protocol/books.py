@@ -41,7 +41,7 @@ class HubParameters(Record):
         settlements that close in the block share one further event.
         """
         fits = 3 * (self.payments_max + self.nettings_max) < EVENTS_MAX
-        assert fits, "one block cannot end all open settlements; lower payments_max or nettings_max"
+        assert fits, "the settlements' events might not fit into one block; lower payments_max or nettings_max"
 
 
 def shortest_window_blocks(max_faulty: int, round_trip_blocks: int) -> int:
@@ -95,10 +95,10 @@ class HubBooks(Protocol):
         """Return the ids of the settlements that are not closed, ascending."""
 
     def due(self, height: int) -> Iterable[SettlementId]:
-        """Return the settlements to abort at the end of this block. Extra undecided ones are harmless."""
+        """Return the settlements to abort at the end of this block. Other undecided ones may be included."""
 
     def closing(self, height: int) -> Iterable[SettlementId]:
-        """Return the settlements to close at the end of this block. Extra decided ones are harmless."""
+        """Return the settlements to close at the end of this block. Other decided ones may be included."""
 
     def position(self, region: str, asset: str) -> int:
         """Return the net amount that a region has received by committed settlements."""
@@ -126,7 +126,7 @@ class RegionBooks(Protocol):
 
     @property
     def watermark(self) -> SettlementId | None:
-        """The latest watermark of the hub that was proved here."""
+        """The id up to which the hub has closed all settlements, as far as this region knows."""
 
     def record(self, sid: SettlementId) -> RegionRecord | None:
         """Return a settlement that the region knows and has not pruned, or None."""
@@ -144,7 +144,7 @@ class RegionBooks(Protocol):
         """Return how far the balance may fall below zero."""
 
     def pending(self, account: bytes, asset: str) -> int:
-        """Return the most that outstanding refunds and commits can add to an account."""
+        """Return the largest amount that undecided settlements could still credit or refund to an account."""
 
     def mandate(self, nonce: bytes, account: bytes, asset: str) -> int | None:
         """Return the amount that this region itself computed for a netting, or None.

@@ -1,4 +1,4 @@
-"""Errors of the escrow protocol. `coordinator.escrow` lists the rules that they name."""
+"""Errors of the escrow protocol. `coordinator.escrow` explains the rule ids in their messages, such as H1."""
 
 from __future__ import annotations
 

@@ -33,7 +33,7 @@ def is_new(known_bodies: Sequence[bytes], body_digest: bytes) -> bool:
 
 
 def comes_from(chain_id: bytes, expected: bytes) -> bool:
-    """H2, P1, P2: the expected chain finalized the event."""
+    """H2, P1, P2: the event comes from the expected chain."""
     return chain_id == expected
 
 

@@ -87,7 +87,9 @@ def accept_receipt(books: HubBooks, proven: ProvenEvent, height: int) -> HubTran
     if record is None:
         raise InvalidSettlement("H2", f"settlement {receipt.sid} is not open here; relay receipts of open settlements")
     if not guards.same_opening(receipt.open_digest, record.opening.digest):
-        raise InvalidSettlement("H2", f"the receipt is about another OPEN with the id {receipt.sid}, from a fork")
+        raise InvalidSettlement(
+            "H2", f"the receipt comes from a fork: it is about another OPEN with the same id, {receipt.sid}"
+        )
     if receipt.region not in record.participants:
         raise InvalidSettlement("H2", f"{receipt.region} has no leg in {receipt.sid}, so it has no vote")
     place = record.participants.index(receipt.region)
@@ -111,12 +113,13 @@ def _check_origin(books: HubBooks, proven: ProvenEvent, receipt: Receipt) -> Non
     if not guards.epoch_provable(proven.epoch, entry.epoch):
         raise InvalidSettlement(
             "H2",
-            f"the certificate is of epoch {proven.epoch}, but the hub follows {receipt.region} in epoch {entry.epoch}; "
-            "relay the epoch boundaries first, or prove an old block by the certificate of a later one",
+            f"the certificate is from epoch {proven.epoch}, "
+            f"but the hub's light client of {receipt.region} is at epoch {entry.epoch}; "
+            "relay the epoch boundaries first, or use a more recent certificate",
         )
     if receipt.epoch > proven.epoch:
         raise InvalidSettlement(
-            "H2", f"the receipt is of epoch {receipt.epoch}, but its certificate is of the earlier epoch {proven.epoch}"
+            "H2", f"a certificate from epoch {proven.epoch} cannot prove a receipt from the later epoch {receipt.epoch}"
         )
 
 
@@ -146,7 +149,7 @@ def freeze(books: HubBooks, fork: ProvenFork, region: str) -> HubTransition:
     """H2: freeze a region whose chain finalized two histories. Its open settlements abort when the block ends."""
     entry = books.region(region)
     if entry is None or not guards.comes_from(fork.chain_id, entry.chain_id):
-        raise InvalidSettlement("H2", f"the fork is not of the chain of {region}; name the region that forked")
+        raise InvalidSettlement("H2", f"the conflicting blocks are not from {region}; name the region that forked")
     return NOTHING if entry.frozen else HubTransition(frozen=(region,))
 
 

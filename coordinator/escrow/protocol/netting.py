@@ -1,7 +1,8 @@
 """Multilateral netting: settles all debts between regions for one interval at once, with one amount per region.
 
-Contributions (coupling transfers, metered exchange) are integers in micro-units. They are added without rounding.
-Each was rounded when it was computed, so they may not sum to zero; the hub's rounding account takes the remainder.
+A region's amount is the sum of its contributions, such as its payments for scheduled and for metered exchange. Each
+contribution is already rounded to whole micro-units, so the total over all regions may not be exactly zero. The hub's
+rounding account makes up the difference.
 
 If a tie-line carries more or less energy than scheduled, the regions at its ends settle the difference:
 
@@ -60,7 +61,7 @@ def net(asset: str, contributions: Sequence[Contribution]) -> tuple[Leg, ...]:
         legs.append(Leg(HUB, ROUNDING, asset, remainder))
     for leg in legs:
         if abs(leg.amount) > AMOUNT_MAX:
-            raise OverflowError(f"the net of {leg.region} is {leg.amount} micro-units, but int64 ends at {AMOUNT_MAX}")
+            raise OverflowError(f"the net amount of {leg.region}, {leg.amount} micro-units, does not fit into int64")
     return tuple(sorted(legs))
 
 
@@ -79,7 +80,8 @@ class MeterRule(IntEnum):
 class MeterRules(Record):
     """Rules from genesis for the two meters of a tie-line.
 
-    If their readings differ by at most `tolerance_wh`, the mean counts. Otherwise `disagreement` decides.
+    If their readings differ by at most `tolerance_wh`, their mean is used. Otherwise the rule in `disagreement` selects
+    the value.
     """
 
     tolerance_wh: Int64

@@ -50,7 +50,9 @@ class HubRecord(Record):
     def check(self) -> None:
         """Raise DecodeError if the decision is incomplete, or if votes and participants differ in number."""
         if len({self.outcome is None, self.reason is None, self.decided_height is None}) > 1:
-            raise DecodeError(f"settlement {self.sid} lacks its outcome, reason or height of decision")
+            raise DecodeError(
+                f"settlement {self.sid} has an incomplete decision: it lacks its outcome, reason or height"
+            )
         if not len(self.votes) == len(self.applied) == len(self.participants):
             raise DecodeError(f"settlement {self.sid} does not have one vote for each participant")
 
@@ -76,7 +78,7 @@ class RegionState(IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class RegionRecord(Record):
-    """A settlement in a region. Its receipts follow from this record alone, so they can be emitted again at any time.
+    """A settlement in a region. The region can rebuild its receipts from this record at any time.
 
     The region voted (`verdict`) in `epoch` and applied the decision in `applied_epoch`. While the state is YES, `legs`
     holds the credits and debits of the region's own accounts. In other states, `legs` is empty. `in_doubt_since` is the
@@ -167,8 +169,8 @@ class Claim:
 class HubTransition:
     """The changes that the hub writes; none by default.
 
-    `positions` change the net amounts that regions have received, and `accounts` change the hub's own accounts
-    (collateral, rounding). `released` has the nonces of the nettings whose reserved collateral is freed.
+    `positions` lists changes to the net amounts that regions have received. `accounts` lists changes to the hub's own
+    accounts (collateral, rounding). `released` has the nonces of the nettings whose reserved collateral is freed.
     """
 
     records: tuple[HubRecord, ...] = ()

@@ -57,7 +57,9 @@ def on_hub_event(books: RegionBooks, proven: ProvenEvent, moment: Moment) -> Reg
     match event:
         case Opened(sid, opening):
             if sid.height != proven.height:
-                raise InvalidSettlement("P1", f"{sid} is not from hub block {proven.height}; ids begin with the height")
+                raise InvalidSettlement(
+                    "P1", f"the settlement id {sid} must begin with the height of its hub block, {proven.height}"
+                )
             return prepare(books, sid, opening, moment)
         case Decided():
             return apply_decision(books, event, moment)
@@ -148,7 +150,9 @@ def apply_decision(books: RegionBooks, decided: Decided, moment: Moment) -> Regi
     if record is None and guards.below(decided.sid, books.watermark):
         return NOTHING
     if record is not None and not guards.same_opening(decided.open_digest, record.open_digest):
-        raise InvalidSettlement("P2", f"the decision is about another OPEN with the id {decided.sid}, from a fork")
+        raise InvalidSettlement(
+            "P2", f"the decision comes from a fork: it is about another OPEN with the same id, {decided.sid}"
+        )
     wanted = RegionState.COMMITTED if decided.outcome is Outcome.COMMIT else RegionState.ABORTED
     if guards.is_applied(record):
         if record is not None and record.state is not wanted:
@@ -193,7 +197,7 @@ def _movements(kind: MovementKind, sid: SettlementId, legs: tuple[Leg, ...], sig
 
 
 def receipts(books: RegionBooks, record: RegionRecord) -> tuple[Receipt, ...]:
-    """Return the receipts of a record: for its vote, and then for the applied decision.
+    """Return up to two receipts: the region's vote, and its confirmation that it applied the decision.
 
     The same record always gives the same bytes.
     """
@@ -218,7 +222,7 @@ def advance_watermark(books: RegionBooks, watermark: SettlementId) -> RegionTran
 
 @dataclass(frozen=True, slots=True)
 class InDoubt:
-    """Escrowed money that awaits the hub's decision. Operators can relay the decision, but cannot make it."""
+    """Escrowed money that awaits the hub's decision. Operators can relay the decision, but only the hub decides."""
 
     sid: SettlementId
     since_height: int

@@ -1,7 +1,7 @@
 """The messages between chains about a settlement. Amounts are micro-units of an asset.
 
 A leg credits (positive) or debits (negative) one account. The leg's region is `HUB` if the account is one of the hub's
-own, such as those for collateral and rounding. These accounts take part without a vote.
+own, such as those for collateral and rounding. No vote is needed for legs on these accounts.
 """
 
 from __future__ import annotations
@@ -251,7 +251,7 @@ class Closed(Record):
 
 @dataclass(frozen=True, slots=True)
 class Receipt(Record):
-    """Region event: a verdict that the region gave in its `epoch`."""
+    """Region event: the region voted or applied a decision. `epoch` is the region's epoch at that time."""
 
     MAGIC: ClassVar[bytes] = b"GAEV\x02\x04"
     hub_chain_id: Hash

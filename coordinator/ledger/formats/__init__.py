@@ -2,7 +2,7 @@
 
 Each receipt and each record of the state has exactly one valid encoding. Decoders refuse all other encodings.
 
-codec        encodes records by the types of their fields
+codec        turns records into bytes and back
 messages     strict decoding of protobuf messages
 envelope     signed messages
 transaction  signed requests to the ledger
@@ -10,6 +10,6 @@ merkle       Merkle trees as in RFC 6962, with proofs for sets of leaves
 history      the tree over all headers of a chain
 state_tree   the state: keys and values under one root hash
 receipt      the outcome of a transaction, and its events
-block        a header with the bytes that it commits to
+block        a header and its payload of transactions
 records      records of the state, with their keys
 """

@@ -1,4 +1,4 @@
-"""Blocks: a header and the exact bytes of the payload that it commits to."""
+"""Blocks: a header and a payload of transactions. The header contains the payload's hash."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ def decode_block(data: bytes) -> Block:
         raise DecodeError(f"the payload has {len(message.payload)} bytes; send at most {PAYLOAD_MAX}")
     header = decode_header(message.header)
     if payload_digest(message.payload) != header.payload_digest:
-        raise DecodeError("the payload of the block is not the one that its header commits to")
+        raise DecodeError("the payload of the block does not match the hash in its header")
     return Block(header, message.payload)
 
 

@@ -123,7 +123,7 @@ class Record:
         return record
 
     def check(self) -> None:
-        """Raise DecodeError for values that the field types allow but the record does not."""
+        """Raise DecodeError if the record breaks a rule of its own, such as that a list must be sorted."""
 
 
 _T = TypeVar("_T")
@@ -141,13 +141,13 @@ class OneOf(Generic[_T]):
             if data.startswith(kind.MAGIC):
                 return cast("_T", kind.decode(data))
         names = ", ".join(kind.__name__ for kind in self._kinds)
-        raise DecodeError(f"the first bytes {data[:8]!r} belong to none of {names}")
+        raise DecodeError(f"the first bytes {data[:8]!r} match none of the expected types: {names}")
 
 
 def check_ascending(keys: Iterable[Any], name: str) -> None:
     """Raise DecodeError unless each key is greater than the one before."""
     if any(not first < second for first, second in pairwise(keys)):
-        raise DecodeError(f"{name} do not ascend strictly; sort them and name each once")
+        raise DecodeError(f"{name} are not in strictly ascending order; sort them and remove duplicates")
 
 
 @dataclass(frozen=True, slots=True)
@@ -192,7 +192,7 @@ def _read_count(reader: Reader) -> int:
 def _read_height(reader: Reader) -> int:
     value = int.from_bytes(reader.take(8), "big")
     if value > INT64_MAX:
-        raise DecodeError(f"a height or an epoch is {value}; it is at most {INT64_MAX}")
+        raise DecodeError(f"a height or an epoch is {value}; it must be at most {INT64_MAX}")
     return value
 
 

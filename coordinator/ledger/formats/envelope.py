@@ -38,7 +38,7 @@ class SignedType(IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class Envelope:
-    """A payload and its signature. The payload or the context names the signer."""
+    """A payload and its signature. The envelope has no field for the signer, which the caller must identify."""
 
     type: int
     payload: bytes
@@ -92,11 +92,12 @@ class Holder(IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class KeyClaim(Record):
-    """A claim signed with a new key. It names the key's holder and, for a device, its registrar and account.
+    """A declaration of who holds a new key, signed with that key.
 
-    The signature covers all fields. Someone who intercepts the claim therefore cannot register the key under another
-    name. A participant's claim leaves `registrar` and `account` empty, and is signed for `ANY_CHAIN`. Any validator can
-    therefore use the same claim to register the participant on any chain.
+    For a device, the claim also says who registers it and which account it uses. The signature covers all fields.
+    Someone who intercepts the claim therefore cannot register the key under another name. A participant's claim leaves
+    `registrar` and `account` empty, and is signed for `ANY_CHAIN`. Any validator can therefore use the same claim to
+    register the participant on any chain.
     """
 
     kind: Holder

@@ -92,7 +92,8 @@ class HistoryTree:
     def _hash(self, start: int, end: int) -> bytes:
         """Return the tree hash of the leaves from `start` to `end`.
 
-        `start` must be a multiple of n, where n is the range's length rounded up to a power of two.
+        The range must be aligned to a power of two. For example, a range of 5 to 8 leaves must start at a multiple of
+        8.
         """
         frontier = []
         while start < end:
@@ -131,7 +132,10 @@ def verify_inclusion(root: bytes, size: int, place: int, leaf: bytes, proof: Seq
 def verify_consistency(first: int, second: int, root1: bytes, root2: bytes, proof: Sequence[bytes]) -> None:
     """Verify a consistency proof (RFC 9162, section 2.1.4.2). Raises OpeningError. The first tree must not be empty."""
     if not 0 < first <= second < 1 << DEPTH_MAX:
-        raise OpeningError(f"no consistency proof from size {first} to {second}; use a first size from 1 to the second")
+        raise OpeningError(
+            f"there is no consistency proof from size {first} to {second}; "
+            "the first tree must not be empty or larger than the second"
+        )
     if first == second:
         if proof or root1 != root2:
             raise OpeningError("two trees of the same size must have the same root and an empty proof")

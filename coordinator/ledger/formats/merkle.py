@@ -5,10 +5,10 @@ the nodes of the level below. An unpaired last node moves up unchanged, which gi
 `MerkleTree.open` proves any set of leaves. In a tree of n leaves, the proof of a contiguous range has at most 2 log2 n
 hashes.
 
-A `SaltTree` derives one 16-byte salt per leaf from a secret. The secret is the seed of the root, each seed yields the
-seeds of its two children, and the leaves' seeds are the salts. One seed thus reveals all salts below it, and a
-contiguous range needs at most 2 log2 n seeds. No other salt can be derived from those seeds (Goldreich, Goldwasser,
-Micali, "How to construct random functions", J. ACM 33(4), 1986).
+A `SaltTree` derives one 16-byte salt per leaf from a secret. Every node has a seed, from which the seeds of its two
+children are derived. The root's seed is the secret, and the leaves' seeds are the salts. One seed thus reveals all
+salts below it, and a contiguous range needs at most 2 log2 n seeds. No other salt can be derived from those seeds
+(Goldreich, Goldwasser, Micali, "How to construct random functions", J. ACM 33(4), 1986).
 """
 
 from __future__ import annotations

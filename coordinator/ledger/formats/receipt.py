@@ -2,8 +2,8 @@
 
 A block has one receipt per transaction, plus one more for its end-of-block rules. The encoded receipts are the leaves
 of a Merkle tree, and the block's header holds the tree's root. All validators compute this root themselves and must get
-the same value. Each receipt therefore has exactly one encoding. A receipt names its chain, its height and its place in
-the block. Its `detail` is for people and is not hashed.
+the same value. Each receipt therefore has exactly one encoding. A receipt includes the chain id, the block height, and
+its own index in the block. Its `detail` is for people and is not hashed.
 """
 
 from __future__ import annotations

@@ -67,7 +67,7 @@ def checked_asset(name: str) -> str:
 
 @dataclass(frozen=True, slots=True)
 class Account(Record):
-    """Money of one owner in one asset, in micro-units. The balance may fall to minus the credit limit."""
+    """Money of one owner in one asset, in micro-units. The credit limit is the largest allowed overdraft."""
 
     balance: Int64 = 0
     credit_limit: Int64 = 0
@@ -120,7 +120,8 @@ class Participant(Record):
     """A participant, who can sign transactions. `next_sequence` is the sequence number of its next transaction.
 
     Each participant has an allowance of bytes for transactions, which refills with each block. `used_height` is the
-    block height of the participant's last transaction. `used_bytes` is the spent part of the allowance at that height.
+    block height of the participant's last transaction. `used_bytes` says how much of the allowance was used up after
+    that transaction.
     """
 
     public_key: Hash

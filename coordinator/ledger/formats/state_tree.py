@@ -1,9 +1,9 @@
 """The state of a chain: a map from keys to values with one root hash. It is a crit-bit tree (Morrison's PATRICIA).
 
-A key is read as a string of bits, with an extra 1 before each byte and zeros after the end. The extra bit tells a short
-key apart from a longer one that starts with the same bytes. Each inner node stores a bit position: the first one at
-which the keys in its subtree differ. The shape therefore depends only on the set of keys, not on the order of writes,
-and keys are sorted by their bytes.
+A key is read as a string of bits and padded with zeros. An extra 1 is inserted before each byte, so that a real zero
+byte differs from the padding. Each inner node stores a bit position: the first one at which the keys in its subtree
+differ. The shape therefore depends only on the set of keys, not on the order of writes, and keys are sorted by their
+bytes.
 
     leaf   SHA-256(0x02 || length of key || key || SHA-256(salt || value))
     inner  SHA-256(0x03 || bit || hash of the 0 side || hash of the 1 side)
@@ -77,7 +77,9 @@ class StateProof(Record):
     def check(self) -> None:
         """Raise DecodeError for a path that no tree can have."""
         if len(self.bits) != len(self.siblings) or any(bit >= DEPTH_MAX for bit in self.bits):
-            raise DecodeError(f"a state path must have one hash for each of its bits, and bits below {DEPTH_MAX}")
+            raise DecodeError(
+                f"a state path needs one hash per bit position, and each position must be below {DEPTH_MAX}"
+            )
         if self.leaf_key is None and (self.bits or self.leaf_value_hash + self.salt != bytes(HASH_SIZE + SALT_SIZE)):
             raise DecodeError("the state proof of an empty tree must not have a path or a leaf")
 

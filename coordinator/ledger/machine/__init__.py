@@ -11,8 +11,8 @@ state            applies blocks
 readings         signed meter readings, in columns
 misconduct       evidence against validators, and the penalty
 handlers         the transactions that every chain has
-block_readings   the readings that a block commits to
+block_readings   checks the batches of readings whose hashes are in a block
 genesis_section  reads a module's section of a genesis document
 genesis          the document that a chain starts from
-boundary         the ends of epochs, for light clients
+boundary         the last block of an epoch, which proves who the next validators are
 """

@@ -18,7 +18,7 @@ from coordinator.ledger.machine.view import View
 ROUNDING_OWNER = "rounding"
 """Owner of the rounding account, which takes the remainders of rounded amounts. Nobody can register this name."""
 QUORUM = "quorum"
-"""The signer's name when a quorum of validators makes a change. No participant can register this name."""
+"""The name that stands in for the signer when a quorum makes a change. No participant can register this name."""
 
 
 def account(view: View, owner: str, asset: str) -> Account:

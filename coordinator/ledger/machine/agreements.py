@@ -28,7 +28,7 @@ _AGREEMENT, _EXPIRY = b"agreement/", b"expiry/"
 
 @dataclass(frozen=True, slots=True)
 class Agreement(Record):
-    """What the parties agree on. `kind` selects the module that carries it out.
+    """An action that needs the consent of all parties. `kind` selects the module that carries it out.
 
     The agreement can be accepted until the block time `until_ms`.
     """
@@ -90,7 +90,8 @@ def accept(view: View, block: BlockContext, signer: str, content: bytes) -> Prop
     proposal = view.find(_AGREEMENT + wanted, Proposal)
     if proposal is None or proposal.agreement.until_ms < block.time_ms:
         raise Rejected(
-            "no_agreement", f"there is no open proposal {wanted.hex()}; it has expired or is accepted by all"
+            "no_agreement",
+            f"there is no open proposal {wanted.hex()}; it may have expired, or all parties may have accepted it",
         )
     if signer in proposal.accepted:
         raise Rejected("accepted", f"{signer} has accepted {wanted.hex()} already")

@@ -1,4 +1,8 @@
-"""Checks the meter readings that a block commits to. Validators vote only for blocks whose readings they checked."""
+"""Checks the meter readings that belong to a block.
+
+The block itself contains only a hash and a summary of each batch (the commitment). A validator checks the batches
+before it votes for the block.
+"""
 
 from __future__ import annotations
 
@@ -46,7 +50,7 @@ def check_block_readings(
     pending: PendingReadings,
     scheme: Scheme,
 ) -> None:
-    """Raise InvalidReadings unless `batches` has every batch that the block commits to, and all of them are valid.
+    """Raise InvalidReadings unless `batches` has every batch that the block refers to, and all of them are valid.
 
     The keys of `batches` are the indices of the transactions in the block. `pending` must have the readings of all
     earlier blocks. This function adds the block's own readings to `pending`. After an error, do not use `pending`

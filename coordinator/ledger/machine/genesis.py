@@ -65,7 +65,7 @@ Section = Mapping[str, object]
 class ChainIdentity(Record):
     """The part of a genesis document that is needed to verify certificates. The chain id is the hash of this record.
 
-    `document` is the SHA-256 of the whole document. The chain id therefore commits to every byte of the document. A
+    `document` is the SHA-256 of the whole document. The chain id therefore depends on every byte of the document. A
     proof needs to include only this record, so the accounts and devices in the document stay private.
     """
 
@@ -83,7 +83,7 @@ class ChainIdentity(Record):
 
 @dataclass(frozen=True, slots=True)
 class Genesis:
-    """A genesis document: its exact bytes, and their content. Raises GenesisError if it does not identify a chain."""
+    """A genesis document: its exact bytes, and their content. Raises GenesisError if no chain id can be derived."""
 
     encoded: bytes
     content: Section
@@ -199,7 +199,7 @@ def _write(view: View, genesis: Genesis) -> None:
     if not validators:
         raise GenesisError("validators: the list is empty; name at least one")
     if len(validators) > MAX_VALIDATORS:
-        raise GenesisError(f"validators: the list has {len(validators)}; name at most {MAX_VALIDATORS}")
+        raise GenesisError(f"validators: the list has {len(validators)} entries; name at most {MAX_VALIDATORS}")
     for entry in (*validators, *_entries(content, "participants")):
         registry.add_participant(view, _text(entry, "name"), _key(entry))
     members = Committee(tuple((_text(entry, "name"), _key(entry)) for entry in validators))

@@ -51,7 +51,7 @@ def hash_of(value: object, name: str, module: str) -> bytes:
 
 
 def objects_of(section: Mapping[str, object], name: str, module: str, keys: str) -> list[Mapping[str, object]]:
-    """Return an optional list of objects. Raises GenesisError, which names the `keys` of an object."""
+    """Return an optional list of objects. Raises GenesisError. `keys` is used only in the error message."""
     found = section.get(name, [])
     if not isinstance(found, list) or not all(isinstance(one, dict) for one in found):
         raise GenesisError(f"{module}: `{name}` must be a list of objects with the keys {keys}")

@@ -1,10 +1,10 @@
 """The kinds of transactions and changes that every chain has.
 
-Transactions handle money, participants, devices, keys, misconduct and commitments to meter readings. Changes need a
-quorum of the validators:
+Transactions handle money, participants, devices, keys, misconduct and the hashes of meter readings. A change is an
+action that a quorum of the validators must request:
 
 validators   chooses a new set of validators
-version      begins the next protocol version
+version      switches to the next protocol version
 participants registers participants, or replaces lost keys
 frozen       freezes a participant or releases it
 limit        changes a limit for meter readings, such as late_limit_s
@@ -84,7 +84,7 @@ def _register_participant(context: Context, content: bytes) -> None:
     is_validator = context.signer in registry.committee(context.view, registry.CURRENT).names
     if not is_validator and message.participant != registry.pseudonym(message.public_key):
         name = registry.pseudonym(message.public_key)
-        raise Rejected("not_validator", f"only validators choose names; register this key as {name}")
+        raise Rejected("not_validator", f"only validators may choose a name; register this key as {name}")
     # An unregistered pseudonym may already hold money from other regions, so even a validator must not assign it
     # to a different key.
     if registry.is_pseudonym(message.participant) and message.participant != registry.pseudonym(message.public_key):
@@ -116,7 +116,7 @@ def _change_limit(context: Context, content: bytes) -> None:
         remedy = f"the limits are {', '.join(READING_LIMITS)}, and must be 0 or more"
         raise Rejected("bad_limit", f"cannot set {message.name[:60]!r} to {message.value}; {remedy}")
     if message.name == "late_limit_s" and message.value > reading_rules(context.view).late_limit_s:
-        raise Rejected("bad_limit", "late_limit_s can only get lower, because nodes have deleted older readings")
+        raise Rejected("bad_limit", "late_limit_s cannot be raised, because nodes have deleted older readings")
     context.view.put(PARAMETER + message.name.encode(), str(message.value).encode())
 
 
@@ -159,7 +159,7 @@ def _change_version(context: Context, content: bytes) -> None:
 
 
 def _readings(context: Context, content: bytes) -> None:
-    """Record a commitment to a batch of readings. Each validator checks the batch itself (`block_readings.py`)."""
+    """Record the hash of a batch of readings. Validators check the readings separately (`block_readings.py`)."""
     message = _content(pb.ReadingsCommitment, content)
     bounded = message.size <= BATCH_READINGS_MAX and message.columns <= BATCH_COLUMNS_MAX
     sizes = bounded and 0 < message.columns <= message.size and message.corrections <= message.size

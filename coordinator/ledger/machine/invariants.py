@@ -1,8 +1,7 @@
 """Checks that the accounts of a chain add up, and that no account owes more than its credit limit.
 
-`check_books` adds up the whole state, and `check_changes` adds up only the changes of a block. If the genesis state
-passes the first check and every block passes the second, every state is right. The ledger, the simulator and audits use
-these checks.
+`check_books` adds up the whole state, and `check_changes` adds up only the changes of a block. It is enough to run the
+first check at genesis and the second after every block. The ledger, the simulator and audits use these checks.
 """
 
 from __future__ import annotations

@@ -11,8 +11,9 @@ e + 1 is already fixed. Nobody is removed if fewer than `REMAINING_MIN` validato
 committee could not tolerate any faulty validator. A quorum can still choose another committee, with or without the
 validator.
 
-The participant is not frozen: it can still send transactions. The cause of the misconduct is often a stolen key, or two
-copies of a node running at once. The participant must therefore be able to replace its key, and to settle its payments.
+A removed validator can still send transactions as an ordinary participant. The cause of the misconduct is often a
+stolen key, or two copies of a node running at once. The participant must therefore be able to replace its key, and to
+settle its payments.
 """
 
 from __future__ import annotations
@@ -73,7 +74,9 @@ def convict(context: Context, content: bytes) -> None:
     seated = committee_of(context.view, block.epoch, evidence.epoch)
     if seated is None:
         raise Rejected(
-            "expired", f"the evidence is from epoch {evidence.epoch}; only epoch {block.epoch} and the one before count"
+            "expired",
+            f"the evidence is from epoch {evidence.epoch}; it must be from the current epoch, {block.epoch}, "
+            "or the previous one",
         )
     try:
         validators = ValidatorSet(block.chain_id, evidence.epoch, seated.public_keys)

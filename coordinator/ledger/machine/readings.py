@@ -1,4 +1,4 @@
-"""Meter readings. Devices sign them in columns, nodes store them, and the chain has only a hash that commits to them.
+"""Meter readings. Devices sign them in columns, nodes store them, and the chain stores only their hash.
 
 A column contains the readings of one device for consecutive intervals: the register at the end of each interval, and
 the time on the device's clock. One signature covers the column. A batch contains the columns of many devices. The chain
@@ -103,7 +103,7 @@ class Column(Record):
         """Raise DecodeError if the column has no readings or impossible times."""
         count = len(self.clocks_ms)
         if not count or count != len(self.registers_wh):
-            raise DecodeError("a column must have as many clocks as registers, and at least one")
+            raise DecodeError("a column needs at least one reading, and one clock time for each register value")
         if self.start_s < 0 or self.duration_s < 1 or self.start_s + self.duration_s * count > INT64_MAX:
             raise DecodeError("the times of a column must be after 1970 and within int64")
 
@@ -145,7 +145,7 @@ class MeterBatch:
 
     @property
     def commitment(self) -> pb.ReadingsCommitment:
-        """The batch's commitment, which a transaction puts on the chain."""
+        """The batch's root hash, size and time range. A transaction puts this summary on the chain."""
         columns = [signed.column for signed in self.columns]
         return pb.ReadingsCommitment(
             root=MerkleTree([leaf_hash(leaf) for leaf in self.leaves()]).root,
@@ -231,7 +231,7 @@ def check_signature(signed: SignedColumn, public_key: bytes | None, chain_id: by
     if public_key is None:
         raise InvalidReadings(f"{signed.column.device[:60]!r}: not a registered device")
     if not signed.envelope.is_signed_by(public_key, chain_id, scheme):
-        raise InvalidReadings(f"{signed.column.device}: the signature is not the device's for this chain")
+        raise InvalidReadings(f"{signed.column.device}: the signature was not made by this device for this chain")
 
 
 def check_times(column: Column, rules: ReadingRules, now_s: int) -> None:
@@ -239,12 +239,13 @@ def check_times(column: Column, rules: ReadingRules, now_s: int) -> None:
     where = f"{column.device}, interval at {column.start_s} s"
     if not 0 < column.duration_s <= _DURATION_MAX_S or column.start_s % column.duration_s:
         raise InvalidReadings(
-            f"{where}: {column.duration_s} s long; intervals last up to a day and start at a multiple of their length"
+            f"{where}: the interval is {column.duration_s} s long; "
+            "it must last at most a day and start at a multiple of its length"
         )
     if column.start_s < now_s - rules.late_limit_s:
-        raise InvalidReadings(f"{where}: the reading comes too late; the limit is {rules.late_limit_s} s")
+        raise InvalidReadings(f"{where}: the reading comes too late; it may be at most {rules.late_limit_s} s old")
     if column.end_s > now_s + rules.early_limit_s:
-        raise InvalidReadings(f"{where}: the interval has not ended by the block's time")
+        raise InvalidReadings(f"{where}: the interval has not ended by the time of this block")
 
 
 def check_column(column: Column, index: ReadingIndex, rules: ReadingRules, now_s: int) -> None:
@@ -265,7 +266,9 @@ def check_column(column: Column, index: ReadingIndex, rules: ReadingRules, now_s
 def _check_versions(column: Column, known: Sequence[Reading], where: str) -> None:
     if column.version == 0:
         if known:
-            raise InvalidReadings(f"{where}: delivered before; a correction carries the next version")
+            raise InvalidReadings(
+                f"{where}: a reading was delivered before; to correct it, use the next version number"
+            )
         return
     starts = [reading.start_s for reading in known]
     same = starts == [reading.start_s for reading in column.readings()]
@@ -273,7 +276,7 @@ def _check_versions(column: Column, known: Sequence[Reading], where: str) -> Non
         raise InvalidReadings(f"{where}: a correction must have exactly the intervals that were delivered before")
     for reading in known:
         if reading.version != column.version - 1:
-            raise InvalidReadings(f"{where}: the version is {column.version}; the next one is {reading.version + 1}")
+            raise InvalidReadings(f"{where}: the version is {column.version}, but it must be {reading.version + 1}")
 
 
 def check_reading(reading: Reading, rules: ReadingRules) -> None:
@@ -291,9 +294,13 @@ def check_order(earlier: Reading, later: Reading) -> None:
     if later.start_s < earlier.end_s:
         raise InvalidReadings(f"{where}: overlaps the interval at {earlier.start_s} s")
     if later.register_wh < earlier.register_wh:
-        raise InvalidReadings(f"{where}: the register runs backwards, {earlier.register_wh} to {later.register_wh} Wh")
+        raise InvalidReadings(
+            f"{where}: the register runs backwards, from {earlier.register_wh} to {later.register_wh} Wh"
+        )
     if later.clock_ms <= earlier.clock_ms:
-        raise InvalidReadings(f"{where}: the clock does not advance, {earlier.clock_ms} to {later.clock_ms} ms")
+        raise InvalidReadings(
+            f"{where}: the clock does not advance: it shows {earlier.clock_ms} ms, then {later.clock_ms} ms"
+        )
 
 
 class PendingReadings:
@@ -357,7 +364,7 @@ def check_batch(
     `device_key` returns a device's key in the state before the block.
     """
     if batch.commitment != commitment:
-        raise InvalidReadings("the batch is not the one that the transaction commits to")
+        raise InvalidReadings("the batch does not match the hash and summary in its transaction")
     check_columns(batch, pending, device_key, rules=rules, now_s=now_s, chain_id=chain_id, scheme=scheme)
 
 

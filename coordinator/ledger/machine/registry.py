@@ -78,7 +78,10 @@ def set_successor(view: View, old: str, new: str) -> None:
     if old == new or is_used or not (is_pseudonym(old) and is_pseudonym(new)):
         raise Rejected("bad_name", "give your current pseudonym, and a new one that you have never used before")
     if len(former) > _FORMER_MAX:
-        raise Rejected("too_many", f"{old} has had {_FORMER_MAX} other pseudonyms; keep it, and use rotate_key")
+        raise Rejected(
+            "too_many",
+            f"a pseudonym can be replaced only {_FORMER_MAX} times; keep {old}, and change its key with rotate_key",
+        )
     for name in former:
         view.put(_SUCCESSOR + name, new.encode())
     view.delete(_FORMER + old.encode())
@@ -206,7 +209,9 @@ def count(view: View, participant: str, counter: str, by: int = 1) -> None:
 def choose_validators(view: View, names: tuple[str, ...]) -> None:
     """Make these participants the validators starting two epochs from now."""
     if not 1 <= len(names) <= MAX_VALIDATORS or len(dict.fromkeys(names)) != len(names):
-        raise Rejected("bad_validators", f"{len(names)} names; give 1 to {MAX_VALIDATORS} validators, each once")
+        raise Rejected(
+            "bad_validators", f"the list has {len(names)} names; give 1 to {MAX_VALIDATORS} validators, each once"
+        )
     members = []
     for name in names:
         participant = participant_of(view, name)
@@ -220,7 +225,9 @@ def choose_version(view: View, version: int) -> None:
     """Use the next protocol version starting two epochs from now."""
     known = protocol(view)
     if version != known.pending_version + 1 or version >= 1 << 16:
-        raise Rejected("bad_version", f"version {version} cannot follow; the next one is {known.pending_version + 1}")
+        raise Rejected(
+            "bad_version", f"cannot switch to version {version}; the next one is {known.pending_version + 1}"
+        )
     view.put(PROTOCOL, Protocol(known.version, known.next_version, version).encode())
 
 
@@ -228,8 +235,8 @@ def exclude_validator(view: View, name: str, remaining_min: int) -> bool:
     """Remove a validator from the committee of the epoch after next.
 
     Return False if the validator is not on that committee, or if fewer than `remaining_min` validators would remain.
-    On removal, pending signals for a new committee are deleted too, because that committee might include the validator.
-    Validators can signal again.
+    A removal also deletes all pending requests for a new committee, because they might bring the validator back. The
+    other validators can send their requests again.
     """
     pending = committee(view, PENDING)
     if name not in pending.names or len(pending.members) <= remaining_min:
@@ -252,9 +259,9 @@ def end_epoch(view: View) -> None:
 def signal(view: View, signer: str, kind: str, change: bytes, time_ms: int) -> bool:
     """Record a validator's signal for a change. Once a quorum agrees, clear all signals of this kind and return True.
 
-    A validator's new signal replaces its previous signal of the same kind. Each signal is valid for 30 days. A quorum
-    can be reached before all validators have signalled. If the other validators signal the same change later, their
-    signals are ignored. Otherwise they would count towards making the same change a second time.
+    A validator's new signal replaces its previous signal of the same kind. Each signal is valid for 30 days. Suppose
+    that three of four validators have signalled, so the change is made. If the fourth validator's signal arrives later,
+    it is ignored. Otherwise it would count as a request to repeat the change.
     """
     current = committee(view, CURRENT)
     if signer not in current.names:
@@ -301,7 +308,7 @@ def _take_key(view: View, public_key: bytes, holder: KeyHolder) -> None:
     if len(public_key) != KEY_SIZE:
         raise Rejected("bad_key", f"the key has {len(public_key)} bytes; it must have {KEY_SIZE}")
     if has_small_order(public_key):
-        raise Rejected("bad_key", "the key is a point of small order, for which anyone can sign; create a new one")
+        raise Rejected("bad_key", "anyone can sign for this key (it is a curve point of small order); create a new one")
     if view.get(KeyHolder.key(public_key)) is not None:
         raise Rejected("key_taken", "the key is or was in use; create a new one")
     view.put(KeyHolder.key(public_key), holder.encode())

@@ -1,4 +1,4 @@
-"""The state machine: block application as a pure function (state, block) -> (state, receipts).
+"""The state machine: executes a block as a pure function (state, block) -> (state, receipts).
 
 A `Machine` consists of modules. Each module has a handler for each of its kinds of transactions. A module may also add
 an end-of-block rule, initial records at genesis, and a check of its own entries. These entries are in the common state
@@ -86,12 +86,14 @@ class Change(Record):
 class Module:
     """A part of the state machine.
 
-    `handlers` carry out transactions, by kind. If a handler raises Rejected or DecodeError, its writes are undone.
-    `listeners` react to other modules' events, by kind. A listener gets the event's payload as soon as the emitting
+    Each mapping holds one function for each kind of transaction, event, change or agreement.
+
+    `handlers` carry out transactions. If a handler raises Rejected or DecodeError, its writes are undone.
+    `listeners` react to other modules' events. A listener gets the event's payload as soon as the emitting
     transaction or end-of-block rule has finished. If a listener raises Rejected, only its own writes are undone.
-    `guards` see the transactions of other modules first, by kind. They raise Rejected to refuse one.
-    `changes` carry out a `Change` that a quorum has signalled, by kind. They run with `QUORUM` as the signer.
-    `agreements` are the handlers for each kind of `Agreement`. They take effect once all `parties` have accepted.
+    `guards` check another module's transaction before its handler runs. They raise Rejected to refuse it.
+    `changes` carry out a `Change` that a quorum has signalled. They run with `QUORUM` as the signer.
+    `agreements` carry out an `Agreement` once all its parties have accepted it.
     `end_of_block` runs after the transactions of each block, in the order of the modules. It must not raise.
     `genesis` writes the initial records, using the module's section of the genesis document.
     `check` raises BooksBroken if the module's own entries contradict each other.
@@ -330,7 +332,8 @@ class Machine:
         left = allowance(participant, block.height) - len(signed.encoded)
         if left < 0:
             reason = (
-                f"{transaction.signer} has sent {BYTES_AT_ONCE:,} bytes; wait until new blocks refill its allowance"
+                f"{transaction.signer} would exceed its allowance of {BYTES_AT_ONCE:,} bytes; "
+                "wait until new blocks refill it"
             )
             raise InvalidTransaction(reason)
         sequence = participant.next_sequence + 1

@@ -79,7 +79,7 @@ class Records:
     def put(self, key: bytes, value: bytes) -> None:
         """Write an entry. Raises Rejected if it is too long."""
         if len(self.prefix) + len(key) > KEY_MAX or len(value) > VALUE_MAX:
-            sizes = f"a key of {len(self.prefix) + len(key)} and a value of {len(value)} bytes"
+            sizes = f"a key of {len(self.prefix) + len(key)} bytes and a value of {len(value)} bytes"
             raise Rejected("too_long", f"an entry has {sizes}; at most {KEY_MAX} and {VALUE_MAX} are allowed")
         self.view.put(self.prefix + key, value)
 
@@ -110,7 +110,7 @@ class BlockContext:
 
 @dataclass(slots=True)
 class Context:
-    """The state, block and events that a handler or rule works with.
+    """The argument of a handler or end-of-block rule: the state, the current block, and the events emitted so far.
 
     `signer` is empty outside of transactions. If an agreement is being carried out, `parties` lists its parties.
     """

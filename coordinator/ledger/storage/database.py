@@ -114,7 +114,7 @@ def _demand(connection: sqlite3.Connection, path: Path, setting: str, value: str
     connection.execute(f"PRAGMA {setting} = {value}")
     (got,) = connection.execute(f"PRAGMA {setting}").fetchone()
     if got != answer:
-        raise StoreError(f"{path}: SQLite keeps {setting} at {got}, not {value}; use a local file system")
+        raise StoreError(f"{path}: SQLite cannot change {setting} from {got} to {value}; use a local file system")
 
 
 @contextmanager

@@ -189,7 +189,7 @@ class JournalFile(ClosableFile):
         return len(data) - self._size
 
 
-_REMEDY = "move the file away and start the node: it rejoins, and the sign guard still has its votes"
+_REMEDY = "move the file away and start the node: it rejoins safely, because the sign guard remembers its votes"
 
 
 def _head(chain_id: bytes, public_key: bytes, sequence: int) -> bytes:
@@ -200,7 +200,7 @@ def _head(chain_id: bytes, public_key: bytes, sequence: int) -> bytes:
 def _frame(
     sequence: int, records: Sequence[bytes], payloads: Mapping[bytes, bytes]
 ) -> tuple[bytes, dict[bytes, tuple[int, int]]]:
-    """Return an encoded frame, and each payload's position in it. Payloads come first: records may depend on them."""
+    """Return an encoded frame, and each payload's position in it. Payloads precede the records that need them."""
     parts: list[bytes] = []
     places: dict[bytes, tuple[int, int]] = {}
     size = _FRAME_HEAD_SIZE

@@ -25,7 +25,7 @@ def create_key(path: Path) -> Ed25519Signer:
 
 
 def load_key(path: Path) -> Ed25519Signer:
-    """Load a key. Raises KeyFileError if it is missing or malformed, or if others may read it."""
+    """Load a key. Raises KeyFileError if it is missing or malformed, or if other users can read it."""
     try:
         with path.open("rb") as stream:
             mode = stat.S_IMODE(os.fstat(stream.fileno()).st_mode)
@@ -33,7 +33,9 @@ def load_key(path: Path) -> Ed25519Signer:
     except FileNotFoundError:
         raise KeyFileError(f"{path}: there is no key; create one, or check the path") from None
     if mode & 0o077:
-        raise KeyFileError(f"{path}: others may use the key (mode {mode:04o}); run chmod 600, and consider a new key")
+        raise KeyFileError(
+            f"{path}: other users can access the key (mode {mode:04o}); run chmod 600, and consider a new key"
+        )
     try:
         seed = bytes.fromhex(text.decode("ascii").strip())
     except ValueError:

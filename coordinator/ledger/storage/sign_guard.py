@@ -1,8 +1,8 @@
 """The last line of defence against conflicting votes (equivocation): a small file with the votes that a key has signed.
 
 The guard does not depend on the journal. Even if the journal is lost, wrong or restored from a backup, the guard
-refuses every vote that conflicts with an earlier one. A key votes to notarize a block (accept it), to finalize it, or
-to nullify a view (continue without its block). Within one view, the guard refuses:
+refuses every vote that conflicts with an earlier one. There are three kinds of votes: notarize (accept a block),
+finalize (make it final), and nullify (skip the view). Within one view, the guard refuses:
 
 - two votes of the same kind for different blocks
 - a finalize vote and a nullify vote, in either order
@@ -16,8 +16,8 @@ disk (fsync). The guard's file is synced later, with the next final block (`sync
 missing votes from the journal to the guard. A killed process therefore loses no vote. A power failure loses a vote only
 if the journal is lost too.
 
-The file begins with the chain's id, the public key and the floor. A record with a checksum follows for each vote.
-Incomplete records at the end are dropped. Any other damage, or a missing file, raises GuardCorrupt, and the node does
+The file begins with the chain's id, the public key and the floor. The votes follow, each with a checksum.
+Incomplete votes at the end are dropped. Any other damage, or a missing file, raises GuardCorrupt, and the node does
 not start. docs/guides/operate.md explains how to get the node voting again.
 """
 
@@ -214,14 +214,20 @@ _REMEDY = "move it and the ledger away, and start the node once with --rejoin"
 def _check(vote: Vote, known: Sequence[Vote], floor: Round) -> None:
     where = f"{vote.kind.name.lower()} in epoch {vote.epoch}, view {vote.view}"
     if vote.round <= floor:
-        raise SigningRefused(f"{where}: the key votes only after its floor, epoch {floor[0]}, view {floor[1]}")
+        raise SigningRefused(
+            f"{where}: the vote is too old; this key may vote only after epoch {floor[0]}, view {floor[1]} (its floor)"
+        )
     for other in known:
         if other.kind == vote.kind and other != vote:
-            raise SigningRefused(f"{where}: another block was signed there; that would be equivocation")
+            raise SigningRefused(
+                f"{where}: this key already voted for another block; a second vote would be equivocation"
+            )
         if {other.kind, vote.kind} == {VoteKind.NULLIFY, VoteKind.FINALIZE}:
-            raise SigningRefused(f"{where}: a {other.kind.name.lower()} vote was signed there; the two votes conflict")
+            raise SigningRefused(
+                f"{where}: this key already signed a {other.kind.name.lower()} vote; the two votes conflict"
+            )
         if other.kind is VoteKind.NULLIFY and vote.kind is VoteKind.NOTARIZE and vote not in known:
-            raise SigningRefused(f"{where}: a nullify vote was signed there; notarize may not follow")
+            raise SigningRefused(f"{where}: this key already signed a nullify vote, so it may no longer notarize")
 
 
 def _is_torn(record: bytes, place: int) -> bool:

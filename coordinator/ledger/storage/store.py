@@ -39,7 +39,7 @@ _HEADERS_MAX = 1024
 class Finalized:
     """A finalized block and its results. `certificate` is None if the block became final through a later block.
 
-    `batches` has the meter readings that the block commits to, keyed by the index of their transaction in the block.
+    `batches` has the block's batches of meter readings, keyed by the index of their transaction in the block.
     """
 
     block: Block
@@ -278,9 +278,9 @@ def _load_state(connection: sqlite3.Connection, secret: bytes) -> LedgerState:
         raise StoreCorrupt(f"table blocks: the header of the last block is damaged ({error}); {REMEDY}") from None
     tree = tree_of(connection.execute("SELECT key, value FROM state"), secret)
     if tree.root != header.state_root:
-        raise StoreCorrupt(f"table state: it is not the state after the last block, {header.height}; {REMEDY}")
+        raise StoreCorrupt(f"table state: it is not the state after the last block (height {header.height}); {REMEDY}")
     node = node_reader(connection)
     before = Frontier(header.height, tuple(node(*place) for place in peak_places(header.height)))
     if before.root != header.history_root:
-        raise StoreCorrupt(f"table history_nodes: it does not fit the last block, {header.height}; {REMEDY}")
+        raise StoreCorrupt(f"table history_nodes: it does not match the last block (height {header.height}); {REMEDY}")
     return LedgerState(header, tree, before.append(header.digest))

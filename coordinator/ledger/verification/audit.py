@@ -1,4 +1,4 @@
-"""Verifies a ledger file from its genesis alone, and names the table, height and field of the first error.
+"""Verifies a ledger file, trusting only its genesis. Reports the table, height and field of the first error.
 
 The audit executes every block again, and compares the header, receipts, state and history with the file. It verifies
 every certificate against the validators of its epoch, as determined by the earlier blocks.
@@ -6,7 +6,7 @@ every certificate against the validators of its epoch, as determined by the earl
 Each batch of meter readings must match its hash on the chain, and its devices must have signed it. The registers and
 clocks of each device must not run backwards. All money on the chain must add up after every block.
 
-Only one block, one batch of readings and the state are in memory at a time, plus a number for each block with readings.
+The audit needs little memory besides the state, because it loads only one block and one batch of readings at a time.
 """
 
 from __future__ import annotations
@@ -97,7 +97,7 @@ def audit(
     """Verify a ledger file. Raises StoreError if there is no file. All other errors are in the report.
 
     `modules` lists all available ledger modules. The genesis document determines which of them the chain uses.
-    `chain_id` is the expected chain. Without it, the audit accepts the chain that the file names.
+    `chain_id` is the expected chain. Without it, the audit accepts a ledger of any chain.
     """
     if not path.is_file():
         raise StoreError(f"{path}: there is no ledger file; check the path. A node has its ledgers in chains/NAME")
@@ -321,7 +321,7 @@ class _Auditor:
         for number, (epoch, boundary) in enumerate(rows):
             header = decode_boundary(boundary).header
             if epoch != number or header.height != boundary_height(number, epoch_length) or header.height > tip:
-                reason = f"the boundary has epoch {epoch}, but its block is not the last of completed epoch {number}"
+                reason = f"the row for epoch {epoch} is surplus, or does not hold the last block of epoch {number}"
                 raise _Failure("boundaries", header.height, "epoch", reason)
 
     def _rows(self, query: str, *arguments: int) -> Iterator[tuple[Any, ...]]:

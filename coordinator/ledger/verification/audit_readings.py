@@ -32,7 +32,7 @@ class BatchAuditor:
         self._batches = self._columns = self._readings = 0
         self._last_pruned: tuple[int, int] | None = None
         self.oldest_s: dict[int, int] = {}
-        """A time for each height with readings. Validators ignored readings that ended before this time."""
+        """Cut-off times by block height. When validators checked a block, they ignored readings before its cut-off."""
 
     def check(self, before: LedgerState, block: Block, applied: Applied) -> tuple[int, int]:
         """Verify a block's readings. Return the number of verified readings and the number of pruned ones.
@@ -66,7 +66,7 @@ class BatchAuditor:
                 check_reading(reading, rules)
 
     def finish(self, state: LedgerState) -> None:
-        """Raise InvalidReadings if a table has rows that no block commits to, or if a batch was pruned too early."""
+        """Raise InvalidReadings if a table has rows that belong to no block, or if a batch was pruned too early."""
         for table, expected in (
             ("reading_batches", self._batches),
             ("reading_columns", self._columns),
@@ -74,10 +74,12 @@ class BatchAuditor:
         ):
             (found,) = self._connection.execute(f"SELECT count(*) FROM {table}").fetchone()
             if found != expected:
-                raise InvalidReadings(f"table {table} has {found} rows, but the blocks commit to {expected}")
+                raise InvalidReadings(
+                    f"table {table} has {found} rows, but should have {expected} according to the blocks"
+                )
         limit_ms = reading_rules(state.view).late_limit_s * 1000
         if self._last_pruned is not None and self._last_pruned[1] >= state.header.time_ms - limit_ms:
-            raise InvalidReadings(f"a batch of height {self._last_pruned[0]} was pruned, but it is too young to prune")
+            raise InvalidReadings(f"a batch of height {self._last_pruned[0]} was pruned before late_limit_s had passed")
 
 
 def check_devices(connection: sqlite3.Connection, oldest_s: Mapping[int, int], pruned: bool) -> None:

@@ -3,9 +3,9 @@
     1. The chain id proves who the first validators are.
     2. Each set of validators signs a header that names the next set.
     3. The last set signs a header. The fact is in that block, or in an earlier block of its history.
-    4. The fact is proved against its block's header, using either state entries or a receipt.
-    5. A receipt in turn proves either its transaction or a Merkle leaf, such as a meter reading. The root of the leaf's
-       tree is in one of the receipt's events.
+    4. Merkle paths link that block's header to the evidence: either entries of the state, or a receipt.
+    5. A receipt contains the hash of its transaction, and so proves that transaction. It may also contain the root of
+       another Merkle tree, such as a batch of readings. One more path then proves a single reading.
 
 The file is JSON with bytes in hexadecimal. `kind` and `subject` say what the proof is about. The caller of `verified`
 supplies a function that turns the proven data into a sentence. That sentence must equal the file's `statement`.
@@ -84,7 +84,7 @@ class Entry(Record):
 
 @dataclass(frozen=True, slots=True)
 class Outcome(Record):
-    """A receipt and the `content` that it commits to: either the signed part of the transaction or a Merkle leaf."""
+    """A receipt and the `content` that it proves: either the signed part of the transaction or a Merkle leaf."""
 
     receipt: bytes
     path: Steps
@@ -264,7 +264,7 @@ def climb(leaf: bytes, path: Steps) -> bytes:
     current = leaf_hash(leaf)
     for side, sibling in path:
         if side not in (LEFT, RIGHT) or len(sibling) != len(current):
-            raise InvalidProof(f"path: a step must be {LEFT} or {RIGHT}, and a hash of {len(current)} bytes")
+            raise InvalidProof(f"path: each step needs a side ({LEFT} or {RIGHT}) and a hash of {len(current)} bytes")
         current = node_hash(sibling, current) if side == LEFT else node_hash(current, sibling)
     return current
 

@@ -2,7 +2,7 @@
 
     1. A certificate proves that a block is final.
     2. That block's history contains the header of the event's block.
-    3. That header commits to a receipt.
+    3. A Merkle path links that header to a receipt.
     4. The receipt contains the event.
 
 A verifier checks these steps in order, and must know the validators of the certificate's epoch. Step 2 is skipped if
@@ -114,7 +114,7 @@ def _verify_finality(proof: EventProof, validators: Callable[[int], ValidatorSet
     if certificate.digest != certified.digest or certified.chain_id != members.chain_id:
         raise InvalidProof("certificate: it belongs to another block, or the block belongs to another chain")
     if certified.validators_root != members.root:
-        raise InvalidProof("certificate: the header does not commit to the validators of its epoch")
+        raise InvalidProof("certificate: the header's validators_root does not match the validators of its epoch")
     try:
         verify_certificate(certificate, members, scheme)
     except InvalidCertificate as error:
@@ -128,7 +128,7 @@ def verify_history(header: Header, certified: Header, history: Sequence[bytes]) 
             raise InvalidProof("history: hashes are given where none are needed")
         return
     if header.height >= certified.height:
-        raise InvalidProof(f"history: height {header.height} is not before the certified {certified.height}")
+        raise InvalidProof(f"history: height {header.height} is not before the certified height {certified.height}")
     try:
         verify_inclusion(certified.history_root, certified.height, header.height, header.digest, history)
     except OpeningError as error:

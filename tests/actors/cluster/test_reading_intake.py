@@ -53,7 +53,9 @@ def test_what_was_delivered_is_not_sent_again() -> None:
 def test_the_device_that_a_node_names_is_found_and_its_signature_checked_from_then_on() -> None:
     gateway = intake()
     columns = [column("m", 0, 1), column("m.1", 0, 1), column("m.10", 0, 1)]
-    named = gateway.blamed(columns, "failed_precondition: m.1: the signature is not the device's for this chain")
+    named = gateway.blamed(
+        columns, "failed_precondition: m.1: the signature was not made by this device for this chain"
+    )
     assert [one.device for one in named] == ["m.1"]
     forged = replace(column("m.1", 1, 2), signature=bytes(64))
     passed, refused = gateway.sift([forged, column("m", 1, 2)])
@@ -65,7 +67,9 @@ def test_one_wrong_signature_that_a_node_names_finds_all_others() -> None:
     gateway = intake()
     forged = [replace(column(name, 0, 1), signature=bytes(64)) for name in ("m", "m.1")]
     columns = [forged[0], column("m.10", 0, 1), forged[1]]
-    named = gateway.blamed(columns, "failed_precondition: m.1: the signature is not the device's for this chain")
+    named = gateway.blamed(
+        columns, "failed_precondition: m.1: the signature was not made by this device for this chain"
+    )
     assert [one.device for one in named] == ["m", "m.1"]
     assert all("signature" in one.reason for one in named)
     passed, _ = gateway.sift(columns)

@@ -148,7 +148,7 @@ def test_names_have_their_lengths(wrong: Leg) -> None:
 
 
 def test_the_order_of_legs_is_part_of_the_form() -> None:
-    with pytest.raises(DecodeError, match="ascend strictly"):
+    with pytest.raises(DecodeError, match="strictly ascending"):
         seal(replace(payment().open, legs=(leg("B", 4), leg("A", -4))))
 
 

@@ -98,7 +98,7 @@ def test_h1_only_debits_have_an_authorisation() -> None:
         )
     )
     for opening in (bare, extra):
-        with pytest.raises(InvalidSettlement, match="needs one authorisation"):
+        with pytest.raises(InvalidSettlement, match="include one authorisation"):
             open_payment(hub_books(), opening.encoded, 1)
 
 
@@ -149,7 +149,7 @@ def test_h1_limits_the_number_of_assets_and_requires_collateral() -> None:
 
 
 def test_h1_all_open_settlements_can_end_in_one_block() -> None:
-    with pytest.raises(AssertionError, match="one block cannot end"):
+    with pytest.raises(AssertionError, match="might not fit into one block"):
         HubParameters(1, 10, 2, payments_max=242)
 
 

@@ -52,7 +52,7 @@ def test_the_remainder_goes_to_the_rounding_account_of_the_hub() -> None:
 
 
 def test_a_net_beyond_int64_is_refused() -> None:
-    with pytest.raises(OverflowError, match="net of A"):
+    with pytest.raises(OverflowError, match="net amount of A"):
         net("EUR", [Contribution("A", AMOUNT_MAX), Contribution("A", 1)])
 
 

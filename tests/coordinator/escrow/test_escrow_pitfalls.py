@@ -103,7 +103,7 @@ def test_pitfall_1_a_prepare_below_the_watermark_locks_nothing() -> None:
         ({"sid": SettlementId(1, 1)}, "is not open here"),
         ({"region": "B"}, "not finalized by the chain of B"),
         ({"region": "Z"}, "not registered"),
-        ({"epoch": 1}, "receipt is of epoch 1"),
+        ({"epoch": 1}, "the later epoch 1"),
     ],
 )
 def test_pitfall_2_a_receipt_of_something_else_is_refused(change: dict[str, object], word: str) -> None:
@@ -232,7 +232,7 @@ def test_pitfall_5_a_yes_survives_the_regions_epoch_change() -> None:
     chains.set_hub_books(chains.hub.books.reached("A", 1))
     assert accept_receipt(chains.hub.books, old, 3).records == accept_receipt(chains.hub.books, new, 3).records
     chains.set_hub_books(chains.hub.books.reached("A", 2))
-    with pytest.raises(InvalidSettlement, match="certificate of a later one"):
+    with pytest.raises(InvalidSettlement, match="more recent certificate"):
         accept_receipt(chains.hub.books, old, 3)
     chains.set_region("A", replace(region, epoch=2))
     assert accept_receipt(chains.hub.books, chains.receipts("A")[0], 3).records
@@ -257,7 +257,7 @@ def test_pitfall_7_an_event_proved_by_a_descendants_certificate_is_the_same_even
 def test_pitfall_8_a_forked_region_is_frozen_its_escrow_stays_and_the_hub_aborts() -> None:
     chains = all_yes()
     fork = ProvenFork(chain_id("A"), 5)
-    with pytest.raises(InvalidSettlement, match="not of the chain of B"):
+    with pytest.raises(InvalidSettlement, match="blocks are not from B"):
         freeze(chains.hub.books, fork, "B")
     chains.put(chains.world.with_hub(chains.hub.after(freeze(chains.hub.books, fork, "A"))))
     assert freeze(chains.hub.books, fork, "A") == HubTransition()
@@ -359,17 +359,17 @@ def test_pitfall_13_a_censored_receipt_is_taken_by_the_next_leader_in_time() -> 
 
 def test_pitfall_14_one_account_has_one_leg() -> None:
     twice = (leg("A", -5), leg("A", -6), leg("B", 11))
-    with pytest.raises(DecodeError, match="ascend strictly"):
+    with pytest.raises(DecodeError, match="strictly ascending"):
         payment(twice)
 
 
 def test_pitfall_14_zero_and_unbalanced_and_lonely_settlements_are_refused() -> None:
     cases = {
-        "moves nothing": (leg("A", -5), leg("B", 5), leg("C", 0)),
+        "amount of 0": (leg("A", -5), leg("B", 5), leg("C", 0)),
         "do not sum to zero": (leg("A", -5), leg("B", 4)),
         "needs no hub": (leg("A", -5), leg("A", 5, b"other")),
         "not an active region": (leg("A", -5), leg("Z", 5)),
-        "moves its own accounts": (leg("A", -5), leg("hub", 5)),
+        "only the hub opens": (leg("A", -5), leg("hub", 5)),
     }
     for word, legs in cases.items():
         with pytest.raises(InvalidSettlement, match=word):
@@ -471,7 +471,7 @@ def test_an_event_of_the_wrong_side_is_refused() -> None:
 
 
 def test_an_id_must_stand_in_the_block_of_its_height() -> None:
-    with pytest.raises(InvalidSettlement, match="ids begin with the height"):
+    with pytest.raises(InvalidSettlement, match="must begin with the height"):
         on_hub_event(region_books("A"), proven_hub(Opened(FIRST, payment()), height=2), NOW)
 
 

@@ -279,7 +279,7 @@ def test_readings_may_be_pruned_when_they_are_old_and_not_before(tmp_path: Path)
     store._connection.execute("DELETE FROM reading_batches")
     finding = check(store.path, chain).finding
     assert finding is not None
-    assert "too young" in finding.reason
+    assert "pruned before" in finding.reason
 
 
 @pytest.mark.parametrize("text", ['"\\ud800"', f'"{"x" * (2 << 20)}"'], ids=["half a character", "2 MiB"])

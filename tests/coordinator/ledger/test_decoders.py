@@ -163,7 +163,7 @@ def test_another_encoding_of_an_envelope_is_the_same_transaction() -> None:
 
 
 def test_a_block_must_have_the_payload_of_its_header() -> None:
-    with pytest.raises(DecodeError, match="commits to"):
+    with pytest.raises(DecodeError, match="does not match the hash"):
         decode_block(Block(MADE.block.header, b"").encode())
 
 

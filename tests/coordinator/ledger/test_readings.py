@@ -103,16 +103,16 @@ def test_registers_of_many_devices_come_from_readings_that_end_at_that_time(chai
 
 BAD = {
     "register runs backwards": lambda c: at(c, 1, [101, 100]),
-    "runs backwards, 800 to 499": lambda c: at(c, 2, [499]),
-    "runs backwards, 801 to 500": lambda c: at(c, 9, [600, 801]),
+    "runs backwards, from 800 to 499": lambda c: at(c, 2, [499]),
+    "runs backwards, from 801 to 500": lambda c: at(c, 9, [600, 801]),
     "no working meter": lambda c: at(c, 1, [SENTINELS_WH[1]]),
     "register shows -1 Wh": lambda c: at(c, 1, [-1]),
     "delivered before": lambda c: at(c, 4, [500]),
     "has not ended": lambda c: at(c, -1, [900]),
     "late": lambda c: at(c, 5000, [1]),
-    "version is 2; the next one is 1": lambda c: at(c, 4, [500], version=2),
+    "version is 2, but it must be 1": lambda c: at(c, 4, [500], version=2),
     "exactly the intervals that were delivered": lambda c: at(c, 2, [500], version=1),
-    "runs backwards, 801 to 800": lambda c: at(c, 4, [801], version=1),
+    "runs backwards, from 801 to 800": lambda c: at(c, 4, [801], version=1),
 }
 
 
@@ -188,7 +188,7 @@ def test_readings_are_checked_against_uncommitted_ones(chain: Chain) -> None:
         with pytest.raises(InvalidReadings, match=reason):
             check(chain, batch_of(*columns), pending=pending)
             pending = PendingReadings(chain.store.readings)
-    with pytest.raises(InvalidReadings, match="commits to"):
+    with pytest.raises(InvalidReadings, match="does not match the hash"):
         good, other = batch_of(at(chain, 2, [160])), batch_of(at(chain, 2, [161]))
         check_batch(
             good,
@@ -347,7 +347,7 @@ def test_a_block_without_its_batches_is_refused(chain: Chain) -> None:
         ({1: good}, None),
         ({}, "missing"),
         ({1: good, 2: good}, "an extra one"),
-        ({1: other}, "commits to"),
+        ({1: other}, "does not match the hash"),
     ):
         pending = PendingReadings(chain.store.readings)
         with nullcontext() if reason is None else pytest.raises(InvalidReadings, match=reason):

@@ -240,7 +240,7 @@ def test_keys_are_private_and_never_overwritten(tmp_path: Path) -> None:
         create_key(path)
     for mode in (0o640, 0o604, 0o666):
         path.chmod(mode)
-        with pytest.raises(KeyFileError, match="others may use"):
+        with pytest.raises(KeyFileError, match="other users can access"):
             load_key(path)
     path.chmod(0o600)
     for text in ("", "zz" * 32, "00" * 31, "00" * 33):

@@ -186,7 +186,7 @@ def test_invalid_readings_are_refused_with_a_reason(running: Cluster) -> None:
     asyncio.run(scenario())
     before = readings(running)
     wrong = {
-        "the signature is not the device's": column(running, "meter-3", PAST_S + 120, (30,), signer=meter("other")),
+        "not made by this device": column(running, "meter-3", PAST_S + 120, (30,), signer=meter("other")),
         "delivered before": first.columns[0],
         "runs backwards": column(running, "meter-3", PAST_S + 120, (19,)),
         "not a registered device": column(running, "nobody", PAST_S, (1,)),
