@@ -20,7 +20,7 @@ journal       records that a validator must not lose
 config        settings of a chain and of a node
 effects       requests from the core to its host
 inputs        messages and events that the host gives to the core
-host          a check for hosts: records are durable before a message is sent
+host          checks that the host syncs the journal to disk before it sends a message
 core/         the state machine, rule by rule
 
 The rest of this text is the specification of the protocol. Each rule (R) names the functions that implement it.
@@ -32,12 +32,13 @@ Terms
                  epoch.
     quorum       q = n - f of n validators. At most f = (n - 1) // 3 of them may be faulty.
     leader       The validator that proposes a block in a view: validators[(view + epoch) % n].
-    block        A header. The header has no view number, so the block can be proposed again in a later view.
+    block        Consensus votes only on a block's header. The transactions (the payload) travel separately. A header
+                 has no view number, so the same block can be proposed again in a later view.
     vote         A validator votes to notarize a block that it accepts, to nullify a view that it gives up, and to
                  finalize a notarized block. A vote signs (kind, chain_id, epoch, view, parent_view, digest). The parent
                  view is the view in which the parent block was notarized.
     certificate  q matching votes: a notarization, a nullification or a finalization.
-    certified    The application has checked the block and found it valid.
+    certified    The application has checked the block and found it valid. This has nothing to do with certificates.
     delivered    The core has given the final block to its host.
     delta        The assumed network delay, from which timeouts are computed.
 
@@ -45,9 +46,8 @@ Rules
     R1   view_entry.enter
          A validator never goes back to an earlier view. On entering a view, it sets two deadlines. The proposal must
          arrive within pause + 2 delta, where the pause is the longest time that a leader may wait (R13). The view must
-         end within pause + 3 delta. If either deadline is missed, the validator votes to nullify the view. If the
-         leader has been silent for a long time while a quorum was active, the validator casts this vote without
-         waiting.
+         end within pause + 3 delta. If either deadline is missed, the validator votes to nullify the view. The
+         validator does not wait for these deadlines if it has recently heard from a quorum, but not from the leader.
     R2   propose.try_propose
          The leader builds on the latest usable block. A block is usable if it is final, or if it is notarized and
          certified. Every view between that block's view and the current view must be nullified. The leader requests
@@ -66,8 +66,8 @@ Rules
          need a notarized block as its parent. The application therefore checks such blocks even after the validator has
          left their view or voted to nullify it. A block needs no further check once its view or a later one is final.
     R5   finalize.apply_certificate
-         A nullification opens the next view. If the nullified view also has a notarized block, the application still
-         checks that block (R4).
+         Once a view is nullified, the validator enters the next view. If the nullified view also has a notarized block,
+         the application still checks that block (R4).
     R6   finalize.finalize
          A finalization ends its view and all earlier views. The final block and its ancestors are delivered in order.
     R7   nullify.nullify
@@ -84,7 +84,7 @@ Rules
          If nothing becomes final for a long time, a validator resends its highest finalization, its newest certificates
          and its own votes. These messages are rate-limited, as are requests and replies.
     R11  State.delta_ns
-         Delta grows as long as views end without a final block. Only a new finalization resets delta.
+         Delta grows while views keep ending without a final block. Only a new finalization resets delta.
     R12  propose.propose_again, boundary.try_begin_epoch
          The last block of an epoch is proposed again in each view until it is final. Only then does the next epoch
          build on it.
@@ -93,9 +93,9 @@ Rules
          heartbeat) is due.
 
 Safety, if at most f validators are faulty
-    1. No view is both finalized and nullified. Otherwise the two quorums would share an honest validator, which would
-       have cast both votes. R4 and R7 forbid this. A restart cannot make a validator forget its vote, because a vote is
-       durable before it is sent.
+    1. No view is both finalized and nullified. That would take two quorums, and any two quorums share an honest
+       validator. This validator would have cast both votes, which R4 and R7 forbid. A restart cannot make it forget
+       its first vote, because a vote is safe on disk (durable) before it is sent.
     2. A view has at most one notarized block, because an honest validator votes to notarize only once per view (R3).
     3. A finalized block is notarized in its view, because an honest validator votes to finalize only after a
        notarization (R4). By step 2, no other block is notarized in that view.

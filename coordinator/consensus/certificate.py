@@ -76,7 +76,7 @@ def decode_certificate(data: bytes) -> Certificate:
     head = _HEAD.unpack(reader.take(_HEAD.size, "head"))
     version, kind_number, chain_id, epoch, view, parent_view, digest, size = head
     if version != CERTIFICATE_VERSION:
-        raise DecodeError(f"certificate: version {version} is not {CERTIFICATE_VERSION}")
+        raise DecodeError(f"certificate: version {version} is not supported; expected version {CERTIFICATE_VERSION}")
     if kind_number not in VoteKind._value2member_map_:
         raise DecodeError(f"certificate: there is no kind {kind_number}")
     kind = VoteKind(kind_number)
@@ -88,7 +88,7 @@ def decode_certificate(data: bytes) -> Certificate:
         raise DecodeError(f"certificate: the bitmap has bits beyond its {size} validators")
     signers = tuple(i for i in range(size) if bits >> i & 1)
     if len(signers) < quorum(size):
-        raise DecodeError(f"certificate: {len(signers)} signers are less than the quorum of {quorum(size)} of {size}")
+        raise DecodeError(f"certificate: only {len(signers)} of {size} validators signed; the quorum is {quorum(size)}")
     signatures = tuple(reader.take(SIGNATURE_BYTES, "signature") for _ in signers)
     reader.end()
     return Certificate(kind, chain_id, epoch, view, parent_view, digest, size, signers, signatures)
@@ -97,7 +97,7 @@ def decode_certificate(data: bytes) -> Certificate:
 def _check_round(kind: VoteKind, view: int, parent_view: int, digest: bytes) -> None:
     if kind is VoteKind.NULLIFY:
         if view < 1 or parent_view != 0 or digest != ZERO_HASH:
-            raise DecodeError("certificate: a nullification must not name view 0, a parent view or a digest")
+            raise DecodeError("certificate: a nullification must be for view 1 or later, and must not refer to a block")
     elif parent_view >= view:
         raise DecodeError(f"certificate: parent view {parent_view} is not below view {view}")
 
@@ -119,12 +119,14 @@ def verify_certificate(
             f"it is for epoch {certificate.epoch}, but the validators are for epoch {validators.epoch}"
         )
     if certificate.size != validators.size:
-        raise InvalidCertificate(f"it counts {certificate.size} validators, but the epoch has {validators.size}")
+        raise InvalidCertificate(f"it is for {certificate.size} validators, but the epoch has {validators.size}")
     signers = certificate.signers
     if len(signers) != len(certificate.signatures) or list(signers) != sorted(set(signers)):
         raise InvalidCertificate("its signers are not in ascending order or do not match its signatures")
     if len(signers) < validators.quorum or signers[-1] >= validators.size:
-        raise InvalidCertificate(f"{len(signers)} signers are not a quorum of {validators.quorum}")
+        raise InvalidCertificate(
+            f"its {len(signers)} signers are not a quorum; {validators.quorum} validators must sign"
+        )
     message = vote_bytes(
         certificate.kind,
         certificate.chain_id,

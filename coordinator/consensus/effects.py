@@ -119,8 +119,8 @@ class Build:
 class Certify:
     """Ask the application whether the block is valid. Reply with Certified(digest, ok).
 
-    The payload is durable already. The parent is final, or the application has found it valid. The answer must never
-    change, and depends only on the block and its ancestors. The application must therefore never answer False just
+    The payload is durable already. The parent is final, or the application has found it valid. The answer must depend
+    only on the block and its ancestors, and must never change. The application must therefore never answer False just
     because it cannot decide yet. The core may ask again after a restart, because the application may have lost the
     results of execution.
     """
@@ -130,7 +130,7 @@ class Certify:
 
 @dataclass(frozen=True, slots=True)
 class Deliver:
-    """Take the next final block. Blocks come in order of height, each exactly once per run.
+    """Store and apply the next final block. Blocks come in order of height, each exactly once per run.
 
     The payload is durable already. `certificate` finalizes this block, or is None if the block became final through the
     certificate of a descendant. The block must be durable before the next message is sent, because the core continues

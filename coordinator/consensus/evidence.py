@@ -62,7 +62,7 @@ class Evidence:
 
     @property
     def key(self) -> bytes:
-        """Id of the offence. It is the same for all evidence of this offence.
+        """Id of the offence. Different pairs of votes have the same id if they prove the same offence.
 
         A ledger stores the id to punish the offence only once.
         """

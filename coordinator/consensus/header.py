@@ -76,5 +76,5 @@ class Header:
 def decode_header(data: bytes) -> Header:
     """Return the header that these bytes encode. Raise DecodeError unless they are exactly one header."""
     if len(data) != HEADER_BYTES:
-        raise DecodeError(f"header: {len(data)} bytes, a header has exactly {HEADER_BYTES}")
+        raise DecodeError(f"header: got {len(data)} bytes, but a header has exactly {HEADER_BYTES}")
     return Header(*_FORMAT.unpack(data))

@@ -21,7 +21,7 @@ class DurabilityCheck:
         return self.dirty and isinstance(effect, Broadcast | Send)
 
     def before(self, effect: Effect) -> None:
-        """Note an effect. Assert that all earlier records are durable if the effect sends a message."""
+        """Track an effect. If it sends a message, assert that all earlier records are durable."""
         if isinstance(effect, Persist | Deliver):
             self.dirty = True
         elif isinstance(effect, Broadcast | Send):

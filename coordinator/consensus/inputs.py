@@ -95,7 +95,7 @@ class WorkWaiting:
 class EpochKnown:
     """The validators and the protocol version of a later epoch.
 
-    Final blocks determine them one epoch ahead.
+    They are known a whole epoch in advance. For example, those of epoch 5 are fixed when epoch 3 ends.
     """
 
     config: EpochConfig

@@ -1,8 +1,8 @@
 """The journal: records that let a validator resume after a restart, without contradicting its earlier votes.
 
-To avoid contradictions, it would be enough to record the votes. The journal also holds certificates and the verdicts on
-blocks, in case all validators restart at once. Nobody would otherwise remember the blocks that are notarized but not
-final yet.
+To avoid contradictions, it would be enough to record the votes. The journal also holds certificates and the
+application's verdicts on blocks. These matter if all validators restart at once, because nobody would otherwise
+remember the blocks that are notarized but not final yet.
 
 Each record can be decoded on its own. The host's storage adds lengths and checksums, and removes an incomplete last
 record. If a record in the middle is corrupt, votes are lost. Do not replay the records after the corrupt one. Instead,

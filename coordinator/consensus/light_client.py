@@ -59,25 +59,25 @@ class LightClient:
         except KeyError as error:
             raise InvalidCertificate(str(error.args[0])) from None
         if header.validators_root != validators.root:
-            raise InvalidCertificate("the header does not commit to the validators of its epoch")
+            raise InvalidCertificate("the header's validators_root does not match the validators of its epoch")
         verify_certificate(certificate, validators, self._scheme)
         self._compare(header, certificate)
 
     def advance(self, header: Header, certificate: Certificate, next_validators: ValidatorSet) -> None:
         """Learn the validators of the next epoch from the last block of the newest known epoch.
 
-        Raise InvalidCertificate unless the certificate finalizes that block and the block commits to the next
-        validators.
+        Raise InvalidCertificate unless the certificate finalizes that block and its header contains the hash of
+        `next_validators`.
         """
         if header.epoch != self.epoch:
-            raise InvalidCertificate(f"the next header must be the last of epoch {self.epoch}, not of {header.epoch}")
+            raise InvalidCertificate(f"the header must be the last of epoch {self.epoch}, not of epoch {header.epoch}")
         if header.height != (header.epoch + 1) * self._epoch_length:
             raise InvalidCertificate(f"height {header.height} is not the last of epoch {header.epoch}")
         self.verify(header, certificate)
         if next_validators.chain_id != header.chain_id or next_validators.epoch != header.epoch + 1:
             raise InvalidCertificate("the next validators belong to another chain or epoch")
         if next_validators.root != header.next_validators_root:
-            raise InvalidCertificate("the header commits to different validators for the next epoch")
+            raise InvalidCertificate("the header announces different validators for the next epoch")
         self._sets.append(next_validators)
 
     def _compare(self, header: Header, certificate: Certificate) -> None:

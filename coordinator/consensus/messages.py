@@ -4,7 +4,7 @@
 n bytes, it allocates less than 8 * n bytes + 16 KiB.
 
 Most messages do not name their sender or their chain. The transport authenticates the sender by its key, and sends the
-id of the chain with each message. Votes also sign this id.
+id of the chain with each message. A vote's signature also covers the chain id.
 """
 
 from __future__ import annotations
@@ -218,7 +218,8 @@ def _decode_proposal(reader: Reader) -> Proposal:
     epoch, view, parent_view, signature, count = _PROPOSAL.unpack(reader.take(_PROPOSAL.size, "head"))
     if view < 1 or count > MAX_JUSTIFICATION:
         raise DecodeError(
-            f"proposal: {count} certificates in view {view}; send at most {MAX_JUSTIFICATION}, in a view above 0"
+            f"proposal: it is for view {view} and has {count} certificates; "
+            f"the view must be at least 1, and at most {MAX_JUSTIFICATION} certificates are allowed"
         )
     header = decode_header(reader.take(HEADER_BYTES, "header"))
     justification = tuple(_certificate(reader) for _ in range(count))
@@ -284,7 +285,7 @@ def _encode_blocks(blocks: Blocks) -> bytes:
 def _decode_blocks(reader: Reader) -> Blocks:
     count = reader.u16("count")
     if not 1 <= count <= MAX_HEADERS:
-        raise DecodeError(f"blocks: {count} headers; a message has 1 to {MAX_HEADERS}")
+        raise DecodeError(f"blocks: got {count} headers, but a message must have 1 to {MAX_HEADERS}")
     headers = tuple(decode_header(reader.take(HEADER_BYTES, "header")) for _ in range(count))
     return Blocks(headers, _decode_optional(reader))
 

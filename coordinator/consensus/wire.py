@@ -76,7 +76,7 @@ class Reader:
     def end(self) -> None:
         """Raise DecodeError if bytes are left over."""
         if self.remaining:
-            raise DecodeError(f"{self._what}: {self.remaining} bytes after its end")
+            raise DecodeError(f"{self._what}: found {self.remaining} extra bytes after its end")
 
 
 def sized(data: bytes) -> bytes:

@@ -7,8 +7,8 @@ Execution is a pure function of the parent's state and the block. Each block is 
 nodes share the result. At the end of the run, all blocks are executed again from genesis, and must give the same
 result.
 
-The registry at the end of epoch e determines the validators of epoch e + 2. During epoch e + 1, headers commit to these
-validators as `next_validators_root`.
+The registry at the end of epoch e determines the validators of epoch e + 2. During epoch e + 1, each header holds the
+hash of these validators in `next_validators_root`.
 """
 
 from __future__ import annotations
@@ -46,10 +46,10 @@ _VERSION = 1
 
 
 class Books(Protocol):
-    """The application data in a chain's state, excluding the validators. Operations produce a new, immutable value."""
+    """The application data in a chain's state, excluding the validators. Books are immutable."""
 
     def root(self) -> bytes:
-        """Return the hash that the header commits to."""
+        """Return the hash of the books, which goes into the header's state root."""
 
     def execute(self, operations: Operations, height: int, epoch: int) -> tuple[Books, tuple[bytes, ...]] | None:
         """Return the books and events after a block's operations, or None if the block is invalid."""
@@ -91,7 +91,7 @@ class Registry:
         return replace(self, current=self.coming, coming=self.pending)
 
     def changed(self, operation: bytes) -> Registry | None:
-        """Return the registry after an operation, or None if the operation does not apply.
+        """Return the registry after an operation, or None if the operation is invalid.
 
         `rotate SEAT` replaces the key of a validator. `swap SEAT NODE` gives the seat of a validator to another node.
         """
@@ -207,7 +207,7 @@ class Application:
         return self.epoch_config(epoch, registry.current), self.epoch_config(epoch + 1, registry.coming)
 
     def build(self, parent: ChainState, template: Build, operations: Operations) -> tuple[Header, bytes]:
-        """Build a block on a parent, without the operations that do not apply."""
+        """Build a block on a parent, leaving out invalid operations."""
         kept = tuple(operation for operation in operations if _applies(parent, operation))
         payload = encode_operations(kept)
         after = self._execute(parent, kept, template.height, template.epoch)
@@ -300,7 +300,7 @@ def _state_root(registry: Registry, books: Books) -> bytes:
 
 
 def _applies(parent: ChainState, operation: bytes) -> bool:
-    """Return whether an operation applies.
+    """Return whether an operation is valid in a block built on `parent`.
 
     A block has at most one registry change, so it is enough to check against the parent's registry.
     """

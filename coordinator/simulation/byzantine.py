@@ -114,7 +114,7 @@ class ByzantineNode(UnwatchedNode):
         return style in self._styles and self.chain.world.rng.random() < 0.5
 
     def receive(self, sender: bytes, message: Message, label: str) -> None:
-        """Pass a message to the core. If the message has a value that is new to the cabal, the node may attack."""
+        """Pass a message to the core. The node may attack if the message reveals a new block for its view."""
         seen = self._cabal.see(message)
         super().receive(sender, message, label)
         if seen is None or self.core is None or self.frozen:
@@ -206,7 +206,7 @@ class ByzantineNode(UnwatchedNode):
                 self._release((recipient,), rng.choice((proposal, *others)), extra_ns)
 
     def _rival(self, proposal: Proposal) -> list[Proposal]:
-        """Return a proposal of another block on the same parent, or nothing if there is none.
+        """Return a rival proposal: a different block on the same parent. The list is empty if none can be built.
 
         No rival is built if the leader is only proposing the epoch's last block again (consensus rule R12).
         """

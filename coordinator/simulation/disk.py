@@ -5,10 +5,10 @@ rejoin. The node then follows the chain without voting, until it can no longer c
 
 These faults can happen, and a node must survive each of them:
 
-    torn tail    a crash keeps some of the unsynchronised frames and cuts the last one short. The node drops that
-                 frame, because it sent no message that depends on it.
-    ledger ahead a real node writes final blocks to another file, before the journal. A crash in between keeps final
-                 blocks and loses all journal records since the last synchronisation.
+    torn tail    some unsynchronised frames survive a crash, but the last one is incomplete. The node can safely drop
+                 that frame, because it has not sent any message that depends on it.
+    ledger ahead the newest final blocks survive a crash, but the unsynchronised journal records do not. This can happen
+                 because a real node first writes final blocks to its ledger, and then synchronises the journal.
     full disk    nothing more can be synchronised. The node stops before its next message and restarts with free space.
     lost sync    the disk reported success but lost the newest frames. If the sign guard has a vote that the journal
                  lacks, the node must rejoin.
@@ -119,7 +119,7 @@ class Disk:
     def crash(self, rng: random.Random, torn: bool, ledger_ahead: bool = False) -> None:
         """Lose all entries that are not synchronised.
 
-        `torn` keeps some of them and cuts the last one short. `ledger_ahead` keeps final blocks.
+        With `torn`, some of them survive, but the last is incomplete. With `ledger_ahead`, final blocks survive.
         """
         kept = rng.randint(self.synced, len(self.entries)) if torn else self.synced
         blocks = self._certified_blocks(self.entries[kept:]) if ledger_ahead else []

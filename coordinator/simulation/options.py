@@ -1,6 +1,6 @@
 """The settings of a simulated chain. They are drawn from the seed and logged with it.
 
-Some bugs appear only when a run has few kinds of fault, but severe ones. A mix of many mild faults would miss these
+Some bugs appear only when one or two kinds of fault dominate a run. A mix of many mild faults would miss these
 bugs. Each seed therefore turns most faults off. The behaviour of Byzantine nodes also varies between seeds. If these
 nodes were always silent, the simulator would miss safety bugs. If they always helped the honest nodes make progress, it
 would miss liveness bugs.
@@ -103,7 +103,10 @@ class Options:
     build_fails: float = 0.0
     skew_ns: int = 0
     core_only: bool = True
-    """If true, `max_faulty` nodes stop when the network heals. If false, Byzantine nodes keep attacking."""
+    """If true, `max_faulty` nodes stop when the network heals, and a bare quorum must make progress.
+
+    If false, no node stops, and Byzantine nodes keep attacking.
+    """
     real_signatures: bool = False
 
     @property

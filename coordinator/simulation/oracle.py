@@ -1,4 +1,4 @@
-"""The oracle of one chain: rules that must hold after every event, written independently of the production code.
+"""The oracle of one chain: it checks the safety rules after every event, independently of the production code.
 
 There are three kinds of vote. A notarize vote accepts a block, a nullify vote abandons a view, and a finalize vote
 confirms a notarized block. The votes of a quorum form a certificate.
@@ -184,7 +184,7 @@ class Oracle:
             self.on_certificate(record.certificate)
 
     def on_vote(self, node: Watched, vote: VoteRecord | Vote) -> None:
-        """Check a vote that became durable or was sent. The vote binds the node from now on, even after a restart."""
+        """Check a vote that became durable or was sent. The node must never contradict it, even after a restart."""
         key = (vote.epoch, vote.view, node.number)
         cast = self.votes.get(key)
         if cast is None:
@@ -197,7 +197,7 @@ class Oracle:
                 require(not cast.nullify, f"{voter} voted to notarize after a nullify vote {where}")
                 leads = self.members(vote.epoch).leader(vote.view) == node.signer.public_key
                 proposed = leads or value in self._proposed.get((vote.epoch, vote.view), ())
-                require(proposed, f"{voter} voted for a block {where} that its leader did not propose")
+                require(proposed, f"{voter} voted {where} for a block that the leader did not propose")
                 self._check_ancestry(vote.epoch, vote.view, value)
                 self._check_payload(node, vote.digest)
             cast.notarize = value
@@ -244,7 +244,7 @@ class Oracle:
             return
         values = [voted for voted in self._ballots.get((epoch, parent_view), Ballots()).notarize if voted[1] in parents]
         justified = any(self._possible(epoch, parent_view, VoteKind.NOTARIZE, voted) for voted in values)
-        require(justified, f"a vote in view {view} has a parent that cannot be notarized in view {parent_view}")
+        require(justified, f"a block in view {view} has a parent that cannot have been notarized in view {parent_view}")
 
     # Messages.
 
@@ -390,7 +390,7 @@ class Oracle:
         require(header.epoch == epoch, f"block {height} has epoch {header.epoch}, but it belongs to {epoch}")
         roots = (self.members(epoch).root, self.members(epoch + 1).root)
         stated = (header.validators_root, header.next_validators_root)
-        require(roots == stated, f"block {height} does not commit to the announced validators")
+        require(roots == stated, f"the header of block {height} does not match the announced validators")
         self._headers[header.digest] = header
         self.finalized.append(header)
         self.states.append(after)
@@ -415,7 +415,7 @@ class Oracle:
         if view > self.highest_view.get(epoch, 0):
             self.highest_view[epoch] = view
         is_covered = self._to_cover <= self._covered_height
-        require(is_covered, f"block {self._to_cover} was delivered, but nothing at or above it has a finalization")
+        require(is_covered, f"block {self._to_cover} was delivered, but no certificate finalizes it or a later block")
         if node.core is not None and self._strict_bounds:
             self._check_memory(node, epoch)
 
@@ -427,6 +427,6 @@ class Oracle:
         if state.epoch == epoch and len(state.rounds) > most:
             # A replayed journal brings back views below the last final one. The next finalization drops them.
             kept = sum(view > state.final_view for view in state.rounds)
-            require(kept <= most, f"node {node.number} keeps {kept} views above finality, at most {most} are needed")
+            require(kept <= most, f"node {node.number} keeps {kept} unfinalized views, but needs at most {most}")
         require(len(state.requests) <= _REQUESTS, f"node {node.number} keeps {len(state.requests)} requests")
         require(len(state.blocks) <= _BLOCKS, f"node {node.number} keeps {len(state.blocks)} blocks")

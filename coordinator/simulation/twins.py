@@ -1,4 +1,4 @@
-"""Exhaustive search of small worlds: Twins scenarios (Bano et al. 2020), and a crash before every action of a node.
+"""Two exhaustive searches of short runs: all Twins scenarios (Bano et al. 2020), and all points where a node can crash.
 
 A Twins scenario has four validators. One of them runs as two processes with the same key, so it can contradict itself.
 In each of the first views, the five processes are divided into two groups. Messages of that view cannot cross between
@@ -56,7 +56,7 @@ class Scenario:
     divisions: tuple[int, ...]
 
     def side(self, process: int, view: int) -> int:
-        """Return the group of a process in a view. All processes are in group 0 after the last division."""
+        """Return the group of a process in a view. If `divisions` has no entry for the view, the group is 0."""
         if process == 0 or not 1 <= view <= len(self.divisions):
             return 0
         return self.divisions[view - 1] >> (process - 1) & 1
@@ -148,7 +148,7 @@ def crash_points() -> list[tuple[int, int]]:
 def run_crash(point: tuple[int, int], *, ledger_ahead: bool = False) -> int:
     """Run with a crash before one effect of one node, and return the number of events.
 
-    With `ledger_ahead`, the crash keeps final blocks that are newer than the last synchronisation of the journal.
+    With `ledger_ahead`, the newest final blocks survive the crash, but unsynchronised journal records do not.
     Otherwise, the crash may leave an incomplete record.
     """
     chain = _crash_run(point, ledger_ahead)
@@ -176,9 +176,11 @@ def _crash_run(point: tuple[int, int], ledger_ahead: bool = False) -> Chain:
 
 def main(arguments: list[str] | None = None) -> int:
     """Run the chosen scenarios and all crash points, and print the totals."""
-    parser = argparse.ArgumentParser(description="Twins scenarios of four validators, and a crash before every action.")
-    parser.add_argument("--views", type=int, default=4, help="views in which the processes are divided (default 4)")
-    parser.add_argument("--sample", type=int, help="run only this many scenarios, drawn by --seed")
+    parser = argparse.ArgumentParser(
+        description="Test four validators in every Twins scenario and at every crash point."
+    )
+    parser.add_argument("--views", type=int, default=4, help="number of views with a network partition (default 4)")
+    parser.add_argument("--sample", type=int, help="run only this many scenarios, chosen at random using --seed")
     parser.add_argument("--seed", type=int, default=0)
     parser.add_argument("--start", type=int, default=0, help="index of the first scenario, to split the work")
     parser.add_argument("--stop", type=int, help="index of the scenario to stop before")

@@ -4,7 +4,7 @@ Rules read and change a `State` and append effects to it. `core.Core` calls the 
 
 round       one view: its proposal, votes and certificates
 state       everything that a validator holds in memory
-guards      the conditions of the rules, each a function
+guards      the conditions that the rules check, one function per condition
 repair      R9: request missing data, and help peers that lag
 voting      cast votes, count them, form certificates
 nullify     R7, R8: vote to give up a view

@@ -18,7 +18,7 @@ REMEMBERED_EPOCHS = 8
 def on_epoch_known(state: State, known: EpochConfig) -> None:
     """Record the validators and version of a later epoch.
 
-    Final blocks determine them one epoch ahead.
+    They are known a whole epoch in advance. For example, those of epoch 5 are fixed when epoch 3 ends.
     """
     check_version(state, known)
     if known.epoch <= state.epoch:
@@ -41,7 +41,7 @@ def check_version(state: State, known: EpochConfig) -> None:
     config = state.config
     if not config.lowest_version <= known.version <= config.highest_version:
         raise UnsupportedVersion(
-            f"epoch {known.epoch} uses protocol version {known.version}, this software speaks "
+            f"epoch {known.epoch} uses protocol version {known.version}, but this software speaks only versions "
             f"{config.lowest_version} to {config.highest_version}: upgrade it before that epoch begins"
         )
 
@@ -49,8 +49,9 @@ def check_version(state: State, known: EpochConfig) -> None:
 def try_begin_epoch(state: State) -> None:
     """R12: begin the next epoch once the last block of this one is delivered.
 
-    That block always has its own finalization certificate, because nothing is built on it until it is final. Sources:
-    commonware marshal ("Re-proposals are only valid for the last block of the epoch"); Ava msm README.
+    Nothing is built on that block until it is final, so a later block cannot finalize it. It therefore always has its
+    own finalization certificate. Sources: commonware marshal ("Re-proposals are only valid for the last block of the
+    epoch"); Ava msm README.
     """
     if not state.is_over:
         return

@@ -70,7 +70,7 @@ def finalize_vote(state: State, view: int) -> None:
 
 
 def request(state: State, digest: bytes, candidates: Sequence[bytes]) -> None:
-    """Request what is missing for a verdict on this block: a header, a payload, or the application's answer.
+    """Ask the application to check a block. If the header or payload is missing, request it from a peer first.
 
     Ancestors come first (P8): the application must execute a block's parent before it can check the block.
     """

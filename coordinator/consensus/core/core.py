@@ -135,7 +135,7 @@ class Core:
 
     def _check_started(self, event: Input) -> None:
         if not self._started:
-            raise LocalMisuse(f"{type(event).__name__} before Start; replay the journal and start first")
+            raise LocalMisuse(f"{type(event).__name__} came before Start; replay the journal and start the core first")
 
     def _local(self, event: Input) -> None:
         state = self.state

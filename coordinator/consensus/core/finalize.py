@@ -89,7 +89,7 @@ def extend_chain(state: State) -> None:
 
 
 def adopt_final_proposal(state: State, digest: bytes) -> None:
-    """Take the header with this digest from the last final view's proposal, if that proposal contains it."""
+    """Look for a missing header in the proposal of the last final view. Keep the header if its digest matches."""
     current = state.rounds.get(state.final_view)
     if current is not None and current.proposal is not None and current.proposal.header.digest == digest:
         state.add_block(current.proposal.header)
@@ -143,7 +143,7 @@ def forget_blocks(state: State) -> None:
 def on_blocks(state: State, sender: bytes, blocks: Blocks) -> None:
     """Accept requested headers: either a single header requested by digest, or a range.
 
-    A range is proved by the certificate that finalizes its last header.
+    A range comes with a certificate that finalizes its last header. This proves that all its headers are final.
     """
     headers = blocks.headers
     if not guards.is_hash_chain(headers):
@@ -165,7 +165,7 @@ def _take_range(state: State, sender: bytes, headers: tuple[Header, ...], certif
     if certificate.kind is not VoteKind.FINALIZE or certificate.epoch != state.epoch:
         return
     if certificate.digest != headers[-1].digest:
-        state.fault(sender, "the certificate of its range does not belong to the last header")
+        state.fault(sender, "it sent headers with a certificate that does not belong to the last header")
         return
     last = tail(state)
     fresh = [header for header in headers if header.height > last.height]

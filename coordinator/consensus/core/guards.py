@@ -1,4 +1,4 @@
-"""The conditions for safety, liveness and bounded memory, each a function of its own.
+"""The conditions that ensure safety, liveness and bounded memory. Each condition is a separate function.
 
 Other modules call them as `guards.name`. Tests can therefore remove one condition at a time, and show that some test
 fails without it.
@@ -84,14 +84,14 @@ def missing_nullifications(state: State, parent_view: int, view: int) -> list[in
 
 
 def fault_of_child(state: State, header: Header, parent: Header) -> str | None:
-    """Return the reason why a header can never be valid on this parent, or None.
+    """Return the reason why `header` cannot be a child of `parent`, or None if it can.
 
     All validators come to the same result.
     """
     if header.digest == parent.digest:
-        return None if is_boundary(state, parent) else "only the last block of an epoch is proposed again"
+        return None if is_boundary(state, parent) else "only the last block of an epoch may be proposed again"
     if is_boundary(state, parent):
-        return "nothing is built on the last block of an epoch before it is final"
+        return "it builds on the last block of an epoch before that block is final"
     if header.parent_digest != parent.digest or header.height != parent.height + 1:
         return "its height or parent digest does not follow from its parent"
     if header.time_ms <= parent.time_ms:
@@ -109,12 +109,12 @@ def fault_of_identity(state: State, header: Header) -> str | None:
     if header.chain_id != state.validators.chain_id or header.epoch != state.epoch:
         return "it belongs to another chain or epoch"
     if header.version != state.version:
-        return f"its version is {header.version}, the epoch's is {state.version}"
+        return f"its version is {header.version}, but the epoch uses version {state.version}"
     if header.validators_root != state.validators.root:
-        return "it does not commit to the validators of the epoch"
+        return "its validators_root does not match the validators of the epoch"
     coming = state.epochs.get(state.epoch + 1)
     if coming is not None and header.next_validators_root != coming.validators.root:
-        return "it does not commit to the validators announced for the next epoch"
+        return "its next_validators_root does not match the validators announced for the next epoch"
     return None
 
 
@@ -130,8 +130,8 @@ def is_vote_in_window(state: State, view: int) -> bool:
 def is_certificate_in_window(state: State, certificate: Certificate) -> bool:
     """Return True if this node should keep the certificate. Its view must be above the last final one.
 
-    A notarization may be at most `certificate_views` ahead of this node's view. Other certificates have no such limit,
-    because they let this node jump ahead at once.
+    A notarization may be at most `certificate_views` ahead of this node's view. Nullifications and finalizations need
+    no such limit, because this node jumps past their view at once.
     """
     if certificate.view <= state.final_view:
         return False

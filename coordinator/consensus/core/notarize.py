@@ -132,8 +132,8 @@ def vote(state: State) -> None:
 def is_timely(state: State, header: Header, parent_view: int) -> bool:
     """Return True if the header's time is close enough to this node's clock.
 
-    If the header's time is too far ahead, this node checks it again later in the view. The application cannot make this
-    check, because clocks differ and its verdict must be the same on all nodes. A wrong time therefore does not make the
+    If the header's time is too far ahead, this node checks it again later in the view. The application cannot check the
+    time: its verdict must be the same on all nodes, but their clocks differ. A wrong time therefore does not make the
     block invalid; this node just withholds its notarize vote. If the last block of an epoch is proposed again, it keeps
     its old time and is always accepted.
     """
@@ -165,7 +165,7 @@ def on_payload(state: State, sender: bytes, message: Payload) -> None:
 def is_payload_welcome(state: State, sender: bytes, digest: bytes) -> bool:
     """Return True if a payload should be stored.
 
-    Only a few payloads are stored before a block refers to them, so memory and disk stay bounded.
+    This node stores only a few payloads that no known block refers to. Otherwise a faulty leader could fill the disk.
     """
     if any(block.header.payload_digest == digest and not block.stored for block in state.blocks.values()):
         return True

@@ -137,7 +137,7 @@ def on_built(state: State, built: Built) -> None:
 
 
 def on_build_failed(state: State, view: int) -> None:
-    """R2: vote to nullify the view if the application cannot build. The other validators follow the leader (R7)."""
+    """R2: vote to nullify the view if the application cannot build. The other validators then do the same (R7)."""
     current = state.rounds.get(view)
     if view == state.view and current is not None and current.building:
         nullify.nullify(state, view)

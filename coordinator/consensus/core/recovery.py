@@ -76,7 +76,7 @@ def restore_proposal(state: State, current: Round, value: Value, signature: byte
 
 
 def replay_later_votes(state: State) -> None:
-    """Restore this node's votes in the new epoch, if it had already reached that epoch before a crash."""
+    """When an epoch begins, restore any votes that this node had already cast in it before a crash."""
     for vote in state.later_votes:
         if vote.epoch == state.epoch:
             state.round(vote.view).record_own(vote.kind, (vote.parent_view, vote.digest))

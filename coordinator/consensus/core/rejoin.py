@@ -52,7 +52,7 @@ def begin_next_epoch(state: State, must_ask: bool) -> None:
     """Decide whether a node that lost records also needs a floor in the epoch that now begins.
 
     Before the loss, this node may have been ahead of its peers, and may have voted in view 1 of the new epoch. It could
-    have reached view 2 only after a quorum had entered the new epoch. But the replies after the loss showed that a
+    have reached view 2 only after a quorum had entered the new epoch. But when it asked its peers after the loss, a
     quorum was still in the old epoch. The floor in the new epoch is therefore 1, and later epochs need no floor.
 
     This argument holds only if both epochs have the same validators. If the validators differ, or if a quorum has not
@@ -125,8 +125,8 @@ def on_view_reply(state: State, sender: bytes, reply: ViewReply) -> None:
     most one above the highest view in the replies. Each reported view needs a proof, so faulty peers cannot raise the
     floor.
 
-    A peer in an earlier epoch counts as a peer in view 0. A peer in a later epoch does not count, because this node has
-    to catch up to that epoch and ask again.
+    A reply from an earlier epoch is treated as view 0. A reply from a later epoch is ignored: this node must first
+    catch up to that epoch, and then ask again.
     """
     rejoining = state.rejoin
     if rejoining is None or reply.nonce != rejoining.nonce or reply.epoch > state.epoch:

@@ -85,7 +85,7 @@ def ask_view(state: State, view: int, candidates: Sequence[bytes]) -> None:
 
 
 def ask_block(state: State, digest: bytes, candidates: Sequence[bytes]) -> None:
-    """Request a header that a certificate names.
+    """Request the header of a block that a certificate refers to.
 
     Most signers of the certificate are honest, and they have the header.
     """
@@ -162,9 +162,9 @@ def help_forward(state: State, peer: bytes, view: int) -> None:
 def nudge_leader(state: State, view: int) -> None:
     """R9: if the leader has not proposed in time, send it the certificate that began the view.
 
-    The leader may not know that the view has begun. In the Simplex paper, everybody relays every certificate instead.
-    The leader may need this help, because faulty validators can send their votes to only a few nodes. Those nodes then
-    move on, and the others could stay behind forever. Source: commonware #4332, #1078.
+    The leader may not know that the view has begun. For example, faulty validators may have sent their votes to only a
+    few nodes. Those nodes see a quorum and move on, while the leader keeps waiting. The Simplex paper avoids this
+    problem by having everybody relay every certificate. Source: commonware #4332, #1078.
     """
     if view != state.view or state.is_over or state.validators.leader(view) == state.me:
         return

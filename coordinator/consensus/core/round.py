@@ -104,7 +104,7 @@ class Round:
         self.paced: dict[int, None] = {}
         """Times for which this node, as the leader, has set a timer to build a block."""
         self.payloads = 0
-        """Number of payloads accepted from the leader before they were requested."""
+        """Number of unsolicited payloads that this node has accepted from the leader."""
         self.my_notarize: Value | None = None
         self.my_nullify = False
         self.my_finalize: Value | None = None

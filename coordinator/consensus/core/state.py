@@ -29,7 +29,7 @@ STORED_PAYLOADS = 1024
 
 
 class Block:
-    """A header above the last delivered block, and what this node knows about it."""
+    """A block that is not delivered yet: its header, and what this node knows about it."""
 
     __slots__ = ("asked", "header", "own", "stored", "verdict", "was_valid")
 

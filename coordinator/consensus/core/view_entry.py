@@ -57,8 +57,8 @@ def deadlines_ns(state: State) -> tuple[int, int]:
 def should_skip_leader(state: State) -> bool:
     """R1: return True if the leader was silent for a long time while a quorum, including this node, was active.
 
-    A leader that has proposed already is not skipped. If fewer validators than a quorum are active, this node is
-    probably cut off itself, and skips nobody. Source: commonware batcher `is_active`.
+    A leader that has proposed already is not skipped. If this node has not heard from a quorum, its own connection is
+    probably at fault, so it skips nobody. Source: commonware batcher `is_active`.
     """
     validators = state.validators
     leader = validators.leader(state.view)

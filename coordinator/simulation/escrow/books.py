@@ -6,7 +6,7 @@
     BOUNDARY  move the light client of another chain to that chain's next epoch (`Boundary`)
     OPEN      open a payment on the hub
     NETTING   open a netting on the hub
-    MANDATE   store the amount that a region computed for a netting, so that the region accepts the netting
+    MANDATE   store the amount that a region expects in a netting. The region accepts only a netting with that amount
     SPEND     spend money within a region
 
 A refused operation has no effect, so even a Byzantine leader may include any operation. The light clients are part of
@@ -89,7 +89,7 @@ class LightClientState:
         verify_certificate(certificate, self.sets[-1], scheme)
         following = ValidatorSet(header.chain_id, header.epoch + 1, boundary.next_validators)
         if following.root != header.next_validators_root or header.validators_root != self.sets[-1].root:
-            raise InvalidCertificate("the block commits to different validators")
+            raise InvalidCertificate("the validators do not match the hashes in the block's header")
         return replace(self, sets=(*self.sets, following))
 
     def proven(self, proof: bytes, scheme: Scheme) -> ProvenEvent:
@@ -116,7 +116,7 @@ class HubLedger:
     def root(self) -> bytes:
         """Return the hash of the books and the light clients.
 
-        The history is left out, because it follows from the chain.
+        The history is left out, because it can be rebuilt from the blocks.
         """
         epochs = tuple((name, follower.sets[-1].root) for name, follower in self.followers)
         return _root(self.observed.books.snapshot(), epochs)

@@ -115,7 +115,7 @@ class Interchain:
         self.checks = 0
 
     def _give_books(self) -> None:
-        """Set the state at genesis. Every chain knows the first validators of the chains that it follows."""
+        """Set the state at genesis. The hub knows the initial validators of each region, and vice versa."""
 
         def follower(chain: Chain) -> LightClientState:
             first, second = chain.application.epochs_after(chain.application.genesis)
@@ -292,7 +292,7 @@ class Interchain:
         self._submit(self.hub, OPEN + seal(replace(content, authorisations=signatures)).encoded)
 
     def _net(self) -> None:
-        """Submit a netting. Most regions also get a matching mandate, which makes them accept the netting."""
+        """Submit a netting. Tell most regions which amount to expect (MANDATE), so that they accept it."""
         nonce, legs = self._nonce(), self._legs(NEUTRAL, 2)
         for leg in legs:
             if self.world.rng.random() < 0.85:

@@ -204,7 +204,7 @@ def _check_decisions(hub: HubObservation, regions: tuple[RegionObservation, ...]
         _require("I2", sid not in seen, f"{sid} is decided twice")
         seen[sid] = decision.outcome
         early = decision.reason is Reason.DEADLINE and decision.height <= deadline
-        _require("I8", not early, f"{sid} timed out at {decision.height}, its deadline is {deadline}")
+        _require("I8", not early, f"{sid} timed out at height {decision.height}, but its deadline is height {deadline}")
         if decision.outcome is Outcome.COMMIT:
             _check_commit(hub, regions, sid, opening)
     for region in regions:
@@ -253,7 +253,10 @@ def _check_conservation(observation: Observation) -> None:
 
 
 def _check_escrow(region: RegionObservation) -> None:
-    """I5: no overdraft exceeds its credit limit. Escrow holds exactly the debits of all settlements in state YES."""
+    """I5: no overdraft exceeds its credit limit. Escrow holds exactly the debits of all pending settlements.
+
+    A settlement is pending if the region has voted YES and has not applied the hub's decision yet.
+    """
     books = region.books
     for (account, asset), amount in books.balances.items():
         enough = amount + books.credit_limit(account, asset) >= 0
@@ -265,7 +268,7 @@ def _check_escrow(region: RegionObservation) -> None:
         for leg in record.legs
         if leg.amount < 0
     }
-    _require("I5", dict(books.escrow) == expected, f"the escrow of {books.region} is not what its YES records lock")
+    _require("I5", dict(books.escrow) == expected, f"the escrow of {books.region} differs from the debits it voted for")
 
 
 def _check_order_of_states(region: RegionObservation) -> None:

@@ -36,8 +36,8 @@ class HubMemory:
     """The books of the hub. Amounts are keyed by (name, asset).
 
     `reservations` is collateral that is reserved for nettings. Its keys are (nonce of the netting, region, asset).
-    If a region's debt is paid from its collateral, the region must pay that amount back to the hub. `claims` has these
-    amounts. A claim is negative if the hub owes the region.
+    `claims` holds the amount that each region must pay back to the hub after its collateral was used to cover a debt.
+    The amount is negative if the hub owes the region.
     """
 
     chain_id: bytes
@@ -170,7 +170,7 @@ class RegionMemory:
         return self.credit_limits.get((account, asset), 0)
 
     def pending(self, account: bytes, asset: str) -> int:
-        """Return the largest amount that refunds and commits can still add to an account."""
+        """Return the most that an account can still receive from unfinished settlements, as payments or refunds."""
         waiting = [record for record in self.records.values() if record.state is RegionState.YES]
         legs = [leg for record in waiting for leg in record.legs if (leg.account, leg.asset) == (account, asset)]
         return sum(abs(leg.amount) for leg in legs)
@@ -194,7 +194,7 @@ class RegionMemory:
             escrow[held] = escrow.get(held, 0) + to_escrow
             assert escrow[held] >= 0, f"escrow of {item.sid} in {self.region} pays more than it holds"
             assert -self.credit_limit(*account) <= balances[account] <= INT64_MAX, (
-                f"{account} of {self.region} overdrawn"
+                f"account {account} in {self.region} is overdrawn, or its balance exceeds int64"
             )
         records = {sid: record for sid, record in self.records.items() if sid not in transition.pruned}
         records.update((record.sid, record) for record in transition.records)

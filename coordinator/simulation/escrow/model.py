@@ -7,14 +7,14 @@ search is a world plus at most K messages in flight. A message is a proof of any
 any time. A message may be delivered once, delivered repeatedly, or lost. When a node crashes, all messages on their way
 to that node are lost.
 
-Final events can be sent again and again, so K = 1 already reaches every order in which chains can see each other's
-events. A larger K adds crashes that lose more messages at once.
+One message in flight (K = 1) is enough to cover every order of delivery, because any final event can be sent next. A
+larger K only adds crashes that lose several messages at once.
 
 Every world is checked against the invariants I1 to I9, and against the deadlines of I10 (`invariants.py`). The graph of
 worlds shows that every settlement ends:
 
 (a) No step leads back to an earlier world, so every run is finite.
-(b) If an honest relay can do nothing to change a world, everything in that world is settled.
+(b) As long as a settlement is unfinished, an honest relay or hub leader can take a step that changes the world.
 (c) Any step that an honest relay can take stays possible until the world changes.
 
 Every run therefore ends in a settled world, provided that every message is eventually delivered.
@@ -71,8 +71,8 @@ class Explorer:
 
     Worlds are numbered in the order in which they are found.
 
-    Equal chains are represented by one shared object. Each chain therefore processes a message only once, and worlds
-    are compared by identity, which is fast.
+    Equal chains are represented by one shared object. This saves time: the effect of a message on a chain is computed
+    only once, and chains can be compared by identity.
     """
 
     def __init__(self, scenario: Scenario, in_flight: int, extra: Extra = no_extra) -> None:
@@ -253,7 +253,7 @@ def _spend(books: RegionMemory, account: bytes) -> RegionMemory:
 
 
 def check_liveness(graph: Graph) -> None:
-    """Check I10 as the module's docstring explains: no step leads back, and helpful steps end in settled worlds."""
+    """Check that every settlement ends (I10), using conditions (a) and (b) of the module's docstring."""
     _check_acyclic(graph)
     supply = graph.worlds[0].supply()
     for number, world in enumerate(graph.worlds):
@@ -294,7 +294,7 @@ def main(arguments: list[str] | None = None) -> int:
     parser.add_argument("--in-flight", type=int, default=1, metavar="K", help="messages in flight at once (default 1)")
     parser.add_argument("--window", type=int, metavar="BLOCKS", help="hub blocks until the deadline (default varies)")
     parser.add_argument("--scenario", choices=[scenario.name for scenario in every], help="search only this scenario")
-    parser.add_argument("--large", action="store_true", help="also search the worlds that take minutes")
+    parser.add_argument("--large", action="store_true", help="also search the large scenarios, which take minutes")
     options = parser.parse_args(arguments)
     chosen = [scenario for scenario in every if options.scenario in (None, scenario.name)]
     if not options.large and options.scenario is None:

@@ -79,7 +79,7 @@ class Mempools:
             self._chain.world.after(0, self._report_work, node.number)
 
     def drop_useless(self) -> None:
-        """Remove operations that have no effect now. If one matters later, a relay offers it again."""
+        """Remove operations that have no effect now. If one matters later, a relay sends it again."""
         for node in self._chain.nodes:
             pool, ledger = self._pools[node.number], node.state.books
             assert isinstance(ledger, HubLedger | RegionLedger), "relays connect only chains with escrow"
@@ -148,7 +148,7 @@ class Relay:
         self.healed = False
 
     def start(self) -> None:
-        """Begin to offer events. This repeats until the run ends."""
+        """Start sending events to the target chain, and keep doing so until the run ends."""
         self._world.after(2 * DELTA_NS, self._round)
 
     def on_new_block(self, state: ChainState) -> None:
@@ -166,7 +166,7 @@ class Relay:
         return isinstance(decoded, Closed) or self.target.name == "hub"
 
     def on_included(self, payload: bytes) -> None:
-        """Stop offering events once the target chain has included them in a final block."""
+        """Stop resending events once the target chain has included them in a final block."""
         for operation in decode_operations(payload):
             key = self._offered.get(operation)
             if key is not None:

@@ -41,8 +41,8 @@ class Scenario:
     """One settlement with its faults. `amounts` has the net amount of each region.
 
     The fields from `spender` to `censored` are indices of regions, or -1 for none. `spender` may spend its money before
-    it learns of the settlement. `mover` may enter its next epoch, once. The chain of `equivocator` has a fork, in which
-    it votes NO. At even block heights, the hub's leader ignores all receipts from the region `censored`, including its
+    it learns of the settlement. `mover` may enter its next epoch, once. `equivocator` forks its chain and votes NO on
+    the fork. At even block heights, the hub's leader ignores all receipts from the region `censored`, including its
     votes.
 
     If a netting misses its deadline, the hub reopens the netting without the silent regions. `short` makes the search

@@ -132,7 +132,7 @@ class RegionChain:
         return replace(self, observed=observed, height=self.height + 1)
 
     def proofs(self) -> Iterator[ProvenEvent]:
-        """Yield a proof of every final event, under a certificate of the region's present epoch."""
+        """Yield a proof of every final event. Even proofs of old events use the region's current epoch."""
         for item in (*self.published, *self.strays):
             yield ProvenEvent(chain_id(self.books.region), self.epoch, item.height, item.event)
 

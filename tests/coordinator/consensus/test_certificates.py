@@ -51,7 +51,7 @@ def test_all_validators_may_sign() -> None:
     [
         ({"chain_id": OTHER}, "another chain"),
         ({"epoch": 4}, "epoch 4"),
-        ({"size": 5}, "counts 5"),
+        ({"size": 5}, "is for 5"),
         ({"view": 6}, "not valid"),
         ({"parent_view": 3}, "not valid"),
         ({"digest": OTHER}, "not valid"),
@@ -70,7 +70,7 @@ def test_a_certificate_is_refused(change: dict[str, object], reason: str) -> Non
 
 def test_too_few_signers_are_rejected_by_the_decoder_and_by_the_verifier() -> None:
     few = certificate(signers=(0, 2))
-    with pytest.raises(DecodeError, match="less than the quorum of 3"):
+    with pytest.raises(DecodeError, match="the quorum is 3"):
         decode_certificate(few.encode())
     with pytest.raises(InvalidCertificate, match="not a quorum"):
         verify_certificate(few, VALIDATORS, SCHEME)
@@ -79,7 +79,7 @@ def test_too_few_signers_are_rejected_by_the_decoder_and_by_the_verifier() -> No
 def test_a_small_set_does_not_pass_for_a_large_one() -> None:
     """Three signatures are a quorum of four, but not of seven."""
     seven = ValidatorSet(CHAIN, 3, KEYS + tuple(bytes([i]) * 32 for i in range(3)))
-    with pytest.raises(InvalidCertificate, match="counts 4 validators, but the epoch has 7"):
+    with pytest.raises(InvalidCertificate, match="is for 4 validators, but the epoch has 7"):
         verify_certificate(certificate(), seven, SCHEME)
 
 

@@ -82,12 +82,12 @@ def test_a_notarization_finalizes_nothing(chain: Chain, client: LightClient, kin
     ("case", "reason"),
     [
         ("middle", "not the last of epoch"),
-        ("ahead", "the next header must be the last of epoch 0, not of 1"),
+        ("ahead", "the header must be the last of epoch 0, not of epoch 1"),
         ("other block", "another block"),
         ("other next", "different validators for the next epoch"),
         ("other epoch's next", "another chain or epoch"),
         ("few", "not a quorum"),
-        ("validators", "does not commit to the validators"),
+        ("validators", "does not match the validators"),
         ("height", "not in epoch"),
     ],
 )

@@ -79,7 +79,7 @@ def test_former_validators_cannot_finalize_a_block(chain: Chain) -> None:
         verified(forged(chain, proof, old, true), balance, chain.scheme)
     hidden = forged(chain, proof, old, true)
     hidden = replace(hidden, finality=replace(hidden.finality, new_validators=()))
-    with pytest.raises(InvalidProof, match="does not commit to the validators"):
+    with pytest.raises(InvalidProof, match="does not match the validators"):
         verified(hidden, balance, chain.scheme)
 
 

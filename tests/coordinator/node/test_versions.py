@@ -87,7 +87,7 @@ def test_an_upgrade_without_a_flag_day(mixed: Cluster, monkeypatch: pytest.Monke
     signalled = epoch_of(heights[-1], EPOCH_LENGTH)
     assert asyncio.run(header(mixed, "alpha", heights[-1])).version == 1
     # The old node takes part until it learns that the epoch after the next needs the new version.
-    reason = f"epoch {signalled + 2} uses protocol version 2, this software speaks 1 to 1: upgrade it"
+    reason = f"epoch {signalled + 2} uses protocol version 2, but this software speaks only versions 1 to 1: upgrade it"
     assert reason in ended(mixed, OLD)
     before = mixed.log(OLD).count(reason)
     mixed.start(OLD, "1", "1", program=SCRIPT)
@@ -113,4 +113,4 @@ def test_an_upgrade_without_a_flag_day(mixed: Cluster, monkeypatch: pytest.Monke
     check_audit(mixed, OLD, monkeypatch)
     # A node that no longer supports the current version does not start.
     mixed.start("alpha", "3", "4", program=SCRIPT)
-    assert "uses protocol version 2, this software speaks 3 to 4" in ended(mixed, "alpha")
+    assert "uses protocol version 2, but this software speaks only versions 3 to 4" in ended(mixed, "alpha")
