@@ -2,15 +2,15 @@
 
 const REASONS = {
   energy: ["energy", "#0072b2", "exports less imports, at the prices of the area's boundary buses"],
-  loop_flow: ["loop flow", "#e69f00", "value of other areas' flows through the area's lines"],
+  loop_flow: ["loop flow", "#e69f00", "payment for power that other areas send through this area's lines"],
   interface_share: ["tie-line rent", "#009e73", "half of the congestion rent of the area's tie-lines"],
   links: ["links", "#cc79a7", "paid for controllable links at the area's buses"],
   exchange: ["metered exchange", "#d55e00", "difference between metered and scheduled exchange"],
 };
 const CHECK_MEANINGS = {
   coupled: "every area was coupled, or a fault explains why not",
-  optimum: "the agreed cost equals the central optimum over the same offers",
-  schedule_cost: "the cost of the schedules equals that optimum",
+  optimum: "the agreed cost equals that of one central market with the same offers",
+  schedule_cost: "the schedules also cost the same as in that central market",
   balance: "injections sum to zero",
   limits: "no line exceeds its limit",
   shadow_prices: "only lines at their limit have a shadow price",
@@ -21,10 +21,10 @@ const CHECK_MEANINGS = {
   certificates: "certificates of origin equal the metered renewable energy",
   bills_paid: "every bill moved exactly the amount that it states",
   metered_energy: "the billed energy equals the signed readings",
-  transfers: "transfers between areas follow from the agreement",
+  transfers: "payments between areas follow from the agreed prices and flows",
   metered_exchange: "payments for metered exchange follow from the meters at tie-lines",
   zero_sum: "transfers and settlements sum to zero",
-  neutral_accounts: "the account of each area holds its receipts less its payments",
+  neutral_accounts: "each area's balance equals what it received minus what it paid",
   audits: "every chain is valid from its genesis, block by block",
   tips: "all organizations have the same blocks",
 };
@@ -59,14 +59,14 @@ function showContracts() {
     grid([paid.unit, "from", "to", "paid"], DATA.contracts.map((one) => [one.contract, one.payer, one.payee, paid.cell(one.paid_micro, { "data-figure": `contract/${one.contract}/${one.payer}`, "data-value": one.paid_micro })]), "tttn"));
   if (DATA.responses.length) put("responses",
     el("h3", {}, "Events"),
-    note("Customers used less than on earlier days. They saved the market price and received a premium."),
+    note("Customers used less than on earlier days. They saved the cost of the unused energy, and received a premium on top."),
     grid(["event", "customers", "usual kWh", "used kWh", "saved EUR", "premium EUR"], DATA.responses.map((one) => [one.event, number(one.customers), number(1000 * one.baseline_mwh, 1), number(1000 * one.withdrawn_mwh, 1), number(one.saved_eur, 2), number(one.premium_eur, 2)]), "tnnnnn"));
   if (DATA.certificates.length) put("certificates",
     el("h3", {}, "Certificates of origin"),
     grid(["owner", "kind", "MWh"], DATA.certificates.map((one) => [one.owner, kindName(one.kind), number(one.held_mwh, 3)]), "ttn"));
 }
 
-// Feeders and tie-lines at which more energy disappeared than losses and honest meters explain.
+// Feeders and tie-lines at which more energy is missing than line losses and normal metering errors can explain.
 function showMisfits() {
   if (!DATA.misfits.length) return;
   const rows = DATA.misfits.map((one) => [area(one.region), one.place, one.blame ?? "unclear", one.interval_min.slice(0, 16).replace("T", " "), number(one.interval_count), number(one.missing_mwh_sum, 1)]);
@@ -93,11 +93,11 @@ function showDisputes() {
   const rows = DATA.disputes.map((one) => [one.branch, one.suspect ? area(one.suspect) : "unclear", one.since.slice(0, 16).replace("T", " "), number(one.mwh, 1), number(one.eur, 0)]);
   put("disputes",
     el("h3", {}, "Tie-lines whose meters disagree"),
-    note("The meters at the two ends differ by the energy shown. The suspect is the area whose reading is inconsistent with its grid."),
+    note("The meters at the two ends differ by the energy shown. The suspect is the area whose reading contradicts its other meters."),
     grid(["tie-line", "suspect", "since", "MWh", "EUR"], rows, "tttnn"));
 }
 
-// Owners that did not deliver, measure or pay all energy as agreed, each followed by the resources that caused this.
+// Owners with less than a perfect score. Each owner is followed by the resources that lowered its score.
 function showScores() {
   const lower = DATA.scores.filter((one) => one.score < 1000);
   if (!lower.length) return;
@@ -123,7 +123,7 @@ function showBills() {
   const [late, missing] = [total("corrections", null), total("substituted", null)];
   const left = columns.map((region) => scale.cell(settled(region) - total("credit_micro", region)));
   put("bills",
-    grid([scale.unit, "MWh", ...columns.map((region) => (region === null ? "all areas" : area(region)))], rows, `tn${"n".repeat(columns.length)}`, ["left: congestion rent", "", ...left]),
+    grid([scale.unit, "MWh", ...columns.map((region) => (region === null ? "all areas" : area(region)))], rows, `tn${"n".repeat(columns.length)}`, ["remainder: congestion rent", "", ...left]),
     note(late || missing ? `${plural(late, "bill")} corrected by late readings; in ${plural(missing, "bill")}, the schedule replaces a missing reading.` : "All bills follow from signed meter readings."));
 }
 

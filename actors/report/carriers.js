@@ -6,7 +6,7 @@ const carrierColor = (carrier) => CARRIER_COLORS[carrier] || OTHER_COLORS[CARRIE
 const flowView = { regions: DATA.regions, span: "day" };
 const SMALLEST_MW = 1e-4;
 
-// The energy of each carrier, role, kind and direction in some intervals. Trade with other areas closes each balance.
+// The energy of each carrier, role, kind and direction in some intervals. Any surplus or deficit is shown as trade with other areas.
 function balances(regions, places) {
   const found = new Map(), rows = DATA.balances.filter((row) => regions.includes(row.region));
   const add = ({ carrier, role, kind }, mw, at) => {
@@ -22,7 +22,7 @@ function balances(regions, places) {
   return [...found.values()];
 }
 
-// Carriers and converters form the middle of the diagram. A flow that would close a loop ends at a node of its own.
+// Carriers and converters form the middle of the diagram. The diagram cannot show loops, so a flow that leads backwards gets a separate node.
 function flowGraph(parts, amount) {
   const nodes = new Map(), flows = [], outer = [];
   const named = (key, made) => nodes.get(key) || nodes.set(key, { column: 0, ...made }).get(key);
@@ -74,7 +74,7 @@ function showSavings() {
   const rows = DATA.coupling.map((one, at) => [names[at], figure(`coupling/${at}`, one.eur, number(one.eur)),
     ...(at && isComparable(one) ? [number(apart.eur - one.eur), percent(apart.eur > 0 ? 1 - one.eur / apart.eur : null)] : ["–", "–"]), number(one.shed_mwh, 1)]);
   put("savings", grid(["coupled", "cost EUR", "saving EUR", "saving", "not served MWh"], rows, "tnnnn"),
-    DATA.coupling.every(isComparable) ? [] : note("Savings are shown only if the same demand is served."));
+    DATA.coupling.every(isComparable) ? [] : note("A row shows a saving only if it serves as much demand as the first row."));
 }
 
 function showCarriers() {

@@ -1,6 +1,6 @@
 // Charts: inline SVG from plain arrays, as wide as the page allows. Nothing here depends on the meaning of a value.
 
-// Steps of 1, 2 or 5 times a power of ten that cover low to high.
+// Round tick values from low to high, such as 0, 20, 40. The step is 1, 2 or 5 times a power of ten.
 function ticks(low, high, about) {
   const span = high - low || 1, raw = span / about, power = 10 ** Math.floor(Math.log10(raw));
   const step = [1, 2, 5, 10].find((times) => times * power >= raw) * power;
@@ -34,7 +34,7 @@ addEventListener("afterprint", () => drawn.forEach((box) => box.redraw()));
 
 const EDGE = { left: 52, right: 12, top: 24, bottom: 38 };
 
-// Axes, and the scale of each. `across` is "time", or the length of each value in hours for a duration curve.
+// Axes, and the scale of each. `across` is "time" for a time axis. For a duration curve, it is the length of an interval in hours.
 function frame(options, low, high) {
   const size = { ...EDGE, ...options.edge, width: options.width, height: options.height || 260 };
   const marks = options.rows ? [] : ticks(low, high, size.height < 200 ? 3 : 5), count = options.count;
@@ -120,7 +120,7 @@ function showTip(event, title, rows) {
 }
 function hideTip() { document.getElementById("tip").hidden = true; }
 
-// Values hold for a whole interval, so lines are steps. Series: {name, color, dash, values, low, high}.
+// A value is constant during its interval, so lines are drawn as stairs. Series: {name, color, dash, values, low, high}.
 function stepLines(options) {
   const all = options.series.flatMap((one) => [...one.values, ...(one.low || []), ...(one.high || [])]).filter(known);
   const chart = frame({ ...options, count: options.series[0].values.length }, Math.min(0, ...all), Math.max(0, ...all, 1e-9));

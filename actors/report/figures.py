@@ -388,7 +388,7 @@ def _faults(table: pa.Table, blocks: pa.Table) -> list[Json]:
 
 
 def _absent_s(blocks: pa.Table, fault: Mapping[str, object]) -> float | None:
-    """Return the longest gap between the affected validator's signatures on any chain, around the time of the fault.
+    """Return how long a validator stopped signing when a fault hit it: the longest pause on any of its chains.
 
     Return None if the target is not an organization with a validator, or if the validator has not signed since the
     fault.
@@ -409,7 +409,7 @@ def _absent_s(blocks: pa.Table, fault: Mapping[str, object]) -> float | None:
 
 
 def _refused(table: pa.Table) -> list[Json]:
-    """Count the events about refusals, open bills and absent validators, by kind and reason."""
+    """Count the events that report refusals, missing bills or absent validators, by kind and reason."""
     counts: dict[tuple[str, str], int] = {}
     for row in table.to_pylist():
         if row["kind"] not in ("fault", "recovered"):

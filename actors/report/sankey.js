@@ -22,7 +22,7 @@ function withLanes(nodes, flows) {
   return { columns, pieces };
 }
 
-// Move each node towards its neighbours, and then apart from the others of its column.
+// Move each node towards its neighbours, then spread out the nodes of each column so that they do not overlap.
 function settle(columns, scale, height) {
   const room = (one) => one.size * scale + (one.lane ? LANE_GAP : NODE_GAP);
   const spread = (column) => {

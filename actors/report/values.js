@@ -45,7 +45,7 @@ function worded(eur) {
   return [number(eur / factor, factor > 1 ? 2 : size < 100 && size % 1 ? 2 : 0), unit];
 }
 
-// One unit for all sums of a table. The heading of the table names it.
+// Choose one unit, such as "thousand EUR", for all amounts in a table. The unit appears in the table's heading.
 function moneyScale(sums) {
   const most = Math.max(0, ...sums.map(Math.abs)) / MICRO;
   const [, factor, unit] = [[1e9, 1e6, "million EUR"], [1e7, 1e3, "thousand EUR"]].find(([least]) => most >= least) || [0, 1, "EUR"];

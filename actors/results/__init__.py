@@ -6,8 +6,8 @@ run_grid          the ledgers of a run, together with its grid
 tables            the columns of all tables
 events            the events of a run as a table
 ledger_blocks     the blocks of a ledger
-hub_history       intervals on the hub's chain
-region_history    intervals on a region's chain
+hub_history       reads the messages, results and settlements of each interval from the hub's chain
+region_history    reads the offers, schedules and bills of each interval from a region's chain
 whole_grid        the grid of all regions together
 interval_outcome  prices and flows of an interval on the whole grid
 economy_rows      payments of contracts, responses to events, and certificates of origin
@@ -15,6 +15,6 @@ settlement_rows   the payments of each interval, and their reasons
 production        the production cost of each interval
 carrier_rows      prices and balances of several carriers, and the savings from coupling them
 suspects          meters that show too little, and readings that are inconsistent with the grid
-collect           all tables
+collect           builds all tables and writes them
 checks/           is the run feasible, optimal, paid for and proven?
 """

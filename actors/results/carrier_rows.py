@@ -31,7 +31,7 @@ SUPPLY, DEMAND, CONVERSION, STORAGE = "supply", "demand", "conversion", "storage
 
 
 def _ends(network: DcNetwork) -> dict[str, list[tuple[int, float]]]:
-    """Return the buses of each site, and the watts that each bus receives per scheduled watt.
+    """Return the buses of each site, each with a ratio: the watts that it receives per watt scheduled at the site.
 
     A site is either a bus or a converter. A converter draws from one bus (a negative ratio) and feeds others.
     """
@@ -44,7 +44,7 @@ def _ends(network: DcNetwork) -> dict[str, list[tuple[int, float]]]:
 def _injections(
     region: RegionHistory, network: DcNetwork, outcome: IntervalOutcome
 ) -> Iterator[tuple[int, str, str, float]]:
-    """Yield the bus, role, kind and MW of each injection. An operating point inherits its converter's kind."""
+    """Yield the bus, role, kind and MW of each injection. Operating points get the kind of their converter."""
     ends = _ends(network)
     fed = ((one.kind, bus) for one in region.resources.values() for bus, ratio in ends.get(one.bus, ()) if ratio > 0)
     kind_inside = {bus: kind for kind, bus in fed if network.carriers[bus] == INSIDE}

@@ -289,7 +289,7 @@ def _tie_readings(
     difference_wh = 0 if sent_wh is None or received_wh is None else abs(sent_wh - received_wh)
     if rules is None or difference_wh <= rules.meters.tolerance_wh:
         return (*energy, False, None, None)
-    assert ended.agreement is not None, "regions state readings of coupled intervals only"
+    assert ended.agreement is not None, "regions report readings only for coupled intervals"
     schedules = dict(zip((line.name for line in rules.lines), ended.agreement.agreed.ties, strict=True))
     money = difference_wh / _WH_PER_MWH * per_mwh(abs(schedules[tie].price))
     suspects = [name for name in regions if (_start_ms(ended.interval), name, tie) not in cleared]

@@ -14,7 +14,7 @@ EVENTS = "events.jsonl"
 PHASES = ("offers", "coupling", "dispatch", "readings")
 _OF_FAULTS = ("fault", "recovered", "refused_readings", "refused_dispatch", "bills_open", "validators_absent")
 _TARGETS = ("target", "device", "resource", "region", "organization")
-"""Fields that name the target of an event. If an event has several of them, the first one counts."""
+"""Fields that can hold the target of an event. If an event has several of them, the first in this list is used."""
 _COMMON = ("at", "elapsed_s", "kind", "fault", "number", "interval")
 
 Event = dict[str, object]
@@ -82,7 +82,7 @@ def silenced(events: list[Event]) -> dict[int, frozenset[str]]:
 
 
 def case_times(events: list[Event]) -> dict[int, str]:
-    """Map the start of each interval in ms to the same time as ISO 8601 text in the case's time zone."""
+    """Return the start of each interval as ISO 8601 text in the case's time zone. The keys are the starts in ms."""
     starts = [event.get("interval") for event in events if event["kind"] == "interval_opened"]
     return {milliseconds(start): str(start) for start in starts}
 

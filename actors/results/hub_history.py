@@ -55,7 +55,7 @@ class Message:
 
 @dataclass(frozen=True, slots=True)
 class Agreement:
-    """An agreement that a quorum of the hub has signed, and its public outcome.
+    """The final result of a coupling, signed by a quorum of the hub, with its public prices and flows.
 
     `held_w` has the power that excluded regions are assumed to deliver at their boundary buses, by region number.
     """
@@ -86,7 +86,7 @@ class Purpose(StrEnum):
     """The purpose of a netting."""
 
     COUPLING = "netting"
-    """The transfers of an agreement."""
+    """The payments between regions for the exchange that the coupling scheduled."""
     EXCHANGE = "exchange"
     """The difference between metered and scheduled exchange over tie-lines."""
     SHIPMENTS = "shipments"
@@ -203,7 +203,7 @@ class _HubReader:
         if statement.topic.step is Step.TIES:
             self.record.tie_meters.setdefault(interval, {})[name] = TieMeters.decode(statement.message).rows
         for opened in _opened_by(receipt):
-            # `_add_message` has registered the nonces of the interval's regular nettings. Any other is a repayment.
+            # `_add_message` has registered all regular nettings, so an unknown nonce must belong to a repayment.
             self._purposes.setdefault(opened.opening.open.nonce, (interval, Purpose.REPAYMENT))
 
     def _add_message(self, entry: LedgerBlock, statement: Statement, sender: str) -> None:
@@ -256,7 +256,7 @@ class _HubReader:
         interval, coupled, excluded = ended.interval, ended.coupled, ended.excluded
         agreement = self._agreement if coupled else None
         if coupled and (agreement is None or agreement.topic.interval != interval):
-            raise RunError(f"hub, height {entry.header.height}: {interval} is coupled without an agreement")
+            raise RunError(f"hub, height {entry.header.height}: {interval} is coupled, but has no agreed result")
         time_ms, ties_out = entry.header.time_ms, books.ties_out(interval)
         self.record.ended.append(EndedInterval(interval, coupled, excluded, agreement, time_ms, ties_out))
         self._agreement = None

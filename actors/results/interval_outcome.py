@@ -38,7 +38,7 @@ class IntervalOutcome:
     buses with a resource, where it is copied from the schedule.
 
     `energy` is the energy price: the LMP at the first bus of each AC component. A region that cleared its own market
-    counts as a separate grid here.
+    has its own energy price.
 
     `shadow_price` is the saving per hour if a branch's limit were 1 MW higher; it is never negative.
     """
@@ -64,7 +64,7 @@ class Switched:
 
 
 class GridStudy:
-    """Computes outcomes on one grid. The network is factorized once for each set of open tie-lines."""
+    """Computes outcomes on one grid. The network is factorized once for each combination of tie-line outages."""
 
     def __init__(self, grid: WholeGrid) -> None:
         self.grid = grid
@@ -194,7 +194,7 @@ class GridStudy:
         return injection
 
     def _flow_w(self, injection_w: IntArray, switched: Switched) -> FloatArray:
-        """Return the flow on every branch, positive from its from-bus. It is zero on open branches."""
+        """Return the flow on every branch, positive from its from-bus. It is zero on branches out of service."""
         network, flow = switched.network, np.zeros(self.grid.network.branch_count)
         angle = switched.transfer.angles_rad(injection_w.astype(np.float64))
         drop = angle[network.from_bus] - angle[network.to_bus]

@@ -67,7 +67,7 @@ def blocks_of(connection: Connection) -> Iterator[LedgerBlock]:
 def validator_names(chain: ChainFile) -> dict[int, tuple[str, ...]]:
     """Return the names of the validators by epoch, in the order of their index.
 
-    A validator that has left the chain has its hexadecimal key instead of a name.
+    If a validator has left the chain and its name is unknown, its key is returned in hexadecimal instead.
     """
     with chain.reading() as connection:
         rows = connection.execute("SELECT boundary FROM boundaries ORDER BY epoch").fetchall()

@@ -1,7 +1,7 @@
 """The production cost of a run's intervals, coupled or not, from the schedules and offers on the regions' chains.
 
-The chains record neither the limits of stores nor the true costs of units with a strategy. Both are read from the
-scenario file in the run's folder. Without that file, the value of stored energy and the profits of units are unknown.
+Two inputs are not on the chains, and come from the run's folder. `stores.json` has the limits of stores, which are
+needed to value stored energy. `scenario.yaml` leads to the true costs of units, which are needed to compute profits.
 """
 
 from __future__ import annotations

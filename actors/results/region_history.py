@@ -86,7 +86,7 @@ class RegionHistory:
     regions.
     """
     applied: set[SettlementId] = field(default_factory=set)
-    """Settlements whose decision was carried out on this chain."""
+    """The settlements for which this chain has applied the hub's decision."""
     certificate_uses: list[tuple[str, CertificateUse]] = field(default_factory=list)
     """The transactions about certificates of origin, each with its signer."""
     delivered: list[Shipment] = field(default_factory=list)
@@ -134,7 +134,7 @@ class RegionHistory:
         elif topic.step is Step.SCHEDULE:
             schedule = Schedule.decode(statement.message)
             self.schedules[interval] = ScheduleSet(schedule, topic.attempt, header.height, header.time_ms)
-            # Keep only the offers in the schedule. The chain drops an offer if its signer has no mandate, or if its
+            # Keep only the offers in the schedule. The chain drops an offer if its signer is not authorized, or if its
             # owner's score is too low.
             own = self.offers.get(interval, {})
             self.offers[interval] = {row.resource: own[row.resource] for row in schedule.rows}

@@ -128,7 +128,7 @@ def organizations(run: Path) -> tuple[str, ...]:
     found = {home.parents[2].name for home in (run / CONSORTIUM).glob(f"*/chains/*/{LEDGER}")}
     if not found:
         wanted = f"{CONSORTIUM}/<organization>/chains/<chain>/{LEDGER}"
-        raise RunError(f"{run}: no {wanted}; give the folder of a run or of a node")
+        raise RunError(f"{run}: found no {wanted}; give the folder of a run or of a node")
     return tuple(sorted(found))
 
 
@@ -178,7 +178,7 @@ class CompleteChains:
 def complete_chains(run: Path) -> CompleteChains:
     """Return the chains of the organization with the most blocks.
 
-    Only organizations that have every chain count. Raises RunError if there is none.
+    Organizations that lack a chain are skipped. Raises RunError if no organization has every chain.
     """
     reasons, candidates = [], []
     for organization in organizations(run):

@@ -74,7 +74,7 @@ def _billed_from_ms(region: RegionHistory, meter: str) -> int | None:
 
 
 def read_registers(chain: ChainFile) -> RegistersWh:
-    """Return the readings in Wh, keyed by time in seconds and then by device. The last version of a reading counts."""
+    """Return the readings in Wh, keyed by time in seconds and then by device. Corrections replace old values."""
     found: dict[int, dict[str, int]] = {}
     with chain.reading() as connection:
         for device, end_s, register_wh in connection.execute(_READINGS):

@@ -30,7 +30,7 @@ class Column:
 
 @dataclass(frozen=True, slots=True)
 class Table:
-    """A table with its columns in order. `row` names the thing that each row describes."""
+    """A table with its columns in order. `row` says what one row stands for, such as "interval and bus"."""
 
     name: str
     row: str
@@ -212,7 +212,7 @@ TIE_LINES = Table(
             "difference between the two readings, valued at the agreed price; null: not disputed",
         ),
         Column(
-            "suspect", _TEXT, "", "region whose reading is inconsistent with its grid; null: not disputed, or unclear"
+            "suspect", _TEXT, "", "region whose reading contradicts its other meters; null: not disputed, or unclear"
         ),
         *_FLOW,
         Column(
@@ -247,7 +247,7 @@ SETTLEMENTS = Table(
         Column("amount_micro", _WHOLE, _MICRO, "amount that the party receives; negative: it pays"),
         Column("amount_eur", _REAL, "EUR", "the same in EUR"),
         Column("settlement", _TEXT, "", "id of the netting on the hub (height/index); only in _leg rows"),
-        Column("outcome", _TEXT, "", "state of the netting: commit, abort or open; only in _leg rows"),
+        Column("outcome", _TEXT, "", "commit (paid), abort (cancelled) or open (undecided); only in _leg rows"),
     ),
 )
 BILLS = Table(
@@ -312,7 +312,7 @@ CERTIFICATES = Table(
         _RESOURCE,
         Column("kind", _TEXT, "", "kind of the unit"),
         Column("owner", _TEXT, "", "participant that holds the certificates"),
-        Column("held_mwh", _REAL, "MWh", "energy that the owner can still sell or claim"),
+        Column("held_mwh", _REAL, "MWh", "certificates that the owner has not yet sold or used"),
     ),
 )
 MISFITS = Table(
@@ -329,7 +329,7 @@ MISFITS = Table(
         ),
         _BUS,
         Column("missing_mwh", _REAL, "MWh", "energy unaccounted for, after losses; negative for a surplus"),
-        Column("significance", _REAL, "", "this energy, in standard deviations of normal metering error"),
+        Column("significance", _REAL, "", "missing_mwh, in standard deviations of normal metering error"),
         Column(
             "blame",
             _TEXT,
@@ -407,7 +407,7 @@ FAULTS = Table(
             "kind", _TEXT, "", "fault, recovered, refused_readings, refused_dispatch, bills_open or validators_absent"
         ),
         Column("fault", _TEXT, "", "kind of the fault in the scenario; null for other events"),
-        Column("interval", _TIME, "UTC", "interval of the event; null if it names none"),
+        Column("interval", _TIME, "UTC", "interval of the event; null if the event has no interval"),
         Column("target", _TEXT, "", "organization, region, tie-line, device or resource of the event"),
         Column("detail", _TEXT, "", "all other fields of the event, as JSON"),
     ),
@@ -442,11 +442,11 @@ INTERVALS = Table(
         Column("rounds", _WHOLE, "", "rounds of the last attempt"),
         Column("message_bytes", _WHOLE, "bytes", "size of all messages on the hub's chain"),
         Column("objective_eur_per_h", _REAL, "EUR/h", "sum of accepted bids; null without coupling"),
-        Column("gap_eur_per_h", _REAL, "EUR/h", "certified upper bound on the objective's distance from the optimum"),
+        Column("gap_eur_per_h", _REAL, "EUR/h", "the objective is proven to be at most this far from the optimum"),
         *PRODUCTION,
         Column("gate_closed_at", _TIME, "UTC", "time of the earliest gate closure in any region"),
         Column("agreed_at", _TIME, "UTC", "time of the hub's decision; null without coupling"),
-        Column("ended_at", _TIME, "UTC", "end of the interval on the hub's chain"),
+        Column("ended_at", _TIME, "UTC", "time at which the hub finished its work on the interval"),
         Column("scheduled_at", _TIME, "UTC", "time by which all regions had their schedules; null until then"),
         Column("billed_at", _TIME, "UTC", "time by which all regions had billed the interval; null until then"),
         Column(

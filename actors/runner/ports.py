@@ -11,7 +11,7 @@ from itertools import islice
 
 _PORTS = range(20_000, 32_000)
 """These ports lie below the ephemeral range, which starts at 32768 on Linux and at 49152 in RFC 6335.
-The system could assign an ephemeral port to Ray or to an outgoing connection before the node has started.
+An ephemeral port would be unsafe: before the node starts, the system could give it to Ray or an outgoing connection.
 """
 
 

@@ -67,12 +67,12 @@ def _check_faults(scenario: Scenario, market: ScenarioMarket) -> None:
     for number, fault in enumerate(scenario.faults):
         if fault.interval > last:
             problem = f"{fault.interval} is after the last interval, which is {last} (the first is 0)"
-            raise ConfigurationError(f"faults[{number}].interval: {problem}; begin it earlier, or remove it")
+            raise ConfigurationError(f"faults[{number}].interval: {problem}; start the fault earlier, or remove it")
         ties = _joining(market, fault.region, market.case.grid.branches)
         if fault.kind is FaultKind.LINE_OUTAGE:
             ties += _joining(market, fault.region, market.case.grid.links)
         if fault.line is not None and ties.count(fault.line) > 1:
-            raise ConfigurationError(f"faults[{number}].line: {fault.line} is a tie-line and a link; rename one")
+            raise ConfigurationError(f"faults[{number}].line: {fault.line} is both a tie-line and a link; rename one")
         for key, given, known, problem in (
             ("region", fault.region, market.regions, f"there is no region {fault.region}"),
             ("validators", fault.validators, scenario.organizations, f"there is no organization {fault.validators}"),
@@ -109,8 +109,8 @@ def _metered_ties(scenario: Scenario, market: ScenarioMarket, region: str) -> tu
 def _check_silence(scenario: Scenario, regions: int, intervals: int) -> None:
     """Raise ConfigurationError if fewer than two regions would take part in an interval.
 
-    The hub begins an interval when two regions have committed their offers. If only one of several regions took part,
-    the interval would never begin.
+    The hub begins an interval once two regions have sent it a hash of their offers. If only one of several regions took
+    part, the interval would never begin.
     """
     silences = [fault for fault in scenario.faults if fault.kind is FaultKind.SILENT]
     for number in range(intervals):

@@ -2,7 +2,7 @@
 
 scenario.yaml    the scenario with every default written out
 manifest.json    versions, hash of the scenario, seed, times, and the state: running or complete
-stores.json      the limits of each store, so that a report needs no code of the user
+stores.json      the limits of each store, so that a report never has to run user-defined classes
 consortium/      each organization's folder with its ledgers. All results are computed from these ledgers
 events.jsonl     the events of the run
 progress.json    the number of the next interval, and the heights of the blocks with the last schedules
@@ -98,7 +98,7 @@ class RunFolder:
         try:
             return TypeAdapter(list[PlannedStore]).validate_json(file.read_bytes()) if file.is_file() else []
         except ValueError:
-            raise ConfigurationError(f"{file}: it is damaged; restore it, or delete it") from None
+            raise ConfigurationError(f"{file}: the file is damaged; restore it, or delete it") from None
 
     def has_chains(self, scenario: Scenario) -> bool:
         """Return whether the chains of the run exist already, so that the run can be resumed.

@@ -39,7 +39,7 @@ def _lock(handle: int, folder: Path) -> None:
     try:
         fcntl.flock(handle, fcntl.LOCK_EX | fcntl.LOCK_NB)
     except BlockingIOError:
-        remedy = "wait until that process ends, or end it, then resume"
+        remedy = "stop that process or wait until it ends, and then resume"
         raise ConfigurationError(f"{folder}: another process is writing there; {remedy}") from None
 
 

@@ -5,7 +5,7 @@ stores      the YAML keys for batteries, vehicles, heat pumps and other devices 
 scenario    the keys of a scenario file
 cases       the intervals of a case, with the demand and the offers in each
 forecast    the prices that stores can expect
-case_plan   the plans of the fleets
+case_plan   derives each region's devices and their offers from the case
 households  the offers and batteries of households with accounts of their own
 agreements  the contracts of households, communities and events
 consortium  the chains, and the organizations that validate them

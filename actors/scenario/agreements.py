@@ -50,7 +50,7 @@ def _group(key: str, name: str, groups: Mapping[str, HouseholdGroup]) -> Househo
 
 
 def _for_each(given: ContractTerms, groups: Mapping[str, HouseholdGroup]) -> list[ContractTerms]:
-    """Return a contract for each household in the group that `given` names, or just `given` if it names no group."""
+    """If the payer or payee is a group, return a copy of the contract for each household. Otherwise return `given`."""
     named = next((groups[side] for side in (given.payer, given.payee) if side in groups), None)
     if named is None:
         return [given]

@@ -4,8 +4,8 @@ Units offer their available power, at the costs in the case. Loads withdraw the 
 `gridaccord couple` clears the same offers, but without flexible demand and stores.
 
 Flexible demand is demand that customers give up at high prices. It is part of the load's offer. It cannot be a separate
-resource, because unused energy cannot be metered. Stores expect the prices of `actors.scenario.forecast`, with a random
-error.
+resource, because unused energy cannot be metered. Stores plan with the prices from `actors.scenario.forecast`, plus a
+random error.
 """
 
 from __future__ import annotations
@@ -47,7 +47,7 @@ class Home:
 
 
 WILLINGNESS_MICRO_PER_MWH = (30 * MICRO, 60 * MICRO, 120 * MICRO)
-"""Flexible demand is divided into equal parts. Each price is the most that customers pay for one part."""
+"""Flexible demand is divided into equal parts. Above each of these prices, customers give up one more part."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,9 +57,9 @@ class FleetParameters:
     `meters` is the number of meters in all regions. Each unit and store has one or two of them. The remaining meters
     are spread evenly over the loads. At each load, one is the feeder meter and the others belong to households.
 
-    Customers can give up `flexible_per_mille` thousandths of each load's demand. They give it up in equal parts, one at
-    each price in `willingness_micro_per_mwh`. These prices are in ascending order. `forecast_error_per_mille` is the
-    largest error of the stores' price forecasts.
+    Customers can give up `flexible_per_mille` thousandths of each load's demand. `willingness_micro_per_mwh` has the
+    prices at which they do so, in ascending order. With three prices, they give up a third at each.
+    `forecast_error_per_mille` is the largest error of the stores' price forecasts.
 
     `homes` are additional households, which have their own accounts and are not part of the case's loads. `strategies`
     has an entry for each unit whose offers come from a user-defined class.

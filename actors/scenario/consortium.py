@@ -34,7 +34,7 @@ HUB = "hub"
 HOUSEHOLD = "household"
 """The resource kind for households that have their own accounts. These resources inject nothing but solar energy."""
 CREDIT = 10**15
-"""Credit limit of resource owners, in micro-units. Owners start without money, but their loads must pay bills."""
+"""Credit limit of resource owners, in micro-units. Owners start without money, so they pay their bills on credit."""
 _LIMIT = 10**15
 _ANY_TIME_S = 10**11
 """About 3,000 years. This disables the time limits for readings, because a run may simulate any date."""

@@ -31,7 +31,7 @@ def expected_prices(
     problems = (without_stores(network, site_of, one) for one in offers)
     rules = MarketRules()
     prices = [rounded_clearing(problem, solve_central(problem)).price >> PRICE_BITS for problem in problems]
-    # Leave a margin to the market's price limits, because forecast errors and losses can raise a store's offer.
+    # Stay well inside the market's price limits, or forecast errors and losses could push a store's offer beyond them.
     prices = [price.clip(rules.price_floor_micro_per_mwh // 4, rules.price_cap_micro_per_mwh // 4) for price in prices]
     places = {name: network.bus_ids.index(bus) for name, bus in buses.items() if bus in network.bus_ids}
     return {name: tuple(int(price[place]) for price in prices) for name, place in places.items()}

@@ -1,8 +1,9 @@
 """Plans the households of a scenario: their offers in each interval, and their batteries.
 
-A household has one meter for its demand and its solar panels. The household withdraws what its panels do not cover, or
-offers its surplus at a price of 0. It gives up a part of its demand when energy is expensive. During a demand response
-event, it also earns a premium for using less, so it gives up demand at lower prices.
+A household has one meter for its demand and its solar panels. If the panels produce too little, the household buys the
+rest. If they produce too much, it offers the surplus at a price of 0. It gives up a part of its demand when energy is
+expensive. During a demand response event, it also earns a premium for using less, so it gives up demand at lower
+prices.
 """
 
 from __future__ import annotations

@@ -104,7 +104,7 @@ def _check_strategies(scenario: Scenario, case: Case) -> None:
                 problem = f"there is no unit {unit} in service in {scenario.shown_case}{suggestion(unit, known)}"
                 raise ConfigurationError(f"{key}: {problem}")
             if unit in seen:
-                raise ConfigurationError(f"{key}: unit {unit} is named twice; give it one strategy")
+                raise ConfigurationError(f"{key}: unit {unit} is listed twice; give it only one strategy")
             seen.add(unit)
 
 
@@ -113,7 +113,7 @@ def _intervals(scenario: Scenario, case: Case) -> tuple[MarketInterval, ...]:
     profile, wanted = scenario.load_profile, scenario.intervals
     if profile is not None:
         if case.series:
-            raise ConfigurationError(f"load_profile: {scenario.shown_case} has series.csv; leave out one of the two")
+            raise ConfigurationError(f"load_profile: {scenario.shown_case} has series.csv; remove it or this key")
         case = with_load_profile(case, profile.start, timedelta(minutes=profile.minutes), profile.factors)
     intervals = run_intervals(case, scenario.shown_case, None)
     if profile is not None:

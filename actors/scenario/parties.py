@@ -63,7 +63,7 @@ class Community(Strict):
     households: Annotated[tuple[Name, ...], Field(min_length=1)]
     """Groups of households, all in the same region."""
     price_per_mwh: float
-    """Price of energy between members."""
+    """Price that members pay each other for shared energy."""
 
 
 class Event(Strict):
@@ -90,4 +90,4 @@ class Event(Strict):
 
 
 MEMBERS_MAX = RESOURCES_MAX
-"""Maximum number of households in a community. Each member takes one place in a contract's list of resources."""
+"""Maximum number of households in a community. Its contracts list all members, and that list is limited."""

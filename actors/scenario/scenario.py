@@ -91,7 +91,7 @@ class FaultKind(StrEnum):
     ISLANDED = "islanded"
     """All tie-lines and links to other regions are out of service. The region announces this one interval ahead.
 
-    The region still takes part in the coupling, as an island.
+    The region still takes part in the coupling, but cannot import or export.
     """
     LINE_OUTAGE = "line_outage"
     """One tie-line or link is out of service. A region at one of its ends announces this one interval ahead."""
@@ -125,11 +125,11 @@ class Fault(Strict):
     region: str | None = None
     """The region that the fault affects."""
     line: str | None = None
-    """The id of the tie-line or link that fails, or of the tie-line with a slow meter. `region` is at one end."""
+    """The id of the affected tie-line or link. One of its ends must be in `region`."""
     share: Share | None = None
     """Share of the households' meters that fail."""
     factor: Share | None = None
-    """Share of the energy that slow meters or false bills show."""
+    """Share of the true energy that appears on slow meters or in false bills. With 0.8, a fifth is missing."""
 
     @property
     def target(self) -> str:
@@ -150,7 +150,7 @@ class Fault(Strict):
             needed, found = " and ".join(f"`{name}`" for name in wanted), ", ".join(f"`{name}`" for name in given)
             raise ValueError(f"{self.kind} needs {needed}, and no other target; it has {found or 'none'}")
         if self.kind in OUTAGES and not self.interval:
-            raise ValueError(f"{self.kind} is announced an interval ahead; begin it in interval 1 or later")
+            raise ValueError(f"{self.kind} must be announced an interval ahead; begin it in interval 1 or later")
         return self
 
 
@@ -186,7 +186,7 @@ class Market(Strict):
 
     asset: str = "EUR"
     collateral: Micro = 10**13
-    """Money that is set aside for each region before it is coupled, in micro-units."""
+    """Money that each region sets aside to cover its possible debts to other regions, in micro-units."""
     imbalance_spread_per_mwh: Annotated[float, Field(ge=0)] = 0.0
     """Penalty for each MWh that deviates from the schedule."""
     step_s: Seconds = 15
@@ -225,7 +225,7 @@ class Cluster(Strict):
     @model_validator(mode="after")
     def _hosts_have_ports(self) -> Cluster:
         if self.hosts and (self.port is None or self.spread):
-            raise ValueError("with `hosts`, also give `port`, a port that is free on each host, and leave out `spread`")
+            raise ValueError("with `hosts`, also give `port` (it must be free on each host), and leave out `spread`")
         return self
 
     def host_of(self, organization: str) -> str:

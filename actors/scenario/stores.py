@@ -47,10 +47,10 @@ class Store(Strict):
     kind: ClassVar[str] = "storage"
     """The kind of device in tables and in the report. The names of resources begin with it."""
     careless_price: ClassVar[int] = 0
-    """The price, in micro-units per MWh, that the device always expects if it does not plan ahead."""
+    """A device that does not plan ahead uses this constant price instead of a forecast, in micro-units per MWh."""
 
     name: Name
-    """The resource is named after the kind of device and this name, such as `battery-hill`."""
+    """The name of the device. A battery named `hill` becomes the resource `battery-hill`."""
     bus: str
     """The bus that the device is connected to."""
     initial: Share = 0.5
@@ -133,7 +133,7 @@ class Electric(Store):
 
 
 class Battery(Electric):
-    """A battery, optionally with solar panels behind the same meter. It bids what its energy will be worth later."""
+    """A battery, optionally with solar panels behind the same meter. Its offers are based on a price forecast."""
 
     kind = "battery"
 
@@ -144,7 +144,7 @@ class Battery(Electric):
     solar_mw: Powers = (0.0,)
     """Power of solar panels behind the same meter."""
     connection_mw: Positive | None = None
-    """Highest power of the connection to the grid. The battery stores solar power above this limit."""
+    """Highest power of the connection to the grid. Solar power that exceeds this limit goes into the battery."""
 
     def planned(self, intervals: Sequence[Interval]) -> PlannedStore:
         one_way, limits = self.efficiency**0.5, []
@@ -180,7 +180,7 @@ class Vehicle(Electric):
     injects: bool = False
     """Whether the vehicle can also inject energy into the grid, at the same power."""
     efficiency: Annotated[float, Field(gt=0, le=1)] = 0.9
-    """Round-trip efficiency of the battery. Charging and injecting lose equal shares."""
+    """Round-trip efficiency of the battery. The losses are split evenly between charging and discharging."""
 
     @model_validator(mode="after")
     def _comes_and_goes(self) -> Vehicle:
@@ -262,7 +262,7 @@ class Electrolyser(Electric):
     tank_mwh: Positive
     """Energy of the hydrogen that the tank can hold."""
     delivery_mw: Powers
-    """Rate of hydrogen delivery that the contract requires, as energy content in MW."""
+    """Flow of hydrogen that must be delivered. It is measured by its energy content, in MW."""
     efficiency: Annotated[float, Field(gt=0, le=1)] = 0.7
     """Energy of the hydrogen for each unit of electricity."""
 
@@ -307,7 +307,7 @@ class CaseStore(Store):
 
 
 class OwnClass(Strict):
-    """The keys that name a class of your own."""
+    """The keys that tell a run how to load a class that you wrote."""
 
     model_config = ConfigDict(serialize_by_alias=True)
 
@@ -330,7 +330,7 @@ class OwnStore(OwnClass, Store):
     @model_validator(mode="after")
     def _has_each_key_once(self) -> OwnStore:
         for key in sorted(self.parameters.keys() & Store.model_fields.keys()):
-            raise ValueError(f"`{key}` is not a parameter; write it beside `class`")
+            raise ValueError(f"`{key}` does not belong under `parameters`; write it beside `class`")
         return self
 
     def planned_for(self, measure: Measure, intervals: Sequence[Interval]) -> PlannedStore:
@@ -338,7 +338,7 @@ class OwnStore(OwnClass, Store):
         with own.errors_named():
             store: PlannedStore = replace(own.made.planned_for(measure, intervals), name=self.resource)
         if store.fuel_micro_per_mwh is not None:
-            raise FleetError(f"{self.resource}: results would not count its fuel; use the key `chp_plants`")
+            raise FleetError(f"{self.resource}: `own_stores` do not support fuel costs; use the key `chp_plants`")
         return store
 
 

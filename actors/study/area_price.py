@@ -19,7 +19,7 @@ from topology.units import W_PER_MW
 
 
 class PricedDemand(NamedTuple):
-    """An LMP in money per MWh, and the demand that pays it: in MW, or in MWh if intervals have different lengths."""
+    """An LMP per MWh, and the demand served at that price. Demand is in MW, or in MWh if intervals differ in length."""
 
     lmp: float | None
     demand: float

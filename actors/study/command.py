@@ -41,7 +41,7 @@ Regions = Annotated[
     str,
     typer.Option(
         metavar="N|area|FILE",
-        help="A number of automatic regions, the areas of the case, or a CSV file with the columns bus and region.",
+        help="How to divide the grid: into N regions, by the case's areas, or by a CSV file with columns bus,region.",
     ),
 ]
 ConventionOption = Annotated[ConventionName, typer.Option(help="The DC model of PGLib-OPF or that of MATPOWER.")]
@@ -58,7 +58,7 @@ Window = Annotated[
     typer.Option(
         min=0.0,
         max=1e6,
-        help="In the first round, regions publish only offers priced within this amount per MWh of the last price.",
+        help="In the first round, regions publish only offers near the last price. This sets how near, per MWh.",
     ),
 ]
 RoundLimit = Annotated[int, typer.Option(min=1, help="Give up after this number of rounds.")]
@@ -69,7 +69,7 @@ Quiet = Annotated[bool, typer.Option("--quiet", help="Show no progress.")]
 
 
 def validate(case: CasePath, as_json: AsJson = False, quiet: Quiet = False) -> None:
-    """Check a case, and list its contents and possible faults."""
+    """Check a case, and list its contents and possible mistakes."""
     documents: list[display.Json] = []
     for path in scenario_folders(case):
         if documents and not as_json:
@@ -92,7 +92,7 @@ def clear(
     convention: ConventionOption = ConventionName.PGLIB,
     segments: Annotated[int, typer.Option(min=1, help="Number of steps for a quadratic cost.")] = DEFAULT_SEGMENTS,
     relax_minimum: Commitment = None,
-    time: Annotated[str | None, typer.Option(help="The interval of a series, as ISO 8601; default: the first.")] = None,
+    time: Annotated[str | None, typer.Option(help="Start of the interval (ISO 8601); default: the first one.")] = None,
     window: Window = DEFAULT_WINDOW_PER_MWH,
     round_limit: RoundLimit = DEFAULT_ROUND_LIMIT,
     seed: Seed = 0,

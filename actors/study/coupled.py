@@ -19,7 +19,7 @@ def area_label(region: str, carrier: str) -> str:
 
 
 SMALLEST_SHADOW_PRICE = 1e-6
-"""A limit counts as binding at or above this shadow price: one micro-unit per MWh, the smallest amount of money."""
+"""A limit is treated as binding if its shadow price is at least this high: one micro-unit per MWh."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -90,8 +90,9 @@ class LinkFlow:
 class UnitDispatch:
     """The dispatch of a unit. `offered_mw` is the highest power that it offered. A converter's power is what it draws.
 
-    `curtailed_mw` is the part of the unit's fixed injection that the market did not take. For a unit with an
-    `available` series, such as a wind farm, it also includes rejected steps priced at zero or less.
+    `curtailed_mw` is the part of the unit's fixed injection that the market rejected. A unit with an `available`
+    series, such as a wind farm, may also offer power at a price of zero or less. If that power is rejected, it is
+    included too.
     """
 
     unit: str
@@ -123,7 +124,7 @@ class RegionResult:
 
     @property
     def label(self) -> str:
-        """The name in tables with one row or column for each region and carrier."""
+        """The name of this region and carrier in tables, such as `north heat`."""
         return area_label(self.name, self.carrier)
 
 

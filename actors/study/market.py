@@ -18,7 +18,7 @@ DEFAULT_WINDOW_PER_MWH = 3.0
 
 
 class RegionalMarket:
-    """Couples the intervals of all regions one after another. The state of one interval speeds up the next.
+    """Couples the intervals of all regions one after another. Each reuses work from the previous one.
 
     In the first round, regions publish only the offers within `window_per_mwh` of the last prices. `seed` breaks ties
     between equally good prices.

@@ -31,7 +31,7 @@ def claim_folder(path: Path) -> None:
     """Create the folder of results. Raises FileExistsError if it is not empty, so that nothing is overwritten."""
     path.mkdir(parents=True, exist_ok=True)
     if any(path.iterdir()):
-        raise FileExistsError(f"{path}: the folder is not empty; give a new one, results are never overwritten")
+        raise FileExistsError(f"{path}: the folder is not empty; give a new one, because results are never overwritten")
 
 
 class ResultFolder:

@@ -221,8 +221,8 @@ def _dispatch(
 ) -> tuple[UnitDispatch, ...]:
     """Return the dispatch of every unit.
 
-    The units at a bus share the bus's curtailed power in proportion to their fixed injections. They share the bus's
-    shed power in proportion to their inflexible demand (`sheddable_w`).
+    The market reports curtailed and shed power only per bus, so this function divides both among the bus's units.
+    Curtailment is proportional to a unit's fixed injection, and shedding to its inflexible demand (`sheddable_w`).
     """
     position = coupled.cut.network.site_ids.index
     curtailed = {bus: power / int(coupled.book.injection_w[position(bus)]) for bus, power in curtailed_w.items()}

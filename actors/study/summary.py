@@ -1,7 +1,7 @@
 """Adds up the results of a run interval by interval, so that they need not all be in memory.
 
 It also counts how often units run below their published minimum, or change faster than their ramp rate. Both can
-happen: the market always ignores ramp rates, and with relaxed commitment it ignores minimums too.
+happen: the market always ignores ramp rates, and with `--relax-minimum` it ignores minimums too.
 """
 
 from __future__ import annotations
@@ -26,8 +26,8 @@ class CommitmentReport:
     """How often units broke rules that a full unit commitment would enforce.
 
     A unit-hour is one unit running for one hour. Only units with a minimum power above zero are counted. A ramp breach
-    is a change between two consecutive intervals that is faster than the unit's ramp rate. `note` names the commitment
-    rule of the run.
+    is a change between two consecutive intervals that is faster than the unit's ramp rate. `note` says whether the run
+    allowed units to go below their minimum.
     """
 
     running_unit_hours: float
@@ -92,7 +92,7 @@ class _IntervalFigures:
 
 
 def commitment_note(relaxed_minimum: bool) -> str:
-    """Return the name of a commitment rule and its meaning."""
+    """Return a note that tells the user whether units may run below their minimum power."""
     return RELAXED_COMMITMENT if relaxed_minimum else KEPT_MINIMUMS
 
 

@@ -25,7 +25,7 @@ Point = Mapping[str, int]
 
 
 def metering_points(registered_by: Mapping[str, str], owners: Mapping[str, str]) -> dict[str, list[Point]]:
-    """Return the metering points of each resource. Devices count only if the resource's owner has registered them."""
+    """Return the metering points of each resource. Only meters registered by the resource's owner are included."""
     found: dict[str, dict[str | None, dict[str, int]]] = {}
     for device, participant in registered_by.items():
         name = _REGISTER.fullmatch(device)
@@ -40,9 +40,9 @@ class Street:
     """The readings of a feeder meter and of the households' meters behind it, in one interval.
 
     `feeder_wh` and `shown_wh` are the energy that these meters show, or None without a reading. `check_wh` has the
-    energy that accredited check meters show. `missing` has an entry for each suspected meter: the energy that it fails
-    to count, divided by the energy that it shows. `is_short` is true if the validators have found that the households'
-    total is too far below the feeder meter's reading.
+    energy that accredited check meters show. `missing` has the relative shortfall of each suspected meter: 1/4 if the
+    meter shows 80 Wh instead of 100 Wh. `is_short` is true if the validators have found that the households' total is
+    too far below the feeder meter's reading.
     """
 
     feeder_wh: int | None

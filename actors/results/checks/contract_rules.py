@@ -232,7 +232,8 @@ def _baseline_wh(
 ) -> int:
     """Return the mean consumption at this time of day, over the last `baseline_days` days without an event.
 
-    An interval counts only if it had ended when the event was announced. Return 0 if too few days qualify.
+    Only intervals that ended before the event was announced are used, so that customers cannot inflate their baseline.
+    Return 0 if too few days qualify.
     """
     event_days = {_local(terms, at_s).date() for from_s, until_s in events for at_s in range(from_s, until_s, 900)}
     now, name, found = _local(terms, interval.start_s), terms.resources[0], list[int]()

@@ -76,7 +76,7 @@ def _money_micro(shipments: Sequence[Shipment]) -> int:
 
 
 def check_certificates(check: Check, region: RegionHistory, history: _History, shipped: _Shipped) -> None:
-    """Check the issuance, the holders and the claims of all certificates that have not expired."""
+    """Check that all unexpired certificates of origin were issued, traded and claimed correctly."""
     books = RegionIntervals.of(region.view)
     imported = [one for sender, one in shipped if sender == region.name and one.cargo is Cargo.CLAIMED]
     for (interval, name), miss_wh in (*_issued(region, history), *_held(region), *_claimed(region, imported)):
@@ -91,8 +91,8 @@ def _site(region: RegionHistory, resource: str) -> Site:
 def _issued(region: RegionHistory, history: _History) -> Iterator[_Miss]:
     """Check the issued certificates.
 
-    For a renewable unit, they must equal its metered injection. For a store, they must exceed neither its injection nor
-    the amount in its `Reissue` transactions.
+    A renewable unit must get certificates for exactly the energy that it injected. A store may get no more than it
+    injected, and no more than it requested in `Reissue` transactions.
     """
     certificates, reissued_wh = Certificates.of(region.view), Counter[_Place]()
     for _, use in region.certificate_uses:
@@ -130,7 +130,8 @@ def _claimed(region: RegionHistory, imported: Sequence[Shipment]) -> Iterator[_M
     """Check the certificates that consumers have claimed.
 
     The claims for a meter must not exceed its consumption. Claims of certificates from other regions must not exceed
-    this region's scheduled import. A store may reissue only the energy that it claimed while charging, less its losses.
+    this region's scheduled import. A store claims certificates while it charges. Later it may reissue at most that
+    amount, minus its losses.
     """
     claimed_wh, reissued_wh, imported_wh = Counter[_Place](), Counter[_Place](), Counter[_Place]()
     for _, use in region.certificate_uses:

@@ -40,7 +40,7 @@ _TOLERANCE_W = float(RULES.tolerance_w)
 _LOST_MICRO = RULES.value_of_lost_load_micro_per_mwh
 _VIOLATION_EUR_PER_MWH = RULES.line_violation_micro_per_mwh / MICRO
 _UNKEPT_EUR_PER_MWH = _VIOLATION_EUR_PER_MWH * (1 - _RELATIVE)
-"""At or above this shadow price, a flow may exceed its limit, because respecting the limit would cost too much."""
+"""A line with at least this shadow price may be overloaded, because paying the penalty is then the cheapest option."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -98,8 +98,8 @@ class MarketChecks:
     def _coupled(self, ended: EndedInterval, silent: Collection[str]) -> None:
         """Check that every region is coupled, unless it was silent in this interval or the previous one.
 
-        The previous interval counts because the hub waits only briefly for a region that was just silent, and may
-        exclude it again.
+        After a silent interval, the hub waits only briefly for the region. It may therefore exclude the region once
+        more.
 
         The check needs the run's event log to know which regions were silent. A node's folder has no such log, so the
         check is skipped there.
@@ -212,7 +212,7 @@ def cost_exact(curve: Curve, power_w: int) -> int:
 
 
 def regret_eur_per_h(curve: Curve, power_w: int, price_eur_per_mwh: float) -> float:
-    """Return the profit lost at this price by injecting `power_w` instead of the best power. It is never negative."""
+    """Return how much more a resource could earn at this price if it chose its power freely instead of `power_w`."""
     left, regret = power_w - curve.lowest_w, 0.0
     for width, price in _segments(curve):
         taken = min(width, left)

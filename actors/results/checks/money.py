@@ -28,7 +28,7 @@ from coordinator.ledger.machine.view import View
 
 _MICRO, _WH = "micro-units", "Wh"
 _ROUNDING_MAX = 64
-"""The largest accepted rounding error in the sum of an agreement's transfers, in micro-units per party."""
+"""An interval's transfers must sum to zero, apart from a rounding error of this many micro-units per party."""
 
 
 class MoneyChecks:
@@ -84,7 +84,7 @@ class MoneyChecks:
         items = (*agreement.agreed.regions, *agreement.agreed.owners)
         left = sum(item.amount for item in items)
         is_rounding = abs(left) <= _ROUNDING_MAX * len(items)
-        problem = f"the sum is {left} micro-units, more than rounding can leave"
+        problem = f"the sum is {left} micro-units, which is too far from zero to be a rounding error"
         self.zero_sum.add_condition(is_rounding, interval, "", "transfers of an agreement", problem)
         agreed = Counter({item.name: item.amount for item in agreement.agreed.owners})
         for owner in owners.keys() | agreed.keys():
@@ -114,7 +114,7 @@ class MoneyChecks:
         return next((ended.agreement for ended in self._record.hub.ended if ended.interval == interval), None)
 
     def _exchange(self, found: AmountsDue) -> None:
-        """Check the amounts for metered exchange against the meters, the agreement and the rules."""
+        """Check the amounts for metered exchange against the readings, the agreed flows and prices, and the rules."""
         hub, interval = self._record.hub, found.interval
         ended = next(ended for ended in hub.ended if ended.interval == interval)
         assert hub.tie_rules is not None, "metered exchange needs rules"

@@ -11,7 +11,7 @@ _READINGS = "SELECT device, start_s + duration_s, register_wh, height FROM readi
 
 
 class Registers:
-    """The registers of all devices. The last version of a reading counts."""
+    """The registers of all devices. If a reading was corrected, its latest version is used."""
 
     def __init__(self, chain: ChainFile, intervals: Collection[Interval]) -> None:
         self._shown: dict[tuple[str, int], tuple[int, int]] = {}

@@ -107,7 +107,7 @@ def _micro(worth: Fraction | int, duration_s: int) -> int:
 def tie_schedules(
     public: PublicNetwork, outcome: PublicOutcome, ties_out: Collection[str]
 ) -> dict[str, tuple[int, int]]:
-    """Return the scheduled power in W and the price of a deviation for each tie-line.
+    """Return each tie-line's scheduled power in W, and the price at which deviations from it are settled.
 
     The power of a tie-line out of service is 0.
     """
@@ -148,7 +148,7 @@ def exchange_micro(
 def _exchanged_wh(
     rules: MeterRules, ends_wh: tuple[int | None, int | None], most_wh: Fraction, scheduled_wh: Fraction
 ) -> Fraction:
-    """Return the energy to settle if the meters show `ends_wh`. Energy that leaves the first end is positive."""
+    """Return the energy to pay for, given a tie-line's two readings. It is positive from the first end to the other."""
     shown = [Fraction(end_wh) for end_wh in ends_wh if end_wh is not None and abs(end_wh) <= most_wh]
     if len(shown) < 2:
         return shown[0] if shown else scheduled_wh

@@ -59,7 +59,7 @@ class Check:
 
 @dataclass(frozen=True, slots=True)
 class ChainProof:
-    """The audit of a chain, and the organizations whose ledgers agree at the greatest common height."""
+    """The result of auditing a chain. `agreeing` lists the organizations with the same block at `common_height`."""
 
     chain: str
     role: str
