@@ -20,11 +20,11 @@ certificates  `gridaccord renew`, `request`, `certify`, `install`, `revoke`
 pay           `gridaccord pay`
 bills         `gridaccord bills`
 contract      `gridaccord contract`
-provable      the kinds of proofs, each with a sentence that states the proven fact
+provable      the facts that can be proven, and the sentence that describes each fact
 prove         `gridaccord prove`, `verify`
 trace         `gridaccord trace`
 origin        `gridaccord origin`
 simulate      `gridaccord simulate`
 run           `gridaccord run`
-cli           finds the command that is called
+cli           the entry point, which loads the command that the user typed
 """

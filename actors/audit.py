@@ -1,4 +1,4 @@
-"""`gridaccord audit`: verify a ledger file from its genesis alone, and name the first error.
+"""`gridaccord audit`: verify a ledger file, trusting only its genesis, and report the first error.
 
 The exit code is 0 if the ledger is valid, and 1 if it is invalid or missing.
 """
@@ -67,7 +67,7 @@ def audit(
 
 
 def _wrong_bill(ledger: Path, report: AuditReport) -> Finding | None:
-    """Return the first bill that does not follow from the readings in a region's ledger."""
+    """Compare a region's bills with its meter readings, and return the first mismatch."""
     from actors.results.checks.energy import check_energy
     from actors.results.checks.verdict import Check
     from actors.results.region_history import read_region_history

@@ -41,7 +41,7 @@ def revoke(
 
 
 def request(home: HomePath, output: Output = Path("requests.pem")) -> None:
-    """Create new TLS keys for a node, and a file with requests for their certificates.
+    """Create new TLS keys for a node, and write certificate signing requests for them to a file.
 
     The file contains no secrets. Send it to the organization that has the certificate authority's key.
     """
@@ -58,11 +58,11 @@ def certify(
     output: Output = Path("certificates.pem"),
     days: Days = 398,
 ) -> None:
-    """Sign requests for certificates with the authority's key.
+    """Issue the requested TLS certificates, signed with the certificate authority's key.
 
     An existing member proves its identity with its current certificates, which must still be valid. `gridaccord
-    request` includes them in the file. A new member has none, so make sure that member.yaml really comes from that
-    organization.
+    request` includes them in the file. A new member has no certificates yet, so make sure that member.yaml really comes
+    from that organization.
     """
     now = datetime.datetime.now(datetime.UTC)
     if requests.suffix == ".yaml":

@@ -144,8 +144,8 @@ def _tried(one: ContractTerms, views: list[View]) -> tuple[Terms, list[tuple[Int
 def _prices(books: RegionIntervals, terms: Terms, interval: Interval) -> tuple[Prices, dict[str, int]]:
     """Return the prices of a past interval.
 
-    All transmission rights are paid from the interval's congestion rent. The field `wanted` is the total that these
-    rights claim. If `terms` describe a new right, this function adds its claim to that total.
+    All transmission rights are paid from the interval's congestion rent. The field `wanted` is the total amount due to
+    their holders. If `terms` describe a new right, this function adds the amount that would be due for it.
     """
     prices = RegionContracts.of(books.context.view).prices(interval)
     if prices is None:
@@ -170,7 +170,7 @@ def propose(home: HomePath, file: TermsFile, chain: ChainName = "", address: Add
 
 
 def _propose(path: Path, address: str, chain: str, kind: str, parties: Collection[str], content: Record) -> None:
-    """Propose an agreement, and say who must accept it."""
+    """Submit a proposal, and print the parties that still have to accept it."""
     until_ms = int((datetime.now(UTC) + _OPEN).timestamp() * 1000)
     agreement = Agreement(tuple(sorted(parties)), until_ms, kind, content.encode())
     _submit(path, address, chain, PROPOSE, agreement.encode())
@@ -306,7 +306,7 @@ def _region(home: Home, chain: str) -> str:
     """Return the name of a region's chain on the node. The default is the node's first region."""
     regions = [one.name for one in home.settings.chains if home.genesis(one.name).has_module("interval_region")]
     if not regions:
-        raise ConfigurationError(f"{home.path}: the node validates no region; contracts are on the chain of a region")
+        raise ConfigurationError(f"{home.path}: contracts are kept on regional chains, but this node validates none")
     if chain and chain not in regions:
         raise ConfigurationError(f"--chain {chain}: the node validates no such region; use {' or '.join(regions)}")
     return chain or regions[0]
@@ -316,7 +316,7 @@ def _one(wanted: str, known: list[bytes]) -> bytes:
     """Return the only id that begins with these digits."""
     found = [number for number in known if number.hex().startswith(wanted)]
     if len(found) != 1:
-        problem = f"{len(found) or 'no'} ids of contracts or proposals begin with this"
+        problem = f"{len(found) or 'no'} contracts or proposals have an id that begins with these digits"
         raise ConfigurationError(f"{wanted}: {problem}; see `gridaccord contract list`")
     return found[0]
 
@@ -340,7 +340,7 @@ def _row(number: bytes, found: Contract, now_s: int) -> dict[str, str]:
         "formula": "ended: its formula failed",
         "price": "ended: one of its buses had no price",
         "unpaid": "ended: a debt was not paid",
-        "owner": "ended: its meter has another owner",
+        "owner": "ended: its meter has changed owner",
     }
     state = "ended" if found.until_s <= now_s else "in force" if terms.from_s <= now_s else "not begun"
     debt = (
@@ -374,7 +374,7 @@ def _proposed(agreement: Agreement) -> str:
 
 
 def described(terms: Terms) -> str:
-    """Return all terms that bind the parties, so that nobody overlooks the collateral or the notice period."""
+    """Describe a contract in full, so that nobody overlooks terms such as the collateral or the notice period."""
     meter, *others = terms.resources
     period = " to ".join(datetime.fromtimestamp(at_s, UTC).isoformat() for at_s in (terms.from_s, terms.until_s))
     sides = ((terms.payer, terms.payer_collateral), (terms.payee, terms.payee_collateral))

@@ -73,8 +73,8 @@ def admit(
     """Admit a new organization, or accept an existing member's new keys.
 
     This command connects your node to the organization's node, registers the organization's keys, and signals that the
-    organization should get a seat. It gets the seat after a quorum has run this command and one more full epoch has
-    passed.
+    organization should get a seat. A quorum of the members must run this command. The organization then gets its seat
+    after the next full epoch.
     """
     new, opened = read_settings(member, Member), Home(home)
     chains = _own_chains(opened, chain)
@@ -104,12 +104,12 @@ def dismiss(
 ) -> None:
     """Signal that an organization should lose its seat.
 
-    It loses the seat after a quorum has signalled this and one more full epoch has passed.
+    A quorum of the members must run this command. The organization then loses its seat after the next full epoch.
     """
     here, voter = Home(home), validator_of(organization)
     chains = _own_chains(here, chain)
     if not any(registry.participant_of(view_of(here, name), voter) for name in chains):
-        raise ConfigurationError(f"{organization}: {', '.join(chains)} has no such organization; check the name")
+        raise ConfigurationError(f"{organization}: no such organization on {', '.join(chains)}; check the name")
 
     async def work(client: Client, opened: Home) -> None:
         for name in chains:
@@ -151,7 +151,7 @@ def _next_seats(home: Home, chain: str) -> tuple[str, ...]:
 
 
 async def _register(client: Client, home: Home, chain: str, new: Member) -> None:
-    """Register a member's keys. Replacing registered keys needs a quorum, so in that case signal the change."""
+    """Register a member's keys. If it already has other keys, signal a change: only a quorum can replace them."""
     view, replaced = view_of(home, chain), []
     for name, (public_key, proof) in new.keys.items():
         message = pb.NewParticipant(participant=name, public_key=public_key, possession=proof)

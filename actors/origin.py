@@ -41,7 +41,7 @@ def origin(
 ) -> None:
     """Show an owner's certificates of origin, and how much of the owner's consumption they cover, hour by hour.
 
-    `gridaccord submit HOME transfer_origin` sells certificates, and `claim_origin` uses them.
+    `gridaccord submit HOME transfer_origin` sells certificates, and `claim_origin` redeems them to cover consumption.
     """
     opened = Home(home)
     who, rows = owner or opened.settings.organization, list[Row]()

@@ -57,7 +57,7 @@ def pay(
 
 
 async def _open(client: Client, home: Home, hub: Genesis, wanted: Payment, key: str) -> SettlementId:
-    """Sign and submit a payment. Return its id on the hub, after verifying the id's proof against the genesis."""
+    """Sign and submit a payment. Verify the hub's receipt, and return the settlement id from it."""
     from coordinator.consensus.signing import Ed25519Scheme
     from coordinator.ledger.storage.keys import load_key
     from coordinator.node.api.proving import verify_receipt

@@ -1,4 +1,4 @@
-"""Everything that `gridaccord prove` can prove. Each kind of proof states what it proves in one sentence."""
+"""The facts that `gridaccord prove` can prove. Each proof comes with a sentence that describes its fact."""
 
 from __future__ import annotations
 
@@ -219,7 +219,7 @@ def _contract_of(shown: Shown, contract: str) -> Contract:
     return _existing(RegionContracts.of(shown.state).find(bytes.fromhex(contract)), f"there is no contract {contract}")
 
 
-# Transactions, and what they commit to.
+# Transactions, and the instructions and readings whose Merkle roots are in receipts.
 
 
 def _transaction(shown: Shown, digest: str) -> str:

@@ -58,7 +58,7 @@ def _prove(home: Path, kind: str, subject: list[str], chain: str) -> ProofFile:
         except InvalidProof as error:
             reasons.append(f"chain {name}: {error}")
     if len(found) > 1:
-        raise ConfigurationError(f"the chains {', '.join(found)} have this subject; choose one with --chain")
+        raise ConfigurationError(f"several chains can prove this ({', '.join(found)}); choose one with --chain")
     if not found:
         raise InvalidProof("; ".join(reasons) or f"no chain in {home} has a {kind}")
     return next(iter(found.values()))

@@ -93,7 +93,8 @@ def status(
     address: Address = "",
     watch: Annotated[bool, typer.Option("--watch", help="Show the status every second.")] = False,
     wait: Annotated[
-        bool, typer.Option("--wait", help="First wait until the node votes and the hub knows its regions.")
+        bool,
+        typer.Option("--wait", help="First wait until the node can vote and its regions are registered on the hub."),
     ] = False,
     as_json: AsJson = False,
 ) -> None:
@@ -199,7 +200,9 @@ def outcome(
             reply = await client.outcome(opened.genesis(chain.name).chain_id, bytes.fromhex(digest))
             if reply is not None:
                 return _show_outcome(reply, as_json)
-        raise CallFailed(f"transaction {digest} is not final on this node; it can become final until it expires")
+        raise CallFailed(
+            f"transaction {digest} is not final on this node; unless it has expired, it may still become final"
+        )
 
     with_client(home, address, "gateway", ask)
 
@@ -222,8 +225,8 @@ async def submit_once(
     the node's folder. A later call with the same `key` reuses the saved transaction, which the chain carries out only
     once. If that transaction was refused or has expired, the call signs a new one.
 
-    Reusing a `key` with different content is an error. If the content changes with each attempt, pass a constant
-    `purpose`, which is compared instead.
+    Reusing a `key` with different content is an error. But some content, such as a signed payment, differs on every
+    attempt. In that case, pass a `purpose` that stays the same. It is compared instead of the content.
     """
     from actors.runner.safe_files import replace_file
     from coordinator.ledger.formats.transaction import Transaction, sign_transaction
@@ -271,7 +274,7 @@ async def submit_once(
 
 
 async def carry_out(client: Client, home: Home, chain: str, kind: str, content: bytes, harmless: str = "") -> None:
-    """Submit a transaction, and wait until it is final. Raises CallFailed for any refusal other than `harmless`."""
+    """Submit a transaction, and wait until it is final. A refusal raises CallFailed, unless its code is `harmless`."""
     from coordinator.node.setup.errors import CallFailed
 
     reply = await submit_once(client, home, home.genesis(chain), kind, content, "")

@@ -93,7 +93,7 @@ class Totals:
 
 
 def fingerprint() -> str:
-    """Return a hash of the modules that the outcome of a seed depends on."""
+    """Return a hash of the source code that can affect a simulation's outcome."""
     folders = [Path(next(iter(package.__path__))) for package in (consensus, ledger, market, escrow, simulation)]
     paths = [path for folder in folders for path in sorted(folder.rglob("*.py"))]
     return hashlib.sha256(b"".join(path.read_bytes() for path in paths)).hexdigest()[:12]

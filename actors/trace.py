@@ -1,6 +1,6 @@
 """`gridaccord trace`: the evidence for what a device did, from its reading back to the offers of the market.
 
-Each link in this trail of evidence is in a ledger and names its signers. `gridaccord prove` proves a single link,
+A ledger records each link in this trail, along with who signed it. `gridaccord prove` proves a single link,
 and `gridaccord audit` verifies all of them.
 """
 
@@ -195,7 +195,7 @@ def _certificate(region: _Ledger, height: int) -> Link:
 
 
 def _clearing(hub: _Ledger, interval: Interval, region: str) -> Link:
-    """Return the link for the regions' final agreement about an interval."""
+    """Return the evidence that the regions agreed on the market result of an interval."""
     receipts = hub.store.receipts_with(END_EVENT.encode())
     found = [
         receipt.height

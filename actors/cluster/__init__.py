@@ -3,9 +3,9 @@
 Nodes use gRPC for votes and for all messages between regions, so consensus does not depend on Ray. Ray only carries
 offers, dispatch orders and readings between a fleet and its gateway.
 
-sources         the code that workers run, and its hash
+sources         packs the source code for Ray's workers, and computes its hash
 connection      the connection to a Ray cluster
-restarts        calls to actors that may be killed
+restarts        retries a call if its actor was killed and restarted
 equivocator     validators that break the rules on purpose
 node_thread     a node in a thread with its own event loop
 node_calls      a gateway's calls to nodes, with failover if a node does not answer

@@ -43,7 +43,7 @@ def connect(address: str | None, own_cpus: int | None = None) -> None:
     chosen = address or os.environ.get("RAY_ADDRESS") or OWN_CLUSTER
     _check_answers(os.environ.get("RAY_ADDRESS", chosen) if chosen == "auto" else chosen)
     if chosen == OWN_CLUSTER:
-        # Workers import from the working directory first. A user's file named `topology.py` could shadow our package,
+        # Workers search the working directory first. A user's file named `topology.py` could shadow our package,
         # so start the cluster outside the user's folder.
         with chdir(sys.prefix):
             _start(chosen, num_cpus=own_cpus)

@@ -24,7 +24,7 @@ from coordinator.ledger.machine.view import View
 
 
 class EquivocatingCore:
-    """A consensus core that adds conflicting messages to those of a correct core. It replaces `ChainHost.core`."""
+    """Wraps an honest consensus core, and sends extra messages that contradict it. Replaces `ChainHost.core`."""
 
     def __init__(self, core: Core, signer: Signer, chain_id: bytes) -> None:
         self._core, self._signer, self._chain_id = core, signer, chain_id

@@ -1,6 +1,6 @@
 """Runs all nodes, gateways and fleets of a scenario in one process, without Ray.
 
-This is for small runs and for comparisons. Faults that kill a process are not possible.
+This is for small runs and for comparisons. It cannot simulate faults that kill a process.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Calls from a region's gateway to the nodes of its consortium.
+"""The client through which a region's gateway calls the nodes of its consortium.
 
 The gateway calls the node of its own organization first. If that node does not answer, it tries the others in turn.
 """

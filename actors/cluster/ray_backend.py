@@ -32,7 +32,7 @@ _TINY_AMOUNT = 0.001
 _VALIDATOR_CPUS, _GATEWAY_CPUS, _FLEET_CPUS = 0.3, 0.1, 0.1
 """CPUs that each process reserves. The values are just above the average use in `make run`."""
 Bundle = dict[str, float]
-"""The resources that one actor reserves, by their names in Ray."""
+"""The Ray resources that one actor reserves, such as `{"CPU": 0.3}`."""
 
 
 class RemoteRegion:
@@ -106,13 +106,13 @@ class RayBackend:
         nodes, count = len(alive_nodes()), len(bundles)
         if strategy == "STRICT_SPREAD" and nodes < count:
             raise ServiceError(
-                f"cluster: {count} processes with validators need a node each, but there are {nodes}; add nodes, or"
+                f"cluster: {count} organizations need a Ray node each, but the cluster has only {nodes}; add nodes, or"
                 " leave out cluster.spread"
             )
         there = ray.cluster_resources().get("CPU", 0.0)  # type: ignore[no-untyped-call]
         raise ServiceError(
             f"cluster: no room for the run's processes, which need {self._cpus:g} CPUs; the Ray cluster has {there:g}"
-            f" on {nodes} nodes; add nodes, end other work, or name several machines in cluster.hosts"
+            f" on {nodes} nodes; add nodes, stop other jobs, or list several machines in cluster.hosts"
         )
 
     async def _region(self, part: Part, here: Bundle) -> RemoteRegion:

@@ -1,8 +1,9 @@
 """Removes the readings of broken meters from a batch, so that the node accepts the rest.
 
-A node refuses a whole batch if a single column is wrong, and names the device of that column. The gateway therefore
-checks each column against the device's earlier readings before it sends the batch. If the node still refuses the batch
-and names a device, the gateway leaves out that device too. From then on, it also checks the device's signatures.
+A batch consists of columns, each with the readings of one device. If a single column is wrong, the node refuses the
+whole batch and reports that column's device. The gateway therefore checks each column against the device's earlier
+readings before it sends the batch. If the node still refuses the batch and names a device, the gateway leaves out that
+device too. The gateway normally skips signature checks, but from then on it checks this device's signatures.
 """
 
 from __future__ import annotations
@@ -94,7 +95,8 @@ class ReadingIntake:
         """Return the devices to leave out after a node's refusal, or an empty list if the refusal names no device.
 
         A refusal names only one device, even if several are faulty. If that device's signature is wrong, this method
-        checks all other signatures too. This avoids sending the batch again for each wrong signature.
+        checks all other signatures too. Otherwise the gateway would have to resend the batch once for each wrong
+        signature.
         """
         about = [signed for signed in columns if _names(refusal, signed.column.device)]
         named = max(about, key=lambda signed: len(signed.column.device), default=None)

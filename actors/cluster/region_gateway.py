@@ -47,8 +47,7 @@ from topology.units import W_PER_MW
 COLUMNS_PER_BATCH = 2**12
 """The largest batch that the gateway sends.
 
-Every validator must check the batch while the gateway's call waits. On two cores, a call with 33,000 columns took too
-long.
+The gateway has to wait while the validators check a batch. On two cores, a batch of 33,000 columns took too long.
 """
 _DONE_BEFORE = ("gate_closed", "not_sealed")
 """Harmless rejections. They occur when a restarted gateway repeats a step that it had already completed."""
@@ -136,7 +135,8 @@ class TieFlows:
     async def scheduled_w(self, schedule: Topic) -> dict[str, int]:
         """Return the region's import over each tie-line, or an empty dict if no regions were coupled.
 
-        The tie-lines of an excluded region carry the power on which the other regions have agreed.
+        Power can flow over these lines even if this region is excluded. The flows then come from the result that the
+        other regions agreed on.
         """
         is_alone, wanted = schedule.attempt == ALONE, replace(schedule, step=Step.DECISION)
 
@@ -196,7 +196,7 @@ class RegionGateway:
         return [tie["name"] for tie in ties if tie["owner"] == self._calls.organization]
 
     async def run_interval(self, interval: Interval, from_height: int) -> RegionInterval:
-        """Run an interval, and return its result. The search for its schedule starts at the block `from_height`.
+        """Run an interval, and return the result. Look for the schedule in the blocks from `from_height` onwards.
 
         Raises IntervalRefused, CallFailed.
         """
@@ -276,7 +276,7 @@ class RegionGateway:
         """Send the schedule and its proof to all devices. Return the refusals."""
         if agreed.event is None:
             names = (name for fleet in self._fleets for name in fleet.resources)
-            return tuple(Refusal(name, Reason.NOT_SCHEDULED, "the region has no open offers") for name in names)
+            return tuple(Refusal(name, Reason.NOT_SCHEDULED, "no sealed offer was revealed in time") for name in names)
         proof, boundaries = event_proof(agreed.proof, agreed.event), tuple(agreed.proof.finality.boundaries)
         interval, rows = agreed.topic.interval, agreed.schedule.rows
         secret = self._calls.genesis.secret
@@ -304,7 +304,7 @@ class RegionGateway:
         return count, refused
 
     async def _deliver_batch(self, columns: tuple[SignedColumn, ...]) -> tuple[int, list[RefusedReading]]:
-        """Deliver columns in one batch. If the node refuses some devices, repeat the batch without them.
+        """Deliver columns in one batch. If the node refuses some of them, send the batch again without those.
 
         Raises IntervalRefused if the node refuses the batch for another reason.
         """

@@ -27,7 +27,7 @@ class RemoteFleet:
         self._genesis = genesis
         self._snapshot = snapshot
         self._since: list[DispatchOrder] = []
-        """Orders since the snapshot."""
+        """The dispatch orders that the fleet has received since the snapshot."""
 
     @property
     def resources(self) -> tuple[str, ...]:

@@ -1,4 +1,4 @@
-"""Calls to actors that may be killed. Ray restarts them without their state, so the caller must restore the state."""
+"""Retries a call if its actor was killed. Ray restarts the actor, but the caller must restore the actor's state."""
 
 from __future__ import annotations
 

@@ -47,7 +47,7 @@ class ValidatorHost:
 def _end_with_parent(parent: int) -> None:
     """Exit when the parent process, the Ray node, is gone.
 
-    Otherwise this process would keep its port, and a resumed run could not start the organization's node.
+    Otherwise this process would keep its port occupied, and a resumed run could not listen on that port.
     """
     while os.getppid() == parent:
         time.sleep(_CHECK_S)

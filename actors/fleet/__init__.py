@@ -13,6 +13,6 @@ resources   the offers and the state of all resources
 households  divides the demand at a bus among its households
 devices     names and keys of devices, and the resource that each one measures
 orders      dispatch instructions, and the rules that decide whether a device obeys them
-readings    the registers of working and faulty meters, and the signed columns of readings
+readings    simulates working and faulty meters, and signs their readings
 fleet       runs a fleet of devices, interval after interval
 """

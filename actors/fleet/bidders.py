@@ -48,7 +48,7 @@ class Bidder:
         return self.curves[number].fixed_w
 
     def operate(self, number: int, power_w: int, price: int) -> None:
-        """Run at this power, which is within the offer, for the next interval. `price` is the LMP at the bus."""
+        """Run the next interval at `power_w`, which must be within the offer. `price` is the LMP at the bus."""
 
     def state(self) -> list[int]:
         """Return the state that `resume` restores."""
@@ -101,8 +101,8 @@ class Store(Bidder):
 class Strategic(Bidder):
     """A unit or store whose offers come from a user-defined class. `honest` provides its true cost and its limits.
 
-    The state is the power and the price of each interval. `resume` uses these values to replay all calls to the
-    strategy, so the strategy object need not be saved.
+    The saved state consists of the power and the price in each past interval. `resume` uses these values to replay all
+    calls to the strategy, so the strategy object need not be saved.
     """
 
     def __init__(self, plan: FleetPlan, name: str, honest: Bidder, strategy: PlannedStrategy) -> None:
@@ -173,7 +173,7 @@ class Strategic(Bidder):
 
 
 def _signed_steps(curve: Curve) -> Steps:
-    """Return the steps of a curve in MW. Where the curve withdraws power, the steps buy and are negative."""
+    """Return the steps of a curve as (MW, price) pairs. The power is positive for selling and negative for buying."""
     found, start_w = [], curve.fixed_w
     for width_w, price in curve.steps:
         bought_w = min(width_w, max(0, -start_w))
@@ -191,24 +191,24 @@ def _problem(steps: Steps, unit: Unit) -> str:
     rules = MarketRules()
     lowest, highest = rules.price_floor_micro_per_mwh / MICRO, rules.price_cap_micro_per_mwh / MICRO
     if len(steps) > STEPS_MAX:
-        return f"{len(steps)} steps; offer at most {STEPS_MAX}"
+        return f"the offer has {len(steps)} steps; offer at most {STEPS_MAX}"
     for power_mw, price in steps:
         if not isfinite(power_mw):
-            return f"a step of {power_mw:g} MW; offer a finite power"
+            return f"a step of {power_mw:g} MW is invalid; offer a finite power"
         if not lowest <= price <= highest:
-            return f"a price of {price:g} per MWh; offer {lowest:g} to {highest:g}"
+            return f"a price of {price:g} per MWh is out of range; offer {lowest:g} to {highest:g}"
     if watts(_bought_mw(steps)) > watts(_bought_mw(unit.cost)):
-        return f"the steps buy {_bought_mw(steps):g} MW together; buy at most {_bought_mw(unit.cost):g} MW"
+        return f"the offer buys {_bought_mw(steps):g} MW in total; buy at most {_bought_mw(unit.cost):g} MW"
     offered_mw, available_mw = sum(max(0.0, power_mw) for power_mw, _ in steps), unit.available_mw
     if watts(offered_mw) > watts(available_mw):
-        return f"the steps have {offered_mw:g} MW together; offer at most {available_mw:g} MW"
+        return f"the offer sells {offered_mw:g} MW in total; offer at most {available_mw:g} MW"
     return ""
 
 
 def _in_whole_numbers(steps: Steps) -> tuple[Step, ...]:
     """Return the steps in whole watts and micro-units, sorted by price.
 
-    The running total of the power is rounded instead of each step, so that rounding errors do not add up.
+    Rounding each step separately would let the errors add up, so this function rounds the cumulative power instead.
     """
     ordered = sorted(steps, key=lambda step: step[1])
     ends = [0, *(watts(end_mw) for end_mw in accumulate(abs(power_mw) for power_mw, _ in ordered))]

@@ -5,7 +5,7 @@ many households, each with its own meter.
 
 Each household has a share of the load, which changes in every interval (see `households`). Its energy is rounded to
 whole watt-hours. The first household gets the rounding remainder, so that the households add up to the load exactly.
-The grid's operator measures the whole load again with a feeder meter.
+As a cross-check, the grid's operator measures the whole load with a feeder meter.
 """
 
 from __future__ import annotations
@@ -64,7 +64,7 @@ class Devices:
         return power
 
     def _shares(self, start_s: int) -> tuple[IntArray, IntArray, IntArray]:
-        """Return arrays `low`, `high` and `total`. A device has (high - low) / total of the power of its group."""
+        """Return arrays `low`, `high` and `total`. A device's share of its group's power is (high - low) / total."""
         nothing = np.zeros(0, dtype=np.int64)
         bounds = [np.cumsum([0, *group.weights(start_s)]) for group in self.households]
         low = np.concatenate([nothing, *(bound[:-1] for bound in bounds)])

@@ -62,7 +62,7 @@ class Fleet:
         Raises FleetError if the readings of all its meters do not fit into one batch.
         """
         if plan.meters > BATCH_COLUMNS_MAX:
-            problem = f"{plan.meters} meters are more than the {BATCH_COLUMNS_MAX} columns of a batch of readings"
+            problem = f"there are {plan.meters} meters, but a batch of readings has room for only {BATCH_COLUMNS_MAX}"
             raise FleetError(f"fleet of {plan.region}: {problem}; divide them among more fleets (devices.fleets)")
         return Fleet(plan, genesis)
 
@@ -155,7 +155,7 @@ class Fleet:
             raise FleetError(f"the snapshot cannot be read ({error}); restore a backup, or start a new run") from None
         if "plan" not in state or state.pop("plan").tobytes() != plan.digest:
             raise FleetError(
-                "the snapshot belongs to another plan; resume with the scenario and number of fleets of that run"
+                "the snapshot belongs to another plan; resume with the original scenario and the same number of fleets"
             )
         fleet._resources.resume(*(state.pop(name) for name in fleet._resources.state()))
         fleet._obeyed_s, fleet._instructed_w = state.pop("obeyed_s"), state.pop("instructed_w")

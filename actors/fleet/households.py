@@ -2,8 +2,9 @@
 
 The demand is divided in proportion to weights. The weight of a household is its size, times the demand of a typical
 household at this hour, times a random factor for the interval. Some households begin their day earlier than others.
-These differences make it possible to find a faulty meter: the energy missing at the bus rises and falls with the demand
-of that one household. All numbers are integers, so that the weights are the same on every machine.
+These differences make it possible to find a meter that shows too little. The unmetered energy at the bus then rises and
+falls with the demand of that one household. All numbers are integers, so that the weights are the same on every
+machine.
 """
 
 from __future__ import annotations
@@ -23,7 +24,7 @@ _DAY_PERCENT = np.array(
 )
 """Demand of a typical household in each hour of the day (UTC), relative to its mean."""
 _CHANCE_PERCENT = np.array([33, 45, 55, 63, 70, 79, 87, 95, 105, 115, 127, 142, 159, 183, 220, 306])
-"""Equally likely factors: quantiles of a lognormal distribution with a standard deviation of 0.6."""
+"""The values of the random factor, all equally likely. They approximate a lognormal distribution with sigma 0.6."""
 _PERCENT_SQUARED = 10_000
 _HOUR_S, _DAY_H = 3600, 24
 Draw = Callable[[str, str, int], bytes]

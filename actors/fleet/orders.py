@@ -74,9 +74,9 @@ class Instruction:
 class DispatchOrder:
     """Instructions for an interval, and the encoded `EventProof` of their dispatch event.
 
-    Devices know only the validators in the genesis, so `boundaries` proves all changes of validators since then. It has
-    one entry for each earlier epoch. An entry holds the header and certificate of the epoch's last block, and the keys
-    of the next validators.
+    Devices know only the chain's first validators, from the genesis. `boundaries` proves to them how the validators
+    have changed since then. It has one entry for each earlier epoch. An entry holds the header and certificate of the
+    epoch's last block, and the keys of the next validators.
     """
 
     proof: bytes
@@ -110,7 +110,7 @@ def make_order(
 
 
 def verified_dispatch(order: DispatchOrder, genesis: Genesis, scheme: Scheme) -> Dispatch:
-    """Return the dispatch event that the order proves, given a trusted genesis. Raises InstructionRefused."""
+    """Verify the order's proof against the genesis, and return the dispatch event. Raises InstructionRefused."""
     try:
         client = follow(genesis, map(decode_boundary, order.boundaries), scheme)
         event = verify_event(decode_event_proof(order.proof), client.validators, scheme).event
@@ -122,7 +122,7 @@ def verified_dispatch(order: DispatchOrder, genesis: Genesis, scheme: Scheme) ->
 
 
 def verified_setpoint(instruction: Instruction, dispatch: Dispatch) -> Setpoint:
-    """Return the content of an instruction. Raises InstructionRefused if the event's root does not contain it."""
+    """Return the content of an instruction. Raises InstructionRefused if it is not in the event's Merkle tree."""
     try:
         verify_inclusion(dispatch.root, dispatch.count, instruction.place, instruction.leaf, instruction.path)
         setpoint = Setpoint.decode(instruction.leaf)
@@ -149,5 +149,5 @@ def check_due(interval: Interval, next_interval: Interval | None, obeyed_s: int)
 
 
 def refusals(order: DispatchOrder, error: InstructionRefused) -> list[Refusal]:
-    """Return a refusal for each resource of an order that is refused as a whole."""
+    """Refuse a whole order: return one refusal for each of its instructions."""
     return [Refusal(row.resource, error.reason, str(error)) for row in order.instructions]

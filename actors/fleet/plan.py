@@ -47,10 +47,10 @@ class Lie(IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class Lying:
-    """Households' meters that lie: they send false readings in the intervals that start in [from_s, until_s).
+    """A fault in which some household meters send false readings, in the intervals that start in [from_s, until_s).
 
     `share_ppm` is their share of all households' meters, in millionths. Each lying meter always lies in the same way,
-    which is one of `lies`. Slow meters show `shown_per_mille` thousandths of the energy.
+    which is one of `lies`. `shown_per_mille` applies to slow meters: at 500, they show half of the energy.
     """
 
     share_ppm: int
@@ -64,12 +64,12 @@ class Lying:
         if not self.lies:
             raise FleetError("lying: name at least one way to lie")
         if not 0 <= self.shown_per_mille <= PER_MILLE:
-            raise FleetError(f"lying: meters show {self.shown_per_mille} thousandths; give 0 to {PER_MILLE}")
+            raise FleetError(f"lying: shown_per_mille is {self.shown_per_mille}; give 0 to {PER_MILLE}")
 
 
 @dataclass(frozen=True, slots=True)
 class Late:
-    """Households' meters that deliver a reading late, in the intervals that start in [from_s, until_s).
+    """A fault in which some household meters deliver readings late, in the intervals that start in [from_s, until_s).
 
     `share_ppm` is their share of all households' meters, in millionths. The late meters are chosen at random for each
     interval. A meter delivers its late readings together with the next reading that is on time. No meter is late in the
@@ -126,9 +126,9 @@ class PlannedResource:
 class Limits:
     """The limits of a store in one interval.
 
-    The store can withdraw `charge_w` and inject `discharge_w`. `used_wh` is the energy that its owner consumes in the
-    interval, such as a vehicle's trip. A negative value adds energy. At the end the store must hold at least
-    `least_wh`. Solar panels behind the same meter have the power `solar_w`.
+    The store can withdraw up to `charge_w` and inject up to `discharge_w`. `used_wh` is the energy that its owner
+    consumes in the interval, such as a vehicle's trip. A negative value adds energy. At the end the store must hold at
+    least `least_wh`. Solar panels behind the same meter have the power `solar_w`.
     """
 
     charge_w: int
@@ -169,7 +169,7 @@ class PlannedStore:
         if self.capacity_wh <= 0 or any(min(one.charge_w, one.discharge_w, one.solar_w) < 0 for one in self.limits):
             raise FleetError(f"{self.name}: capacity must be positive, and power limits must not be negative")
         if not 0 <= self.stored_wh <= self.capacity_wh:
-            raise FleetError(f"{self.name}: {self.stored_wh} Wh are stored; give 0 to {self.capacity_wh} Wh")
+            raise FleetError(f"{self.name}: it cannot start with {self.stored_wh} Wh; give 0 to {self.capacity_wh} Wh")
         if self.charge_per_mille <= 0 or not 0 < self.discharge_per_mille <= PER_MILLE:
             raise FleetError(f"{self.name}: efficiencies must be positive, and at most {PER_MILLE} for discharging")
         if self.charge_per_mille > PER_MILLE and any(one.discharge_w for one in self.limits):
@@ -319,7 +319,7 @@ def shards(plan: FleetPlan, count: int) -> tuple[FleetPlan, ...]:
     A resource stays in one shard with all its meters, so there are never more shards than resources.
     """
     if count < 1:
-        raise FleetError(f"fleet of {plan.region}: {count} shards; give 1 or more")
+        raise FleetError(f"fleet of {plan.region}: it cannot be divided into {count} shards; give 1 or more")
     entries = sorted(plan.entries, key=lambda entry: (-entry.meters, entry.name))
     members: list[set[str]] = [set() for _ in range(min(count, len(entries)))]
     meters = [0] * len(members)
@@ -338,4 +338,4 @@ def _part(plan: FleetPlan, names: set[str]) -> FleetPlan:
 
 def _check_share(share_ppm: int) -> None:
     if not 0 <= share_ppm <= MILLION:
-        raise FleetError(f"a share of {share_ppm} millionths; give 0 to {MILLION}")
+        raise FleetError(f"a share of {share_ppm} millionths is out of range; give 0 to {MILLION}")

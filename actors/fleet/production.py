@@ -42,7 +42,7 @@ class Operation:
 def operation(rows: Iterable[tuple[str, Curve, int]]) -> Operation:
     """Add up the resources' costs and power. Each row has the resource's name, its offer and its injection in W.
 
-    For a unit with a strategy, pass the offer from `honest_offers`.
+    A unit with a strategy can offer any price, so pass its true cost from `honest_offers` instead.
     """
     given = list(rows)
     stored = [power_w for name, _, power_w in given if name.startswith(_WITHOUT_FUEL)]
@@ -98,7 +98,7 @@ def per_mwh(price_fixed: int) -> float:
 
 
 def _steps_cost(curve: Curve, low_w: int, high_w: int) -> float:
-    """Return the cost per hour of the steps of an offer between two injections."""
+    """Return the cost per hour of raising the injection from `low_w` to `high_w`, at the offer's prices."""
     start_w, exact = curve.fixed_w, 0
     for width_w, price in curve.steps:
         end_w = start_w + width_w

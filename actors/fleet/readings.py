@@ -30,7 +30,7 @@ class MeterFaults:
     def lies(self, interval: Interval) -> IntArray:
         """Return the `Lie` of each device, or 0 if it reads correctly.
 
-        If several entries of `plan.lying` choose a device, the last one counts.
+        If several entries of `plan.lying` affect the same device, the last entry wins.
         """
         found = np.zeros(self._devices.count, dtype=np.int64)
         for entry, lies in zip(self._plan.lying, self._lying, strict=True):
@@ -39,7 +39,7 @@ class MeterFaults:
         return found
 
     def shown_per_mille(self, interval: Interval) -> IntArray:
-        """Return the share of the energy that each device counts, in thousandths."""
+        """Return how much of the true energy each meter records, in thousandths."""
         found = np.full(self._devices.count, PER_MILLE)
         for entry, lies in zip(self._plan.lying, self._lying, strict=True):
             if entry.from_s <= interval.start_s < entry.until_s:

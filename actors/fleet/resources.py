@@ -1,4 +1,4 @@
-"""The resources of a fleet, interval by interval: their offers, and the state from which the next offers follow.
+"""Makes the offers of a fleet's resources, and tracks their state, such as stored energy, between intervals.
 
 `operate` ends an interval. After that, `offers` returns the offers for the next one.
 """

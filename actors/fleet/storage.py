@@ -7,7 +7,8 @@ so the function is concave. It is represented as a list of segments, each with a
 The function is computed backwards, from the last interval to the first. Each interval adds two segments: the energy
 that the store could buy at the forecast price, and the energy that it could sell. All segments are then sorted by
 value. (Sorting gives the exact optimum because the functions are concave. The operation is known as supremal
-convolution.) Finally, the function is shifted by the owner's consumption, and clipped to the allowed levels.
+convolution.) Finally, all levels are raised by the energy that the owner consumes in the interval. Levels outside the
+allowed range are cut off.
 
 A negative forecast price counts as zero. Otherwise a battery could earn money by wasting energy, and the function would
 not be concave.
@@ -15,9 +16,9 @@ not be concave.
 The lowest allowed level is just high enough for the store to meet all later needs of its owner. For example, a vehicle
 must start to charge in time for its next trip. Energy that does not fit into the store is lost.
 
-Stored energy is counted in thousandths of a watt-second, so that charging always gives a whole number. Losses from
-discharging and from storage over time are rounded up. Offers allow for this rounding, so the level always stays within
-its bounds.
+Stored energy is counted in thousandths of a watt-second, so that charging always gives a whole number. Conversion
+losses during discharging are rounded up, and so is self-discharge. Offers take this rounding into account, so the level
+always stays within its bounds.
 """
 
 from __future__ import annotations
@@ -77,7 +78,7 @@ def values_after(store: PlannedStore, forecast_micro: Sequence[int], duration_s:
 
 
 def _with_trade(store: PlannedStore, number: int, later: Value, price: int, duration_s: int) -> Value:
-    """Return the value of energy in an interval if the store can still trade at `price` before the interval ends."""
+    """Extend the value function `later` with the option to buy or sell at `price` in this interval."""
     limits = store.limits_in(number)
     up, down = stored_by(store, limits.charge_w, duration_s), released_by(store, limits.discharge_w, duration_s)
     bought = Segment(up, -(-price * PER_MILLE // store.charge_per_mille))
@@ -99,7 +100,7 @@ def _before_use(store: PlannedStore, number: int, value: Value) -> Value:
 def _allowed(store: PlannedStore, number: int, value: Value) -> Value:
     """Clip the value function to the levels allowed at the end of an interval, and merge segments of equal value.
 
-    Energy above the last segment has no value, because the store will be full anyway.
+    Energy above the last segment has no value: the store would fill up even without it.
     """
     least = max(value.least, store.limits_in(number).least_wh * UNITS_PER_WH)
     capacity = store.capacity_wh * UNITS_PER_WH
@@ -152,7 +153,7 @@ def check_store(store: PlannedStore, intervals: int, duration_s: int) -> None:
         if stored < limits.least_wh * UNITS_PER_WH:
             missing_mwh = (limits.least_wh - stored / UNITS_PER_WH) / MILLION
             problem = f"it lacks {missing_mwh:.3g} MWh in interval {number}, even if it always charges at full power"
-            raise FleetError(f"{store.name}: {problem}; give it more power, capacity or energy at the start")
+            raise FleetError(f"{store.name}: {problem}; increase its power, its capacity or its initial energy")
 
 
 def needed_w(store: PlannedStore, number: int, value: Value, left: int, duration_s: int) -> int:

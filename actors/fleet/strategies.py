@@ -51,7 +51,7 @@ from actors.fleet.plan import FleetPlan, PlannedStrategy
 from topology.errors import suggestion
 
 Steps = Sequence[tuple[float, float]]
-"""Steps of an offer: power in MW, and price in money per MWh. Positive power sells, and negative power buys."""
+"""Steps of an offer: power in MW, and price in money per MWh. The power is positive to sell and negative to buy."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,7 +70,7 @@ class Result:
 
 @dataclass(frozen=True, slots=True)
 class Unit:
-    """A unit before an interval, as its strategy sees it."""
+    """The information that a strategy gets about its unit before each interval."""
 
     name: str
     start: datetime
@@ -103,7 +103,7 @@ class Strategy(Protocol):
 
 
 class UserObject:
-    """Wraps a user's object. An error in its code becomes a FleetError that names file, line, unit and interval.
+    """Wraps a user's object. Its exceptions become FleetErrors that show the file, line, unit and interval.
 
     If the strategy's module is a file beside the scenario, each unit loads its own copy. Units then share no global
     variables, even if they run in the same process.

@@ -5,11 +5,11 @@ csv_file   meters and set points in CSV files
 mqtt       meters and set points over MQTT
 sunspec    inverters with SunSpec registers over Modbus TCP
 settings   the configuration file
-ledger     what the gateway reads from the ledger in the node's folder
-store      readings, offers and instructions in a file, so that nothing is lost if the gateway is killed
+ledger     reads resources, devices and final readings from the node's ledger
+store      saves readings, offers and instructions, so that nothing is lost if the gateway is killed
 metering   reads the meters at the end of each interval, and delivers the readings
 offering   submits offers for coming intervals
-dispatch   carries out proven instructions
+dispatch   verifies dispatch instructions, and sets the devices' power
 plan       checks the configuration against the chain
 gateway    runs these parts side by side
 command    the command `gridaccord gateway`

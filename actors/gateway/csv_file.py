@@ -1,4 +1,4 @@
-"""Meters and set points in CSV files. Another program appends the readings and picks up the set points."""
+"""An adapter that uses CSV files. Another program appends the readings and picks up the set points."""
 
 from __future__ import annotations
 

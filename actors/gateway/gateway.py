@@ -156,7 +156,7 @@ class Gateway:
         if known is not None and (known.owner, known.public_key) == (owner, key):
             return
         if known is not None and (known.owner != owner or not self._has_new_keys):
-            remedy = f"put that key into {self._state / 'keys'}, or start once with --new-keys if it is lost"
+            remedy = f"put that key into {self._state / 'keys'}. If the key is lost, start once with --new-keys"
             raise ConfigurationError(f"{device}: {known.owner} has registered this meter with another key; {remedy}")
         account = owner if known is None else known.account
         claim = KeyClaim(Holder.DEVICE, device, owner, account)

@@ -35,7 +35,7 @@ _STORED_AT_ONCE = 1000
 _LATEST_S = 60
 """How long after the end of an interval the meters may still be read.
 
-This leaves a margin, because the chain accepts timestamps up to 120 s from the end of the interval.
+The chain accepts timestamps up to 120 s from the end of the interval, so 60 s leaves a safety margin.
 """
 _LATER = ("delivered before", "has not ended by", "try again later", "not a registered device")
 """The gateway retries if a refusal contains one of these phrases. The retry skips readings that are already final."""
@@ -43,7 +43,7 @@ _LATER = ("delivered before", "has not ended by", "try again later", "not a regi
 
 @dataclass(frozen=True, slots=True)
 class Meter:
-    """A register of a resource, and the key that signs its readings."""
+    """A meter that cannot sign. The gateway reads it, and signs the readings with `signer`."""
 
     device: str
     adapter: Adapter
@@ -165,7 +165,7 @@ class Metering:
         return [signed for signed in waiting if place(signed) not in final]
 
     def _refuse(self, sent: Sequence[SignedColumn], error: CallFailed, log: Log) -> None:
-        """Set aside the readings that the node refused. Raises `error` if it names none of the devices."""
+        """Set aside the readings that the node refused. Re-raise `error` if its message mentions no device."""
         blamed = self._intake.blamed(sent, str(error))
         if not blamed:
             raise error

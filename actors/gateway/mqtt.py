@@ -64,7 +64,7 @@ class MqttTopic:
         return payload.decode(errors="replace")
 
     def write(self, power_w: int) -> None:
-        """Publish the power. The message is not retained, because an instruction expires."""
+        """Publish the power. MQTT's retain flag is off, so that late subscribers get no expired set point."""
         self._connection.publish(self._settings.topic, str(power_w))
 
 

@@ -1,4 +1,4 @@
-"""Submits offers for the next interval whose gate is open.
+"""Submits offers for the next interval that still accepts them.
 
 Before gate closure, the gateway seals the offers: it publishes only their hash. After gate closure, it opens them: it
 publishes the offers themselves.
@@ -94,7 +94,7 @@ def own_resource(name: str, resources: Mapping[str, Resource], organization: str
     if name not in own:
         owner = f"belongs to {resources[name].owner}" if name in resources else "does not exist"
         choice = ", ".join(own) or "none"
-        raise ConfigurationError(f"devices.{name}: this resource {owner}; {organization} has {choice}")
+        raise ConfigurationError(f"devices.{name}: this resource {owner}; resources of {organization}: {choice}")
     return resources[name]
 
 
@@ -109,5 +109,5 @@ def checked_curve(name: str, device: DeviceSettings, resource: Resource, interva
     if not limits.lowest_w <= curve.lowest_w <= curve.highest_w <= limits.highest_w:
         offered = f"offers {curve.lowest_w} to {curve.highest_w} W"
         allowed = f"the limits are {limits.lowest_w} to {limits.highest_w} W"
-        raise ConfigurationError(f"devices.{name}.offer: {offered}, {allowed}; offer less")
+        raise ConfigurationError(f"devices.{name}.offer: {offered}, but {allowed}; offer less")
     return curve

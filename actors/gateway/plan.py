@@ -53,7 +53,7 @@ def _check_keys(name: str, device: DeviceSettings, ledger: RegionLedger, home: H
 def _describe(name: str, device: DeviceSettings, resource: Resource, interval: Interval, folder: Path) -> Iterator[str]:
     control = device.control
     if control is not None and not resource.lowest_w <= control.lowest_w <= control.highest_w <= resource.highest_w:
-        limits = f"its connection allows {resource.lowest_w} to {resource.highest_w} W"
+        limits = f"its grid connection allows {resource.lowest_w} to {resource.highest_w} W"
         raise ConfigurationError(f"devices.{name}.control: {limits}; correct lowest_w and highest_w")
     if device.offer is not None:
         curve = checked_curve(name, device, resource, interval, folder)

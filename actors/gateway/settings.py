@@ -110,7 +110,7 @@ class OfferSettings(Strict):
 
 
 class DeviceSettings(Strict):
-    """A resource: its control, its offer, and its meters by register name (such as `injected` or `withdrawn.h17`)."""
+    """The settings of one resource. The keys of `meters` are register names, such as `injected` or `withdrawn.h17`."""
 
     meters: dict[Name, MeterConnection] = Field(default_factory=dict)
     control: Control | None = None

@@ -42,7 +42,7 @@ class Store:
     """The gateway's file. Any method may raise StoreError, or StoreFull if the disk is full."""
 
     def __init__(self, path: Path) -> None:
-        """Open the file, or create it. Readings that the node has refused before are delivered again."""
+        """Open the file, or create it. Queue previously refused readings for another attempt."""
         self._path = path
         os.close(os.open(path, os.O_CREAT | os.O_RDWR, 0o600))
         with translate_errors(path):

@@ -4,7 +4,7 @@ The specification calls such a server a virtual top node (VTN), and its clients 
 
 requests  the objects that clients send, and errors
 prices    presents a region's prices as an OpenADR program with events
-journal   reports, VENs and resources, in files of JSON lines
+journal   stores the clients' reports, VENs and resources as JSON lines
 clients   the clients' secrets and access tokens
 vtn       answers each request of a client
 server    HTTP and HTTPS

@@ -29,7 +29,7 @@ def openadr(
     last: Annotated[int, typer.Option(min=1, help="Number of recent intervals to show.")] = 24,
     tls: Annotated[bool, typer.Option("--tls", help="Use HTTPS with the node's certificate.")] = False,
 ) -> None:
-    """Show prices to devices, and receive their reports, over OpenADR 3.1. This also works while the node runs."""
+    """Run an OpenADR 3.1 server, where devices read prices and report their usage. The node may keep running."""
     with opened_server(home, listen, key_file, last, tls=tls) as server:
         typer.echo(f"OpenADR 3.1 at {'https' if tls else 'http'}://{listen}", err=True)
         try:
@@ -63,7 +63,7 @@ def _address(listen: str, *, tls: bool) -> tuple[str, int]:
     except ValueError:
         is_loopback, number = False, -1
     if not 0 <= number < 2**16:
-        raise ConfigurationError(f"--listen {listen}: is not an address like 127.0.0.1:7300; correct it")
+        raise ConfigurationError(f"--listen {listen} is not an address; write it like 127.0.0.1:7300")
     if not is_loopback and not tls:
         problem = "without encryption, others in the network can read the secrets"
         raise ConfigurationError(f"--listen {listen}: {problem}; add --tls, or use a loopback address")

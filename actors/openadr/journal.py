@@ -1,4 +1,4 @@
-"""Objects that clients created, in a file of JSON lines. Other programs can read the file at any time."""
+"""Stores the clients' reports, VENs or resources as JSON lines. Other programs can read the file at any time."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ class Journal:
 
     def write(self, change: Json) -> None:
         """Store a new or changed object, or record its deletion. Raises Problem or OSError if the disk is full."""
-        # A full disk would stop the node, so clients must leave some space free.
+        # A full disk would stop the node, so refuse to write when space is low.
         if shutil.disk_usage(self._file.fileno()).free < FREE_BYTES:
             raise Problem(507, "the server's disk is almost full; try again later")
         line = json.dumps(change, separators=(",", ":")).encode() + b"\n"

@@ -34,7 +34,7 @@ class Program:
 
     ledger: Path
     known: dict[tuple[Interval, str], float] = field(default_factory=dict, compare=False)
-    """Prices that were read before. The price of an interval never changes."""
+    """A cache of prices. It never goes stale, because the price of an interval never changes."""
 
     @property
     def id(self) -> str:

@@ -95,7 +95,7 @@ class _Handler(BaseHTTPRequestHandler):
         if "Transfer-Encoding" in self.headers or not (length.isascii() and length.isdecimal()):
             raise Problem(411, "the length of the content is unknown; send Content-Length")
         if len(length) > 9 or int(length) > _BODY_MAX:
-            raise Problem(413, f"the content has over {_BODY_MAX:,} bytes; divide it")
+            raise Problem(413, f"the content has over {_BODY_MAX:,} bytes; split it into several requests")
         return self.rfile.read(int(length))
 
     def _client(self) -> str:

@@ -18,7 +18,7 @@ _KINDS: Mapping[str, tuple[str, type[Sent], int]] = {
     "vens": ("VEN", Ven, 10_000),
     "resources": ("RESOURCE", Resource, 100_000),
 }
-"""Maps each URL path to the type and class of its objects, and to the number kept in memory per client."""
+"""For each URL path: the OpenADR object type, its Python class, and how many objects per client stay in memory."""
 _FILTERS = ("programID", "eventID", "clientName", "venName", "resourceName", "venID", "targets")
 
 
@@ -44,7 +44,7 @@ class Request:
     def _number(self, name: str, default: int) -> int:
         text = self.query.get(name, [str(default)])[0]
         if not (text.isascii() and text.isdecimal() and len(text) <= 9):
-            raise Problem(400, f"{name}={text[:20]}: is not a number; give 0 or more")
+            raise Problem(400, f"{name}={text[:20]} is not a number; give 0 or more")
         return int(text)
 
 
@@ -119,7 +119,7 @@ class Vtn:
             case "DELETE", dict():
                 self._delete(kind, old)
                 return 200, old
-        raise Problem(400, f"{request.method} does not fit this path; POST to /{kind}, or PUT to /{kind}/ID")
+        raise Problem(400, f"{request.method} is not allowed on this path; POST to /{kind}, or PUT to /{kind}/ID")
 
     def _write(self, request: Request, kind: str, old: Json | None) -> Json:
         name, form, _ = _KINDS[kind]

@@ -42,7 +42,7 @@ _MARKET = (
 )
 """A sweep can vary only the seed and these keys of a scenario. The other keys do not change the market."""
 _ELSEWHERE = ("name", "cluster")
-"""Keys of a scenario that are not part of a combination's identity, because they cannot change its results."""
+"""These keys of a scenario cannot affect the results, so `Combination.identity` leaves them out."""
 Values = Annotated[tuple[JsonValue, ...], Field(min_length=1)]
 
 
@@ -93,7 +93,7 @@ class Combination:
 
 @dataclass(frozen=True, slots=True)
 class Sweep:
-    """All combinations of a sweep. The seed varies fastest, then the last parameter."""
+    """All combinations of a sweep. They are ordered like nested loops, with the seed as the innermost loop."""
 
     name: str
     keys: tuple[str, ...]
@@ -129,7 +129,7 @@ def make_sweep(
         _check_key(key, scenario)
     points = list(product(*parameters.values(), seeds if seeds is not None else (scenario.seed,)))
     if len(points) > COMBINATIONS_MAX:
-        raise ConfigurationError(f"sweep {name}: {len(points)} combinations; give at most {COMBINATIONS_MAX}")
+        raise ConfigurationError(f"sweep {name} has {len(points)} combinations; give at most {COMBINATIONS_MAX}")
     made = []
     for *values, seed in points:
         given = dict(zip(parameters, values, strict=True))

@@ -1,6 +1,6 @@
 """Computes the lowest possible cost of a scenario, with one linear program that knows all intervals in advance.
 
-A real market costs at least as much, because its stores decide in each interval from a forecast. A sweep's table
+A real market costs at least as much, because its stores have only a forecast of later prices. A sweep's table
 shows this bound beside the cost of its market.
 """
 
@@ -32,8 +32,8 @@ from topology.units import W_PER_MW
 class Foresight:
     """The optimum over all intervals, in money and MWh.
 
-    `cost` is the cost of production and of flexible demand, less the value of the energy that stores gained. It
-    includes no penalty for unserved demand.
+    `cost` is the production cost, plus the value of demand that customers gave up, minus the value of energy added to
+    stores. It includes no penalty for unserved demand.
     """
 
     cost: float
@@ -97,10 +97,10 @@ def _with_stores(
 ) -> ProgramArrays:
     """Return one program for all intervals (`blocks`), connected by the energy in stores.
 
-    The columns of all blocks come first. After them, each interval has columns for the charged power, the discharged
-    power, the power of solar panels, the missing energy and the stored energy of every store:
-    stored <= kept * stored before - used + missing + hours * (efficiency * charged - discharged / efficiency).
-    Energy is missing only if the grid cannot deliver what a store needs. Missing energy costs the value of lost load.
+    The columns of all blocks come first. Then come five columns for each store and interval: charging power,
+    discharging power, solar power, missing energy and stored energy. This constraint links consecutive intervals:
+    stored <= kept * stored before - used + missing + hours * (efficiency * charged - discharged / efficiency). Energy
+    is missing only if the grid cannot deliver what a store needs. Each missing MWh is priced at the value of lost load.
     """
     count, length = len(stores), len(blocks)
     up = np.array([store.charge_per_mille for store in stores]) / PER_MILLE

@@ -1,4 +1,4 @@
-"""Runs one combination of a sweep: in each interval fleets make offers, regions clear, and devices follow the schedule.
+"""Runs one combination of a sweep: collects offers, clears the market and operates the devices in every interval.
 
 Devices behave as in `gridaccord run` (`actors.fleet.resources`), but nothing is signed. For comparison, each interval
 is also cleared by a single optimization over the offers of all regions. Its result is called the central optimum.

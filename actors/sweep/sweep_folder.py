@@ -64,7 +64,7 @@ class SweepFolder:
         return row
 
     def changes(self, combinations: Iterable[Combination]) -> Counter[str]:
-        """Return the settings that have changed, each with the number of combinations that must therefore run again."""
+        """Count the saved results that are out of date, grouped by the settings or versions that have changed."""
         before = {}
         for path in sorted(self._done.glob("*.json"), key=lambda one: one.stat().st_mtime_ns):
             kept = _read(path)
@@ -118,7 +118,7 @@ def _made_from(combination: Combination) -> dict[str, JsonValue]:
 
 
 def _text(values: Mapping[str, JsonValue]) -> str:
-    """Return a text that is the same for equal values, whatever their order."""
+    """Return JSON with sorted keys, so that equal mappings give the same text."""
     return json.dumps(dict(values), sort_keys=True)
 
 

@@ -66,7 +66,7 @@ class Finished:
 
 
 def run_combination(combination: Combination, case: Case) -> Row:
-    """Return the row of a combination without its number. Only `seconds` differs between two runs or machines."""
+    """Run a combination and return its row of results. Apart from `seconds`, every run gives the same row."""
     given: Row = {**combination.parameters}
     try:
         return {**given, **row_of(run_day(combination.scenario, combination.study, case))}
@@ -93,7 +93,7 @@ def sweep(
     listener: Callable[[Finished], None] = lambda _: None,
     notice: Callable[[str], None] = lambda _: None,
 ) -> pa.Table:
-    """Run the combinations that are not finished in the folder yet. Return the table of all combinations.
+    """Run the combinations that have no saved result in `folder`. Return the table of all combinations.
 
     The table is also written to `results.parquet` in the folder. `address` selects a Ray cluster: `local` starts one on
     this machine and stops it at the end, `auto` uses the one that is running. The default is the environment variable
@@ -128,7 +128,7 @@ def _sweep(
             rows[number] = {**row, **combination.parameters}
             listener(Finished(number, rows[number], kept=True))
     for change, count in kept.changes(waiting.values()).items():
-        notice(f"finished combinations that run again: {count}, since these have changed: {change}")
+        notice(f"{count} of the finished combinations must run again (changed: {change})")
     if waiting:
         with connected(address):
             for finished in _Tasks(waiting, notice).results():
@@ -171,7 +171,7 @@ class _Tasks:
         path = combination.scenario.case
         if path not in self._cases:
             self._cases[path] = ray.put(read_case(path))
-        # Turn off Ray's retries. Ray would retry silently, and forever if the worker always runs out of memory.
+        # Turn off Ray's retries. They are silent, and they never end if the worker keeps running out of memory.
         task = ray.remote(run_on_worker).options(num_cpus=1, max_retries=0, name=f"combination {number}")
         return task.remote(combination, self._cases[path], library_versions())
 
@@ -184,7 +184,7 @@ class _Tasks:
         except RayError as error:
             self._crashes[number] += 1
             times, reason = self._crashes[number], re.split(r"\n|\. ", str(error).strip())[0]
-            self._notice(f"combination {number}: its worker crashed, {times} of {_TRIES} tries: {reason}")
+            self._notice(f"combination {number}: its worker crashed on attempt {times} of {_TRIES}: {reason}")
             if times < _TRIES:
                 return None
             return {**self._combinations[number].parameters, "error": f"its worker crashed {times} times: {reason}"}

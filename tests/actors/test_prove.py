@@ -196,7 +196,7 @@ def test_what_cannot_be_proven_is_refused_with_a_reason(
         "no chain in": (home, "bill", LOAD, TIME),
         "there is no proof of the kind bil; did you mean bill?": (home, "bil", LOAD, TIME),
         "account OWNER ASSET": (home, "account", "bob"),
-        "have this subject; choose one with --chain": (node, "account", "alice", "EUR"),
+        "several chains can prove this": (node, "account", "alice", "EUR"),
         "there is no ledger of chain x": (home, "account", "bob", "EUR", "--chain", "x"),
         "there is no ledger; give the folder of a node": (tmp_path, "account", "bob", "EUR"),
         "load-999 has no bill for": (node, "bill", "load-999", TIME),

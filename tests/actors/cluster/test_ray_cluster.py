@@ -92,7 +92,7 @@ def test_a_cluster_that_is_too_small_is_refused(tmp_path: Path, monkeypatch: pyt
         finally:
             await backend.stop()
 
-    with pytest.raises(ServiceError, match=r"need a node each, but there are 1; add nodes, or leave out cluster"):
+    with pytest.raises(ServiceError, match=r"but the cluster has only 1; add nodes, or leave out cluster"):
         asyncio.run(start_and_stop(spread=True))
     with (
         ray_nodes() as nodes,

@@ -109,10 +109,13 @@ def test_a_restored_strategy_makes_the_same_offers() -> None:
         (HONEST.replace("unit.cost", "None"), r"own.py \(unit 1, interval .*\): TypeError"),
         (
             HONEST.replace("unit.cost", "[(11, 5)]"),
-            "unit 1, interval .*: the steps have 11 MW together; offer at most 10",
+            "unit 1, interval .*: the offer sells 11 MW in total; offer at most 10",
         ),
-        (HONEST.replace("unit.cost", "[(-1, 5)]"), "the steps buy 1 MW together; buy at most 0 MW"),
-        (HONEST.replace("unit.cost", "[(6, float('nan'))]"), "a price of nan per MWh; offer -9000 to 9000"),
+        (HONEST.replace("unit.cost", "[(-1, 5)]"), "the offer buys 1 MW in total; buy at most 0 MW"),
+        (
+            HONEST.replace("unit.cost", "[(6, float('nan'))]"),
+            "a price of nan per MWh is out of range; offer -9000 to 9000",
+        ),
     ],
 )
 def test_errors_name_the_place(code: str | None, problem: str) -> None:

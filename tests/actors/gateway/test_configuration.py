@@ -48,7 +48,11 @@ def test_the_example_fits_its_chain(consortium: Path) -> None:
 @pytest.mark.parametrize(
     ("old", "new", "problem"),
     [
-        ("load-town:", "load-mill:", "load-mill: this resource does not exist; beta has load-ridge, load-town"),
+        (
+            "load-town:",
+            "load-mill:",
+            "load-mill: this resource does not exist; resources of beta: load-ridge, load-town",
+        ),
         ("/beta", "/alpha", "there is no ledger yet; start the node"),
         ("chain: valley", "chain: hub", "the chain hub is not a region"),
         ("chain: valley", "chain: hill", "does not validate the chain hill, so it has no readings; choose one of hub"),
@@ -66,7 +70,11 @@ def test_the_example_fits_its_chain(consortium: Path) -> None:
         ),
         ('"127.0.0.1:7502"', "here", "'here' is not an address; give HOST:PORT"),
         ("safe_w: 0", "safe_w: -1", "safe_w must be between lowest_w and highest_w"),
-        ("highest_w: 30000000", "highest_w: 9", "offer: offers 0 to 30000000 W, the limits are 0 to 9 W; offer less"),
+        (
+            "highest_w: 30000000",
+            "highest_w: 9",
+            "offer: offers 0 to 30000000 W, but the limits are 0 to 9 W; offer less",
+        ),
         ("price_per_mwh: 1.50", "price_per_mwh: 1e9", "devices.unit-breeze.offer: offer unit-breeze at bus"),
         ("fixed_w", "fixed_mw", "devices.load-town.offer.fixed_mw: there is no such key; did you mean fixed_w?"),
         ("{fixed_w: -20000000}", "{forecast: x.csv}", "No such file"),

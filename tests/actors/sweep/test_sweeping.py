@@ -98,7 +98,7 @@ def test_a_combination_whose_worker_keeps_crashing_is_a_named_failure(nodes: Ray
     wait(kill_first, "the end of the sweep")
     said = running.communicate()[1]
     assert running.returncode == 1
-    assert "combination 0: its worker crashed, 1 of 3 tries: The worker died unexpectedly" in said
+    assert "combination 0: its worker crashed on attempt 1 of 3: The worker died unexpectedly" in said
     first, second = rows(results)
     assert str(first["error"]).startswith("its worker crashed 3 times")
     assert second["error"] is None
