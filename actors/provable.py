@@ -59,7 +59,7 @@ def prove_from(store: Store, kind: str, given: Sequence[str], scheme: Scheme) ->
     return prove(store, kind, subject, lambda shown: _sentence(one, shown, subject), found, scheme)
 
 
-def statement_of(proof: ProofFile, scheme: Scheme) -> str:
+def sentence_of(proof: ProofFile, scheme: Scheme) -> str:
     """Verify a proof, and return its sentence. Raises InvalidProof."""
     one = KINDS.get(proof.kind)
     if one is None or len(proof.subject) != len(one.arguments):

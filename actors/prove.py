@@ -8,7 +8,7 @@ from typing import Annotated
 import typer
 
 from actors.audit import ChainId, read_chain_id
-from actors.provable import KINDS, prove_from, statement_of
+from actors.provable import KINDS, prove_from, sentence_of
 from actors.results.run_ledgers import chain_files
 from coordinator.consensus.signing import Ed25519Scheme
 from coordinator.ledger.errors import InvalidProof
@@ -74,7 +74,7 @@ def verify(
     expected = read_chain_id(chain_id)
     if expected not in (None, proof.chain.chain_id):
         raise InvalidProof(f"chain: the proof is for chain {proof.chain.chain_id.hex()}, but another one was expected")
-    typer.echo(statement_of(proof, Ed25519Scheme()))
+    typer.echo(sentence_of(proof, Ed25519Scheme()))
     if expected is None:
         typer.echo("valid for the chain that the file names; use --chain-id to check that it is the right one")
     else:

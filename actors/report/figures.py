@@ -42,14 +42,14 @@ def figures(tables: Tables) -> Json:
     """Return all data that the page shows."""
     intervals = tables["intervals"].sort_by("interval")
     place = {start: number for number, start in enumerate(intervals["interval"].to_pylist())}
-    regions = _distinct(tables["areas"], "region") or _distinct(tables["offers"], "region")
+    regions = _distinct(tables["regions"], "region") or _distinct(tables["offers"], "region")
     prices, balances = (tables[name].filter(pc.field("carrier") == ELECTRICITY) for name in ("prices", "balances"))
     electric_ties = tables["tie_lines"].filter(pc.field("from_bus").isin(prices["bus"].unique()))
     return {
         "regions": regions,
         "intervals": [_interval(row) for row in intervals.to_pylist()],
-        "areas": _areas(tables["areas"], regions, place),
-        "lmp_weighted": _average_lmp(tables["areas"], tables["intervals"]),
+        "areas": _areas(tables["regions"], regions, place),
+        "lmp_weighted": _average_lmp(tables["regions"], tables["intervals"]),
         "buses": _buses(prices, regions, place),
         "mix": _mix(balances if tables["balances"].num_rows else tables["dispatch"], regions, place),
         "ties": _ties(electric_ties, place),
@@ -64,7 +64,7 @@ def figures(tables: Tables) -> Json:
         "bills": _bills(tables["bills"]),
         "contracts": _contracts(tables["contracts"]),
         "responses": _responses(tables["responses"]),
-        "certificates": _certificates(tables["certificates"]),
+        "certificates": _certificates(tables["certificates_of_origin"]),
         "suspects": [_plain(row) for row in tables["suspects"].to_pylist()],
         "misfits": _misfits(tables["misfits"]),
         "disputes": _disputes(tables["tie_lines"]),

@@ -109,13 +109,13 @@ def table_rows(record: RunRecord) -> dict[str, list[Row]]:
         "bills": [row for region in record.regions for row in _bill_rows(region)],
         "contracts": [row for region in record.regions for row in contract_rows(region)],
         "responses": [row for region in record.regions for row in response_rows(region)],
-        "certificates": [row for region in record.regions for row in certificate_rows(region)],
+        "certificates_of_origin": [row for region in record.regions for row in certificate_rows(region)],
         "scores": [row for region in record.regions for row in _score_rows(region)],
         "settlements": list(settlement_rows(record.folder.public, record.hub, record.regions)),
         "faults": list(fault_rows(record.events)),
         "intervals": list(_interval_rows(record, costs or {})),
     }
-    rows |= {name: [] for name in ("areas", "prices", "dispatch", "flows", "tie_lines", "suspects", "misfits")}
+    rows |= {name: [] for name in ("regions", "prices", "dispatch", "flows", "tie_lines", "suspects", "misfits")}
     for chain, region, grid in zip(record.folder.regions, record.regions, record.folder.grids, strict=True):
         registers_wh = read_registers(chain)
         rows["suspects"] += suspect_rows(registers_wh, region)
@@ -125,7 +125,7 @@ def table_rows(record: RunRecord) -> dict[str, list[Row]]:
         rows["dispatch"] += (row for region in record.regions for row in _dispatch_rows(region, ended.interval, costs))
         outcome = record.outcomes.get(ended.interval)
         if outcome is not None:
-            rows["areas"] += _area_rows(record, outcome)
+            rows["regions"] += _region_rows(record, outcome)
             rows["prices"] += _price_rows(record, outcome)
             rows["flows"] += _flow_rows(record, outcome)
             rows["tie_lines"] += _tie_rows(record, ended, outcome, cleared)
@@ -212,7 +212,7 @@ def _dispatch_rows(region: RegionHistory, interval: Interval, costs: Costs | Non
         yield (_start_ms(interval), region.name, *who, *powers, price, earned, found.is_alone)
 
 
-def _area_rows(record: RunRecord, outcome: IntervalOutcome) -> Iterator[Row]:
+def _region_rows(record: RunRecord, outcome: IntervalOutcome) -> Iterator[Row]:
     for region, grid in zip(record.regions, record.study.grid.regions, strict=True):
         of_site = electric_shares(grid.network)
         shares = {name: of_site.get(resource.bus, 1.0) for name, resource in region.resources.items()}

@@ -89,8 +89,8 @@ PRICES = Table(
         Column("loss_eur_per_mwh", _REAL, "EUR/MWh", "zero: the model is lossless"),
     ),
 )
-AREAS = Table(
-    "areas",
+REGIONS = Table(
+    "regions",
     "interval and region, for electricity",
     (
         _INTERVAL,
@@ -304,7 +304,7 @@ RESPONSES = Table(
     ),
 )
 CERTIFICATES = Table(
-    "certificates",
+    "certificates_of_origin",
     "interval, renewable unit and owner of its certificates of origin",
     (
         _INTERVAL,
@@ -517,7 +517,7 @@ FAILURES = Table(
 )
 TABLES = (
     INTERVALS,
-    AREAS,
+    REGIONS,
     PRICES,
     CARRIERS,
     BALANCES,

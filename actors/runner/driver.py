@@ -15,7 +15,7 @@ from actors.scenario.scenario import LASTING, OUTAGES, Fault, FaultKind, Scenari
 from coordinator.interval.statements.topics import Interval
 
 _BILLS_S, _BILLS_WITHOUT_READINGS_S = 120.0, 15.0
-"""Longest wait for the bills of the last interval. It is shorter after refused readings, as bills may never come."""
+"""Timeouts for the last interval's bills. The short one applies if readings were refused: the bills may never come."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -64,8 +64,8 @@ Rules
          validator that has already voted to nullify the view moves on without a finalize vote. If the application
          rejects the block, the validator votes to nullify the view, and nobody builds on the block. A later leader may
          need a notarized block as its parent. The application therefore checks such blocks even after the validator has
-         left their view or voted to nullify it. A block needs no further check once its view or a later one is final.
-    R5   finalize.apply_certificate
+         left their view or voted to nullify it. The check is no longer needed once that view, or a later one, has a
+         final block. R5   finalize.apply_certificate
          Once a view is nullified, the validator enters the next view. If the nullified view also has a notarized block,
          the application still checks that block (R4).
     R6   finalize.finalize

@@ -411,7 +411,7 @@ def _on_dispatch(context: Context, payload: bytes) -> None:
         if found is not None and found.is_in_force(interval):
             with suppress(FormulaError):  # The error recurs at billing, and the contract ends then.
                 wanted += max(0, payment(found.terms, interval, {}, Prices(mean), at_buses))
-    transfer = books.escrow.mandate(books.nonce(interval), NEUTRAL, books.parameters.asset) or 0
+    transfer = books.escrow.expected_amount(books.nonce(interval), NEUTRAL, books.parameters.asset) or 0
     mark = (earlier or Mark()).following(interval.start_s, mean)
     rent = congestion_rent(interval, positions.values(), transfer)
     records.put(_MARK, mark.encode())

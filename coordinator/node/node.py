@@ -22,7 +22,7 @@ from coordinator.ledger.machine.genesis import Genesis
 from coordinator.ledger.storage.keys import load_key
 from coordinator.node.api.alerts import alerts
 from coordinator.node.api.batch_intake import BatchIntake
-from coordinator.node.api.reading import Reader
+from coordinator.node.api.queries import Queries
 from coordinator.node.api.server import LEDGER_SERVICE, PEER_SERVICE, LedgerService, handlers
 from coordinator.node.between.following import FollowedChain, connecting
 from coordinator.node.between.interregional import Interregional
@@ -88,7 +88,7 @@ class Node:
         self._transport = Transport(self._signer.public_key, settings.peers, self._trust, self._gate, self._log)
         self._followed = self._followed_chains(home)
         self._hosts: dict[bytes, ChainHost] = {}
-        self._readers: dict[bytes, Reader] = {}
+        self._readers: dict[bytes, Queries] = {}
         self._intakes: dict[bytes, BatchIntake] = {}
         for chain in settings.chains:
             genesis = _genesis(home, chain.name)
@@ -107,7 +107,7 @@ class Node:
             participant = validator_of(settings.organization)
             commitments = OwnTransactions(host, self._signer, participant, _READINGS_VALID_BLOCKS)
             self._intakes[genesis.chain_id] = BatchIntake(settings.organization, host.batches, commitments)
-            self._readers[genesis.chain_id] = Reader(host.writer, settings.name, self._signer)
+            self._readers[genesis.chain_id] = Queries(host.writer, settings.name, self._signer)
         self._interregional = Interregional(
             home, self._hosts, self._followed, self._signer, self._transport.post, self._log
         )

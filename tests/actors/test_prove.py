@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from actors.provable import KINDS, statement_of
+from actors.provable import KINDS, sentence_of
 from actors.results.run_ledgers import chain_files
 from coordinator.consensus.errors import DecodeError
 from coordinator.consensus.signing import Ed25519Scheme
@@ -120,7 +120,7 @@ def test_any_change_is_noticed(proofs: dict[str, Path], kind: str) -> None:
     assert len(versions) > 50
     for content in versions:
         with pytest.raises((InvalidProof, DecodeError)):
-            statement_of(decode_proof_file(json.dumps(content).encode()), Ed25519Scheme())
+            sentence_of(decode_proof_file(json.dumps(content).encode()), Ed25519Scheme())
 
 
 CHECKS = {

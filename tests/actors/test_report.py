@@ -82,7 +82,7 @@ def test_the_folder_of_a_node_has_a_report_too(run: Path, tables: dict[str, pa.T
     shutil.copytree(run / "consortium" / "alpha", home)
     assert gridaccord("report", home, "--quiet").code == 0
     found = read_tables(home / FOLDER)
-    assert all(found[name].equals(tables[name]) for name in ("bills", "prices", "settlements", "areas"))
+    assert all(found[name].equals(tables[name]) for name in ("bills", "prices", "settlements", "regions"))
 
 
 def test_a_folder_without_a_run_gives_one_line(tmp_path: Path) -> None:
@@ -203,7 +203,7 @@ def test_a_browser_shows_the_numbers_of_the_tables(run: Path, tables: dict[str, 
     by_region = {name: sum(r["amount_micro"] for r in legs if r["party"] == name) for name in ("1", "2", "3")}
     assert {name: int(shown[f"settled/{name}"]) for name in by_region} == by_region
     assert float(shown["moved_eur"]) == pytest.approx(sum(max(0, amount) for amount in by_region.values()) / 1e6)
-    areas = [row for row in tables["areas"].to_pylist() if row["demand_mw"]]
+    areas = [row for row in tables["regions"].to_pylist() if row["demand_mw"]]
     paid = sum(row["lmp_weighted_eur_per_mwh"] * row["demand_mw"] for row in areas)
     assert float(shown["lmp_weighted"]) == pytest.approx(paid / sum(row["demand_mw"] for row in areas))
     bills = tables["bills"].to_pylist()

@@ -120,9 +120,9 @@ class MoneyChecks:
         assert hub.tie_rules is not None, "metered exchange needs rules"
         assert ended.agreement is not None, "metered exchange needs an agreement"
         schedules = tie_schedules(self._record.folder.public, ended.agreement.outcome, ended.ties_out)
-        left_out = [hub.parameters.regions[number] for number in found.left_out]
+        uncovered = [hub.parameters.regions[number] for number in found.uncovered]
         stated = hub.tie_meters.get(interval, {})
-        due = exchange_micro(hub.tie_rules, schedules, stated, left_out, interval.duration_s)
+        due = exchange_micro(hub.tie_rules, schedules, stated, uncovered, interval.duration_s)
         for name, amount in zip(hub.parameters.regions, found.amounts, strict=True):
             self.exchange.add_deviation(abs(due[name] - amount), interval, name, "metered exchange")
         self.zero_sum.add_deviation(abs(sum(found.amounts)), interval, "", "metered exchange")

@@ -121,17 +121,17 @@ def exchange_micro(
     rules: TieRules,
     schedules: Mapping[str, tuple[int, int]],
     stated: Mapping[str, Sequence[Metered]],
-    left_out: Collection[str],
+    uncovered: Collection[str],
     duration_s: int,
 ) -> Counter[str]:
     """Return the amount that each region receives for the difference between metered and scheduled exchange.
 
-    The tie-lines of regions in `left_out` do not count.
+    The tie-lines of regions in `uncovered` do not count.
     """
     shown_wh = {(region, row.resource): row.energy_wh for region, rows in stated.items() for row in rows}
     received: Counter[str] = Counter()
     for line in rules.lines:
-        if {line.from_region, line.to_region} & set(left_out):
+        if {line.from_region, line.to_region} & set(uncovered):
             continue
         scheduled_w, price = schedules[line.name]
         scheduled_wh = Fraction(scheduled_w * duration_s, 3600)

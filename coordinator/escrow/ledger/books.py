@@ -16,7 +16,7 @@ due, close, when, member                  see `hub_index`
 Region                                    entry
 name                                      the region's name, and the hub's chain id
 record/<sid>                              RegionRecord
-mandate/<nonce><account> 0x00 <asset>     the amount that the region expects in a netting, int64 micro-units
+expected/<nonce><account> 0x00 <asset>    the amount that the region expects in a netting, int64 micro-units
 pending/<account> 0x00 <asset>            the most that undecided settlements can add to the balance, in 16 bytes
 suspense/<account> 0x00 <asset>           money set aside because the balance would overflow, in 16 bytes
 watermark                                 the latest watermark received from the hub
@@ -326,12 +326,12 @@ class RegionLedger:
         for leg in record.legs if record.state is RegionState.YES else ():
             self._add(_PENDING, leg.account, leg.asset, sign * abs(leg.amount))
 
-    def mandate(self, nonce: bytes, account: bytes, asset: str) -> int | None:
-        return money(self.records, money_key(b"mandate/" + nonce, account, asset)) or None
+    def expected_amount(self, nonce: bytes, account: bytes, asset: str) -> int | None:
+        return money(self.records, money_key(b"expected/" + nonce, account, asset)) or None
 
-    def put_mandate(self, nonce: bytes, account: bytes, asset: str, amount: int) -> None:
+    def put_expected_amount(self, nonce: bytes, account: bytes, asset: str, amount: int) -> None:
         """Store the amount that this region expects in a netting. The region votes NO if the hub's amount differs."""
-        set_money(self.records, money_key(b"mandate/" + nonce, account, asset), amount)
+        set_money(self.records, money_key(b"expected/" + nonce, account, asset), amount)
 
     def authorises(self, account: bytes, message: bytes, signature: bytes) -> bool:
         """Return whether the account's owner signed the message. A frozen owner cannot sign."""
@@ -352,8 +352,8 @@ class RegionLedger:
                 self._count_pending(earlier, -1)
             self._count_pending(record, 1)
             self.records.put(_RECORD + record.sid.encode(), record.encode())
-        for nonce in transition.spent_mandates:
-            for key, _ in tuple(self.records.items(b"mandate/" + nonce)):
+        for nonce in transition.settled_nonces:
+            for key, _ in tuple(self.records.items(b"expected/" + nonce)):
                 self.records.delete(key)
         if transition.watermark is not None:
             self.records.put(_WATERMARK, transition.watermark.encode())

@@ -146,7 +146,7 @@ class RegionBooks(Protocol):
     def pending(self, account: bytes, asset: str) -> int:
         """Return the largest amount that undecided settlements could still credit or refund to an account."""
 
-    def mandate(self, nonce: bytes, account: bytes, asset: str) -> int | None:
+    def expected_amount(self, nonce: bytes, account: bytes, asset: str) -> int | None:
         """Return the amount that this region itself computed for a netting, or None.
 
         The region stores this amount until the netting commits.

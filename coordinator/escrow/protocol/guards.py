@@ -84,7 +84,7 @@ def closable(record: HubRecord, height: int, frozen: Sequence[str] = (), grace_b
 
 
 def may_open(signer: str, openers: Sequence[str]) -> bool:
-    """H1: the debited region trusts the submitter to have checked the signatures of its account owners."""
+    """H1: the debited region has named the submitter as trustworthy. Only the submitter checks the payers' consent."""
     return signer in openers
 
 

@@ -51,7 +51,7 @@ def interval_nonce(start_s: int, duration_s: int, market_run: int, topology_id: 
 
 
 def net(asset: str, contributions: Sequence[Contribution]) -> tuple[Leg, ...]:
-    """Return one leg per region on its neutral account, and the remainder on the hub's rounding account."""
+    """Return a credit or debit (leg) for each region's neutral account. The hub's rounding account balances them."""
     sums: dict[str, int] = {}
     for item in contributions:
         sums[item.region] = sums.get(item.region, 0) + item.amount

@@ -125,15 +125,15 @@ class Movement:
 class RegionTransition:
     """The changes that a region writes; none by default.
 
-    A mandate is the amount that the region itself computed for a netting. `spent_mandates` are the nonces of committed
-    nettings, whose mandates the region deletes.
+    A region stores the amount that it expects in each netting. `settled_nonces` identifies the nettings that are now
+    committed, so that the region can delete these amounts.
     """
 
     records: tuple[RegionRecord, ...] = ()
     pruned: tuple[SettlementId, ...] = ()
     movements: tuple[Movement, ...] = ()
     watermark: SettlementId | None = None
-    spent_mandates: tuple[bytes, ...] = ()
+    settled_nonces: tuple[bytes, ...] = ()
     events: tuple[Receipt, ...] = ()
 
 

@@ -123,7 +123,7 @@ def _authorised(books: RegionBooks, opening: Opening, leg: Leg) -> bool:
     """
     content = opening.open
     if content.kind is Kind.NETTING:
-        return leg.account == NEUTRAL and books.mandate(content.nonce, leg.account, leg.asset) == leg.amount
+        return leg.account == NEUTRAL and books.expected_amount(content.nonce, leg.account, leg.asset) == leg.amount
     if leg.amount > 0:
         return True
     message = authorisation_bytes(opening.body_digest)
@@ -175,7 +175,7 @@ def _commit(books: RegionBooks, record: RegionRecord | None, decided: Decided, m
             *_movements(MovementKind.BURN, record.sid, record.legs, -1),
             *_movements(MovementKind.CREDIT, record.sid, record.legs, 1),
         ),
-        spent_mandates=(record.nonce,) if record.kind is Kind.NETTING else (),
+        settled_nonces=(record.nonce,) if record.kind is Kind.NETTING else (),
         events=receipts(books, done)[-1:],
     )
 

@@ -3,7 +3,7 @@
 Key                  entry
 parameters           Parameters
 running              Running; absent between intervals
-heard/<region>       present if the region with this number has made its statement in the current step
+received/<region>    present if the region with this number has made its statement in the current step
 ready/<region>       Ready: the region's COMMIT statement for an interval that has not begun
 transfers            Agreed: the final result of the coupling; kept only while the regions set their schedules
 ended                Ended: how the last interval ended
@@ -42,7 +42,7 @@ _INJECTED, _HELD = b"injected/", b"held/"
 _PARAMETERS, _RUNNING, _RECEIVED, _TRANSFERS, _ENDED, _SESSION, _OPENING, _READY = (
     b"parameters",
     b"running",
-    b"heard/",
+    b"received/",
     b"transfers",
     b"ended",
     b"session",

@@ -53,13 +53,13 @@ _RULES, _EXCHANGE, _TIED, _CLOCK = b"tie_rules", b"exchange/", b"tied/", b"clock
 class AmountsDue(Record):
     """The event `exchange`: the sum that each region receives for the metered exchange of an interval.
 
-    Amounts are in micro-units and in the order of the regions. The regions in `left_out` had too little collateral, so
+    Amounts are in micro-units and in the order of the regions. The regions in `uncovered` had too little collateral, so
     nothing is paid for their tie-lines.
     """
 
     interval: Interval
     amounts: tuple[Int64, ...]
-    left_out: Numbers
+    uncovered: Numbers
 
 
 @dataclass(frozen=True, slots=True)
@@ -210,8 +210,8 @@ def _compute_amounts(exchanges: Exchanges, exchange: Exchange) -> None:
     while lacking := _reserve_debits(exchanges, exchange.interval, amounts):
         uncovered |= lacking
         amounts = amounts_due(rules, exchange, stated, regions, uncovered)
-    left_out = tuple(number for number, name in enumerate(regions) if name in uncovered)
-    exchanges.books.context.emit(EXCHANGE_EVENT, AmountsDue(exchange.interval, amounts, left_out).encode())
+    numbers = tuple(number for number, name in enumerate(regions) if name in uncovered)
+    exchanges.books.context.emit(EXCHANGE_EVENT, AmountsDue(exchange.interval, amounts, numbers).encode())
     if any(amounts):
         exchanges.put(replace(exchange, amounts=amounts, since=exchanges.books.now))
     else:

@@ -5,7 +5,7 @@ the region reports only two sums (TOTALS). The hub emits the event `unbilled` if
 arrive. This event does not affect any payment.
 
 Key                         entry
-inflow/<region><interval>   Inflow, until the region with this number has reported its sums
+inflow/<region><interval>   Inflow; kept until the region's sums arrive or are overdue. <region> is the region's number
 """
 
 from __future__ import annotations

@@ -51,7 +51,7 @@ _THRESHOLD, _RECEIVED, _POSITION = b"threshold", b"received/", b"position"
 def _on_dispatch(context: Context, payload: bytes) -> None:
     """Store what the region receives for its new schedule. It receives nothing if it cleared its own market."""
     interval, books = Dispatch.decode(payload).interval, RegionIntervals.of(context.view)
-    amount = books.escrow.mandate(books.nonce(interval), NEUTRAL, books.parameters.asset)
+    amount = books.escrow.expected_amount(books.nonce(interval), NEUTRAL, books.parameters.asset)
     set_sum(context.records, _RECEIVED + interval.encode(), amount or 0)
 
 

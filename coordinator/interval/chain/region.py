@@ -120,7 +120,7 @@ HORIZON_MAX = 10_000
 SEALING_NAME, SEALED = "sealing", b"sealed/"
 """The name of the module for sealed offers, and the key prefix of offers that are still sealed.
 
-After gate closure, the schedule must wait until no offer is still sealed. Until then, owners cannot change agents.
+After gate closure, sealed offers are opened. While any are left, no schedule is made and owners cannot change agents.
 """
 _PARAMETERS, _RESOURCE, _GATE, _TARGET = b"parameters", b"resource/", b"gate", b"target"
 _OFFER, _SCHEDULED, _SCHEDULE, _OWED, _STATED = b"offer/", b"scheduled", b"schedule/", b"owed/", b"stated/"
@@ -296,13 +296,13 @@ class RegionIntervals:
         return RegionScores(self.records, self.parameters.opens_s if gate is None else gate.start_s)
 
     def accepted(self, topic: Topic) -> int | None:
-        """Return the amount of a settlement to which the region has agreed, or None if it has not agreed.
+        """Return the amount that the region agreed to pay or receive in a settlement, or None if it has not agreed.
 
         `topic` identifies the statement in which the region agreed. An ACCEPT statement settles metered exchange. A
         REPAY statement settles the balance of the region's collateral account at the hub. The amount is deleted when
         the netting is committed.
         """
-        return self.escrow.mandate(self.nonce_of(topic), NEUTRAL, self.parameters.asset)
+        return self.escrow.expected_amount(self.nonce_of(topic), NEUTRAL, self.parameters.asset)
 
     def nonce_of(self, topic: Topic) -> bytes:
         """Return the nonce of the netting that the region's ACCEPT or REPAY statement approves."""
@@ -459,7 +459,7 @@ def _check_settlement_step(books: RegionIntervals, topic: Topic) -> None:
 def _accept(books: RegionIntervals, topic: Topic, message: bytes) -> None:
     """Store the amount to which the region agrees. The region votes against a netting with a different amount."""
     amount = Amount.decode(message).amount
-    books.escrow.put_mandate(books.nonce_of(topic), NEUTRAL, books.parameters.asset, amount)
+    books.escrow.put_expected_amount(books.nonce_of(topic), NEUTRAL, books.parameters.asset, amount)
     if topic.step is Step.ACCEPT:
         books.context.emit(EXCHANGED_EVENT, Paid(topic.interval, amount).encode())
 
@@ -494,7 +494,7 @@ def _set_schedule(books: RegionIntervals, topic: Topic, message: bytes) -> None:
         books.records.put(_SCHEDULE + prefix + row.resource.encode(), position.encode())
         books.records.delete(_OFFER + prefix + row.resource.encode())
     if schedule.transfer:
-        books.escrow.put_mandate(books.nonce(interval), NEUTRAL, books.parameters.asset, schedule.transfer)
+        books.escrow.put_expected_amount(books.nonce(interval), NEUTRAL, books.parameters.asset, schedule.transfer)
     books.records.put(_SCHEDULED, topic.encode())
     _dispatch(books, interval, schedule.rows)
     _prune(books, interval)
@@ -503,7 +503,7 @@ def _set_schedule(books: RegionIntervals, topic: Topic, message: bytes) -> None:
 def _dispatch(books: RegionIntervals, interval: Interval, rows: Sequence[Scheduled]) -> None:
     """Emit the Merkle root over the instructions.
 
-    A device follows its instruction only with a Merkle path to this root and a proof that the root is final.
+    A device obeys an instruction only if it comes with a Merkle path to this root and a proof that the root is final.
     """
     leaves = [leaf_hash(leaf) for leaf in setpoints(interval, rows, books.context.view.tree.secret)]
     if leaves:

@@ -1,4 +1,4 @@
-"""Finds the statements that are due from one validator of a region, on the region's chain and on the hub."""
+"""Finds the statements that a region's validator must sign next, both for the region's chain and for the hub."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from coordinator.interval.statements.topics import ALONE, REGION_STEPS, Amount, 
 from coordinator.ledger.machine.view import View
 
 _AloneKey = tuple[Interval, bytes | None, tuple[str, ...]]
-"""The cache key for a schedule that the region cleared alone: (interval, held INJECT message, tie-lines out)."""
+"""The cache key for a schedule that the region cleared alone: (interval, last agreed exchange, tie-line outages)."""
 TieRows = Callable[[Interval, bool], Sequence[Metered] | None]
 """Returns the energy at a region's tie-lines in an interval, or None while readings are missing.
 
@@ -78,7 +78,7 @@ class RegionDuty:
             self._party.on_hub_message(topic, self._transcript.hub_messages[topic])
 
     def _close_gate(self, on_hub: HubIntervals) -> None:
-        """Prepare the submission once the hub no longer waits for commitments."""
+        """Prepare the region's first SUBMIT statement once the hub has finished the COMMIT step."""
         topic, running = self._party.awaits, on_hub.running
         if topic is None or topic.step is not Step.COMMIT or running is None or running.interval != topic.interval:
             return
@@ -95,7 +95,7 @@ class RegionDuty:
         self._party.begin(attempt, here.offers(interval), here.resources(), last_prices, self._ties_out)
 
     def _is_new(self, attempt: Topic, on_hub: HubIntervals, here: RegionIntervals) -> bool:
-        """Return True for a new attempt, or if the tie-lines out of service changed before the region committed."""
+        """Return True if the attempt is new, or if tie-line outages changed before the hub got this region's COMMIT."""
         if attempt != self._attempt:
             return True
         return on_hub.ties_out(attempt.interval) != self._ties_out and self._number not in on_hub.received_from()
@@ -136,7 +136,7 @@ class RegionDuty:
         return drafts | self._for_gate(on_hub, here, target)
 
     def _for_gate(self, on_hub: HubIntervals, here: RegionIntervals, target: Interval | None) -> dict[Topic, bytes]:
-        """Return the schedule of the interval whose gate is closed, or else the statement that closes the next gate."""
+        """Return the SCHEDULE statement if one is due. Otherwise return a GATE statement if a gate must close."""
         gate, scheduled = here.gate, here.scheduled_topic
         is_late = target is not None and (gate is None or gate < target)
         if gate is not None and (scheduled is None or scheduled.interval != gate):

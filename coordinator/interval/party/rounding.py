@@ -67,9 +67,12 @@ def _are_close(own: tuple[int, list[int]], other: tuple[int, list[int]]) -> bool
 def _submission(message: bytes) -> _Split:
     parsed = parse(pb.Submission, message, HUB)
     interval = only(parsed.intervals, HUB)
-    loading, factors = [*interval.gate_loading_fine], [value for block in interval.factors for value in block.factor]
-    sizes = [len(interval.gate_loading_fine), *(len(block.factor) for block in interval.factors)]
-    interval.ClearField("gate_loading_fine")
+    loading, factors = (
+        [*interval.flowgate_loading_fine],
+        [value for block in interval.factors for value in block.factor],
+    )
+    sizes = [len(interval.flowgate_loading_fine), *(len(block.factor) for block in interval.factors)]
+    interval.ClearField("flowgate_loading_fine")
     for block in interval.factors:
         block.ClearField("factor")
     return (_encoded(parsed), sizes), [(_UNITS, loading), (_UNITS, factors)]

@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 
+from cachetools import FIFOCache
+
 from coordinator.interval.statements.decisions import HubMessage, decode_hub_message
 from coordinator.interval.statements.moment import Moment
 from coordinator.interval.statements.signed import Statement, statements_in
@@ -26,7 +28,7 @@ class Transcript:
     """Each region's message on a topic, by its chain's id."""
     hub_messages: dict[Topic, HubMessage] = field(default_factory=dict)
     """Messages of the hub's validators."""
-    digests: dict[int, bytes] = field(default_factory=dict)
+    digests: FIFOCache[int, bytes] = field(default_factory=lambda: FIFOCache(_DIGESTS_KEPT))
     """Digests of the last blocks' headers, by height."""
     now: Moment = field(default_factory=Moment)
     """The last block."""
@@ -37,8 +39,6 @@ class Transcript:
         for block, receipts in blocks:
             self.now = Moment(block.header.height, block.header.time_ms)
             self.digests[block.header.height] = block.header.digest
-            if len(self.digests) > _DIGESTS_KEPT:
-                del self.digests[next(iter(self.digests))]
             for statement, _ in statements_in(block, receipts):
                 found.append(statement)
                 if statement.chain_id == block.header.chain_id:

@@ -233,8 +233,8 @@ def _check(vote: Vote, known: Sequence[Vote], floor: Round) -> None:
 def _is_torn(record: bytes, place: int) -> bool:
     """Return whether a record is incomplete: it is cut short, or its end was never written and contains only zeros.
 
-    Only the checksum at the record's end is tested for zeros. If it spans two disk sectors, a crash may have lost just
-    the second one. In that case, only the part in the second sector is tested.
+    Only the checksum at the record's end is tested for zeros. If the checksum spans two disk sectors, a crash may have
+    lost just the second one. In that case, only the part in the second sector is tested.
     """
     sector = SECTOR_SIZE - place % SECTOR_SIZE
     end = record[max(_RECORD.size, sector) :] or record[_RECORD.size :]

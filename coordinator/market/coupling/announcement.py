@@ -72,9 +72,9 @@ def announce(
         interval=interval,
         round=round_number,
         energy_price=to_fixed_price(optimum.energy_price).tolist(),
-        priced_gate=priced.tolist(),
+        priced_flowgate=priced.tolist(),
         shadow_price=shadow[priced].tolist(),
-        violated_gate=violated.tolist(),
+        violated_flowgate=violated.tolist(),
         violation_w=violation[violated].tolist(),
         acceptances=_acceptances(problem, accepted, witness[:steps]),
         link_w=link_w.tolist(),
@@ -125,8 +125,8 @@ def read_announcement(problem: RoundProblem, message: pb.IntervalResult) -> Anno
     announcement = Announcement(
         message=message,
         energy_price=integers(message.energy_price),
-        shadow_price=scattered(gates, message.priced_gate, message.shadow_price, HUB, "shadow prices"),
-        violation_w=scattered(gates, message.violated_gate, message.violation_w, HUB, "violations"),
+        shadow_price=scattered(gates, message.priced_flowgate, message.shadow_price, HUB, "shadow prices"),
+        violation_w=scattered(gates, message.violated_flowgate, message.violation_w, HUB, "violations"),
         accepted_w=quantity[: problem.step_count],
         link_w=quantity[problem.step_count :],
         imbalance_w=integers(message.imbalance_w),
@@ -153,8 +153,8 @@ def check_canonical(problem: RoundProblem, announced: Announcement) -> None:
     Every result then has only one encoding.
     """
     message, shadow, violation = announced.message, announced.shadow_price, announced.violation_w
-    sparse = list(message.priced_gate) == np.flatnonzero(shadow).tolist()
-    sparse = sparse and list(message.violated_gate) == np.flatnonzero(violation).tolist()
+    sparse = list(message.priced_flowgate) == np.flatnonzero(shadow).tolist()
+    sparse = sparse and list(message.violated_flowgate) == np.flatnonzero(violation).tolist()
     expect(sparse, HUB, "the result lists shadow prices or violations that are zero; leave them out")
     witness = witness_fine(problem.displaced, message)[: problem.step_count]
     for region, part in enumerate(_acceptances(problem, announced.accepted_w, witness)):

@@ -67,7 +67,7 @@ class ExcludedRegion:
             interval=interval,
             round=round_number,
             base_w=self._base_w(),
-            gate_loading_fine=[int(to_fine(gate.row[block] @ fixed_w)) for gate in gates],
+            flowgate_loading_fine=[int(to_fine(gate.row[block] @ fixed_w)) for gate in gates],
             unpublished_more_w=nothing,
             unpublished_less_w=nothing,
         )

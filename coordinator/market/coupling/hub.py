@@ -237,7 +237,7 @@ class Hub:
         return from_fine(np.concatenate(parts))
 
     def _check_sums(self, region: int, injection_fine: IntArray) -> None:
-        """Check that a region's net export in each component matches its fixed injection, accepted steps and links."""
+        """Check a region's net export in each component: fixed injection + accepted steps + net link inflow."""
         public, columns = self._public, self._problem.steps_of(region)
         balance = self._problem.displaced.balance
         accepted_w = np.zeros(balance.columns, dtype=np.int64)

@@ -90,7 +90,7 @@ def check_round_prices(problem: DisplacedProblem, result: pb.IntervalResult, tol
 
 
 def _shadow_price(problem: DisplacedProblem, result: pb.IntervalResult) -> IntArray:
-    return scattered(len(problem.gate_min_w), result.priced_gate, result.shadow_price, HUB, "shadow prices")
+    return scattered(len(problem.gate_min_w), result.priced_flowgate, result.shadow_price, HUB, "shadow prices")
 
 
 def witness_fine(problem: DisplacedProblem, result: pb.IntervalResult) -> IntArray:
@@ -145,8 +145,8 @@ def _interdependent(problem: DisplacedProblem, result: pb.IntervalResult) -> Boo
     """Return True for each component whose ability to absorb a displacement may depend on other components.
 
     Only a solver could check such a component. Components that have links or converters are treated as one group. The
-    whole group is marked if any member lacks enough published steps of its own. It is also marked if the result does
-    not balance.
+    result is True for the whole group if any member cannot absorb its displacement with its own published steps. It is
+    also marked if the result does not balance.
     """
     balance, accepted = problem.balance, accepted_w(problem, result).astype(np.float64)
     lower, upper = (np.where(balance.joins, accepted, bound) for bound in (problem.lower_w, problem.upper_w))

@@ -105,7 +105,7 @@ class Published:
         expect(same and named, region, "the lists of published steps differ in length")
         rest = message.base_rest_fine or [0] * components
         sums = (message.base_w, rest, message.unpublished_more_w, message.unpublished_less_w)
-        covered = len(message.gate_loading_fine) == gate_count and all(len(part) == components for part in sums)
+        covered = len(message.flowgate_loading_fine) == gate_count and all(len(part) == components for part in sums)
         expect(covered, region, "the submission does not cover the active flowgates and components")
         expect(all(c <= components for c in message.component), region, "a published step is in an unknown component")
         converted = self._converted(message, components)
@@ -119,7 +119,7 @@ class Published:
         self.base_w = integers(message.base_w, region)
         self.rest_fine = integers(rest, region)
         expect(largest(self.rest_fine) < MAXIMUM_BUSES << FINE_BITS, region, "`base_rest_fine` is out of range")
-        self.loading_fine = integers(message.gate_loading_fine, region)
+        self.loading_fine = integers(message.flowgate_loading_fine, region)
         expect(largest(self.base_w) < POWER_LIMIT_W, region, "its fixed injection (`base_w`) is out of range")
         expect(largest(self.loading_fine) < POWER_LIMIT_W << FINE_BITS, region, "a flowgate flow is out of range")
         self.unpublished_more_w = np.minimum(integers(message.unpublished_more_w), ROOM_W)
@@ -179,7 +179,7 @@ class FactorCache:
         return self.get(region, gate_count, np.array([bus], dtype=np.int64))[:, 0]
 
     def store(self, region: int, block: pb.FactorBlock, gate_count: int) -> None:
-        gates, buses = integers(block.gate), integers(block.bus)
+        gates, buses = integers(block.flowgate), integers(block.bus)
         known = not len(gates) or gates.max() < gate_count
         known = known and (not len(buses) or buses.max() < MAXIMUM_BUSES)
         expect(known, region, f"a factor block names an unknown flowgate, or a bus beyond the limit of {MAXIMUM_BUSES}")

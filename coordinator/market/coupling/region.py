@@ -342,7 +342,7 @@ class RegionAgent:
             interval=state.interval,
             round=state.round,
             base_w=per_component.tolist(),
-            gate_loading_fine=to_fine(loading).tolist(),
+            flowgate_loading_fine=to_fine(loading).tolist(),
             leaf=runs(leaves),
             bus=self._pseudonym[steps.bus[new]].tolist(),
             price_micro_per_mwh=steps.price_micro_per_mwh[new].tolist(),
@@ -399,7 +399,7 @@ class RegionAgent:
             self._sent[index] = True
             blocks.append(
                 pb.FactorBlock(
-                    gate=gates.tolist(),
+                    flowgate=gates.tolist(),
                     bus=self._pseudonym[chosen].tolist(),
                     factor=to_fixed(self._factors[index], FACTOR_BITS).ravel().tolist(),
                 )
@@ -427,8 +427,8 @@ class RegionAgent:
                 injection_at_buses(network, steps.injection_w(accepted)), integers(result.link_w)
             ),
             energy_price=integers(result.energy_price),
-            shadow_price=scattered(gates, result.priced_gate, result.shadow_price, HUB, "shadow prices"),
-            violation_w=scattered(gates, result.violated_gate, result.violation_w, HUB, "violations"),
+            shadow_price=scattered(gates, result.priced_flowgate, result.shadow_price, HUB, "shadow prices"),
+            violation_w=scattered(gates, result.violated_flowgate, result.violation_w, HUB, "violations"),
             balanced=not any(result.imbalance_w),
         )
         injection = self._reduction.boundary_injection(self._round_result.injection_w + network.shift_injection_w)

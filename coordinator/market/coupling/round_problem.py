@@ -23,8 +23,8 @@ class RoundProblem:
     """The problem in floats (`program`) and in integers (`displaced`).
 
     Columns are published steps, region by region, then links. `component` has the component of each published step. A
-    converter belongs to no AC component, so its steps get a placeholder: the number of components.
-    `rest_w` is the rounding error in each component's fixed injection: the exact value minus the rounded one.
+    converter belongs to no AC component, so its steps get a placeholder index, one past the last component. `rest_w` is
+    the rounding error in each component's fixed injection: the exact value minus the rounded one.
     """
 
     program: FlowgateProgram

@@ -2,7 +2,7 @@
 
 alerts        conditions that an operator must act on
 batch_intake  receives meter readings from gateways
-reading       answers queries about a chain
+queries       answers queries about a chain
 server        the methods of the API
 proving       lets a client verify a node's replies against a genesis document that it trusts
 """

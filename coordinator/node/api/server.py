@@ -17,7 +17,7 @@ from coordinator.ledger.machine.handlers import READINGS, VERSION
 from coordinator.ledger.machine.registry import participant_of
 from coordinator.ledger.machine.state import SIGNAL, Change
 from coordinator.node.api.batch_intake import BatchIntake
-from coordinator.node.api.reading import NotFound, Reader
+from coordinator.node.api.queries import NotFound, Queries
 from coordinator.node.between.escrow_reader import EscrowReader
 from coordinator.node.between.following import FollowedChain
 from coordinator.node.between.own_transactions import outcome_of
@@ -44,7 +44,7 @@ class LedgerService:
         key: bytes,
         hosts: Mapping[bytes, ChainHost],
         followed: Mapping[bytes, FollowedChain],
-        readers: Mapping[bytes, Reader],
+        readers: Mapping[bytes, Queries],
         escrow_readers: Mapping[bytes, EscrowReader],
         intakes: Mapping[bytes, BatchIntake],
         transport: Transport,

@@ -6,7 +6,7 @@
     BOUNDARY  move the light client of another chain to that chain's next epoch (`Boundary`)
     OPEN      open a payment on the hub
     NETTING   open a netting on the hub
-    MANDATE   store the amount that a region expects in a netting. The region accepts only a netting with that amount
+    EXPECT    store the amount that a region expects in a netting. The region accepts only a netting with that amount
     SPEND     spend money within a region
 
 A refused operation has no effect, so even a Byzantine leader may include any operation. The light clients are part of
@@ -39,7 +39,7 @@ from coordinator.simulation.escrow.invariants import HubObservation, RegionObser
 
 ASSET = "EUR"
 OWNER, SHOP = b"owner", b"shop"
-PROOF, BOUNDARY, OPEN, NETTING, MANDATE, SPEND = b"P", b"B", b"O", b"N", b"M", b"S"
+PROOF, BOUNDARY, OPEN, NETTING, EXPECT, SPEND = b"P", b"B", b"O", b"N", b"M", b"S"
 _REFUSALS = (InvalidSettlement, InvalidProof, InvalidCertificate, DecodeError, KeyError)
 
 
@@ -232,10 +232,10 @@ class RegionLedger:
             return self._with(self.observed.after(transition)), [one.encode() for one in transition.events]
         if kind == BOUNDARY:
             return replace(self, hub=self.hub.advanced(decode_boundary(content), self.scheme)), []
-        if kind == MANDATE:
+        if kind == EXPECT:
             netting = Netting.decode(content)
-            mandates = {**books.mandates, (netting.nonce, NEUTRAL, ASSET): netting.legs[0].amount}
-            return self._with(replace(self.observed, books=replace(books, mandates=mandates))), []
+            expected = {**books.expected, (netting.nonce, NEUTRAL, ASSET): netting.legs[0].amount}
+            return self._with(replace(self.observed, books=replace(books, expected=expected))), []
         amount = int.from_bytes(content[:2], "big")
         if kind == SPEND and 0 < amount <= books.free(OWNER, ASSET):
             spent = books.transferred(OWNER, SHOP, ASSET, amount)

@@ -24,7 +24,7 @@ from coordinator.simulation.chain import Chain
 from coordinator.simulation.errors import LivenessFailure
 from coordinator.simulation.escrow.books import (
     ASSET,
-    MANDATE,
+    EXPECT,
     NETTING,
     OPEN,
     OWNER,
@@ -292,11 +292,11 @@ class Interchain:
         self._submit(self.hub, OPEN + seal(replace(content, authorisations=signatures)).encoded)
 
     def _net(self) -> None:
-        """Submit a netting. Tell most regions which amount to expect (MANDATE), so that they accept it."""
+        """Submit a netting. Tell most regions which amount to expect (EXPECT), so that they accept it."""
         nonce, legs = self._nonce(), self._legs(NEUTRAL, 2)
         for leg in legs:
             if self.world.rng.random() < 0.85:
-                self._submit(self.chains[leg.region], MANDATE + Netting(nonce, (leg,)).encode())
+                self._submit(self.chains[leg.region], EXPECT + Netting(nonce, (leg,)).encode())
         self._submit(self.hub, NETTING + Netting(nonce, legs).encode())
 
     def _outcome(self, kind: str | None, failure: str | None) -> Outcome:

@@ -135,7 +135,7 @@ def reject_signature(_account: bytes, _message: bytes, _signature: bytes) -> boo
 class RegionMemory:
     """The books of a region. Balances and credit limits are keyed by (account, asset).
 
-    `escrow` is the money that is locked for a settlement. Its keys are (settlement, account, asset). `mandates` has the
+    `escrow` is the money that is locked for a settlement. Its keys are (settlement, account, asset). `expected` has the
     amounts that the region itself computed for nettings. Its keys are (nonce of the netting, account, asset).
     """
 
@@ -144,7 +144,7 @@ class RegionMemory:
     balances: Mapping[tuple[bytes, str], int]
     credit_limits: Mapping[tuple[bytes, str], int] = field(default_factory=dict)
     escrow: Mapping[tuple[SettlementId, bytes, str], int] = field(default_factory=dict)
-    mandates: Mapping[tuple[bytes, bytes, str], int] = field(default_factory=dict)
+    expected: Mapping[tuple[bytes, bytes, str], int] = field(default_factory=dict)
     records: Mapping[SettlementId, RegionRecord] = field(default_factory=dict)
     watermark: SettlementId | None = None
     signed: Callable[[bytes, bytes, bytes], bool] = reject_signature
@@ -175,9 +175,9 @@ class RegionMemory:
         legs = [leg for record in waiting for leg in record.legs if (leg.account, leg.asset) == (account, asset)]
         return sum(abs(leg.amount) for leg in legs)
 
-    def mandate(self, nonce: bytes, account: bytes, asset: str) -> int | None:
+    def expected_amount(self, nonce: bytes, account: bytes, asset: str) -> int | None:
         """Return the amount that this region itself computed for an account in a netting, or None."""
-        return self.mandates.get((nonce, account, asset))
+        return self.expected.get((nonce, account, asset))
 
     def authorises(self, account: bytes, message: bytes, signature: bytes) -> bool:
         """Return whether the account's owner signed the message."""
@@ -198,12 +198,12 @@ class RegionMemory:
             )
         records = {sid: record for sid, record in self.records.items() if sid not in transition.pruned}
         records.update((record.sid, record) for record in transition.records)
-        mandates = {key: net for key, net in self.mandates.items() if key[0] not in transition.spent_mandates}
+        expected = {key: net for key, net in self.expected.items() if key[0] not in transition.settled_nonces}
         return replace(
             self,
             balances=balances,
             escrow={key: amount for key, amount in escrow.items() if amount},
-            mandates=mandates,
+            expected=expected,
             records=records,
             watermark=transition.watermark or self.watermark,
         )
@@ -222,7 +222,7 @@ class RegionMemory:
             self.region,
             _items(self.balances),
             _items(self.escrow),
-            _items(self.mandates),
+            _items(self.expected),
             _items(self.records),
             self.watermark,
         )

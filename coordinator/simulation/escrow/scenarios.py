@@ -92,9 +92,9 @@ def build(scenario: Scenario) -> World:
     hub = _open(_hub(names(scenario), scenario.window_blocks), legs, scenario.kind)
     regions = []
     for name, amount in pairs:
-        mandates = {(NONCE, NEUTRAL, ASSET): amount} if scenario.kind is Kind.NETTING else {}
+        expected = {(NONCE, NEUTRAL, ASSET): amount} if scenario.kind is Kind.NETTING else {}
         balances = {(account, ASSET): FUNDS, (SHOP, ASSET): 0}
-        books = RegionMemory(name, HUB_CHAIN, balances, mandates=mandates, signed=accept_signature)
+        books = RegionMemory(name, HUB_CHAIN, balances, expected=expected, signed=accept_signature)
         regions.append(RegionChain(RegionObservation(books)))
     if scenario.equivocator >= 0:
         place = scenario.equivocator

@@ -119,11 +119,11 @@ class Submission(_message.Message):
     def __init__(self, scope: _Optional[_Union[Scope, _Mapping]] = ..., intervals: _Optional[_Iterable[_Union[IntervalSubmission, _Mapping]]] = ...) -> None: ...
 
 class IntervalSubmission(_message.Message):
-    __slots__ = ("interval", "round", "base_w", "gate_loading_fine", "leaf", "bus", "price_micro_per_mwh", "width_w", "salt_seed", "proof", "factors", "component", "unpublished_more_w", "unpublished_less_w", "converted_step", "converted_component", "converted_ratio", "base_rest_fine")
+    __slots__ = ("interval", "round", "base_w", "flowgate_loading_fine", "leaf", "bus", "price_micro_per_mwh", "width_w", "salt_seed", "proof", "factors", "component", "unpublished_more_w", "unpublished_less_w", "converted_step", "converted_component", "converted_ratio", "base_rest_fine")
     INTERVAL_FIELD_NUMBER: _ClassVar[int]
     ROUND_FIELD_NUMBER: _ClassVar[int]
     BASE_W_FIELD_NUMBER: _ClassVar[int]
-    GATE_LOADING_FINE_FIELD_NUMBER: _ClassVar[int]
+    FLOWGATE_LOADING_FINE_FIELD_NUMBER: _ClassVar[int]
     LEAF_FIELD_NUMBER: _ClassVar[int]
     BUS_FIELD_NUMBER: _ClassVar[int]
     PRICE_MICRO_PER_MWH_FIELD_NUMBER: _ClassVar[int]
@@ -141,7 +141,7 @@ class IntervalSubmission(_message.Message):
     interval: Interval
     round: int
     base_w: _containers.RepeatedScalarFieldContainer[int]
-    gate_loading_fine: _containers.RepeatedScalarFieldContainer[int]
+    flowgate_loading_fine: _containers.RepeatedScalarFieldContainer[int]
     leaf: _containers.RepeatedScalarFieldContainer[int]
     bus: _containers.RepeatedScalarFieldContainer[int]
     price_micro_per_mwh: _containers.RepeatedScalarFieldContainer[int]
@@ -156,17 +156,17 @@ class IntervalSubmission(_message.Message):
     converted_component: _containers.RepeatedScalarFieldContainer[int]
     converted_ratio: _containers.RepeatedScalarFieldContainer[int]
     base_rest_fine: _containers.RepeatedScalarFieldContainer[int]
-    def __init__(self, interval: _Optional[_Union[Interval, _Mapping]] = ..., round: _Optional[int] = ..., base_w: _Optional[_Iterable[int]] = ..., gate_loading_fine: _Optional[_Iterable[int]] = ..., leaf: _Optional[_Iterable[int]] = ..., bus: _Optional[_Iterable[int]] = ..., price_micro_per_mwh: _Optional[_Iterable[int]] = ..., width_w: _Optional[_Iterable[int]] = ..., salt_seed: _Optional[_Iterable[bytes]] = ..., proof: _Optional[_Iterable[bytes]] = ..., factors: _Optional[_Iterable[_Union[FactorBlock, _Mapping]]] = ..., component: _Optional[_Iterable[int]] = ..., unpublished_more_w: _Optional[_Iterable[int]] = ..., unpublished_less_w: _Optional[_Iterable[int]] = ..., converted_step: _Optional[_Iterable[int]] = ..., converted_component: _Optional[_Iterable[int]] = ..., converted_ratio: _Optional[_Iterable[int]] = ..., base_rest_fine: _Optional[_Iterable[int]] = ...) -> None: ...
+    def __init__(self, interval: _Optional[_Union[Interval, _Mapping]] = ..., round: _Optional[int] = ..., base_w: _Optional[_Iterable[int]] = ..., flowgate_loading_fine: _Optional[_Iterable[int]] = ..., leaf: _Optional[_Iterable[int]] = ..., bus: _Optional[_Iterable[int]] = ..., price_micro_per_mwh: _Optional[_Iterable[int]] = ..., width_w: _Optional[_Iterable[int]] = ..., salt_seed: _Optional[_Iterable[bytes]] = ..., proof: _Optional[_Iterable[bytes]] = ..., factors: _Optional[_Iterable[_Union[FactorBlock, _Mapping]]] = ..., component: _Optional[_Iterable[int]] = ..., unpublished_more_w: _Optional[_Iterable[int]] = ..., unpublished_less_w: _Optional[_Iterable[int]] = ..., converted_step: _Optional[_Iterable[int]] = ..., converted_component: _Optional[_Iterable[int]] = ..., converted_ratio: _Optional[_Iterable[int]] = ..., base_rest_fine: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class FactorBlock(_message.Message):
-    __slots__ = ("gate", "bus", "factor")
-    GATE_FIELD_NUMBER: _ClassVar[int]
+    __slots__ = ("flowgate", "bus", "factor")
+    FLOWGATE_FIELD_NUMBER: _ClassVar[int]
     BUS_FIELD_NUMBER: _ClassVar[int]
     FACTOR_FIELD_NUMBER: _ClassVar[int]
-    gate: _containers.RepeatedScalarFieldContainer[int]
+    flowgate: _containers.RepeatedScalarFieldContainer[int]
     bus: _containers.RepeatedScalarFieldContainer[int]
     factor: _containers.RepeatedScalarFieldContainer[int]
-    def __init__(self, gate: _Optional[_Iterable[int]] = ..., bus: _Optional[_Iterable[int]] = ..., factor: _Optional[_Iterable[int]] = ...) -> None: ...
+    def __init__(self, flowgate: _Optional[_Iterable[int]] = ..., bus: _Optional[_Iterable[int]] = ..., factor: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class CouplingResult(_message.Message):
     __slots__ = ("scope", "intervals")
@@ -177,13 +177,13 @@ class CouplingResult(_message.Message):
     def __init__(self, scope: _Optional[_Union[Scope, _Mapping]] = ..., intervals: _Optional[_Iterable[_Union[IntervalResult, _Mapping]]] = ...) -> None: ...
 
 class IntervalResult(_message.Message):
-    __slots__ = ("interval", "round", "energy_price", "priced_gate", "shadow_price", "violated_gate", "violation_w", "acceptances", "link_w", "link_witness_fine", "balance_sign", "imbalance_w")
+    __slots__ = ("interval", "round", "energy_price", "priced_flowgate", "shadow_price", "violated_flowgate", "violation_w", "acceptances", "link_w", "link_witness_fine", "balance_sign", "imbalance_w")
     INTERVAL_FIELD_NUMBER: _ClassVar[int]
     ROUND_FIELD_NUMBER: _ClassVar[int]
     ENERGY_PRICE_FIELD_NUMBER: _ClassVar[int]
-    PRICED_GATE_FIELD_NUMBER: _ClassVar[int]
+    PRICED_FLOWGATE_FIELD_NUMBER: _ClassVar[int]
     SHADOW_PRICE_FIELD_NUMBER: _ClassVar[int]
-    VIOLATED_GATE_FIELD_NUMBER: _ClassVar[int]
+    VIOLATED_FLOWGATE_FIELD_NUMBER: _ClassVar[int]
     VIOLATION_W_FIELD_NUMBER: _ClassVar[int]
     ACCEPTANCES_FIELD_NUMBER: _ClassVar[int]
     LINK_W_FIELD_NUMBER: _ClassVar[int]
@@ -193,16 +193,16 @@ class IntervalResult(_message.Message):
     interval: Interval
     round: int
     energy_price: _containers.RepeatedScalarFieldContainer[int]
-    priced_gate: _containers.RepeatedScalarFieldContainer[int]
+    priced_flowgate: _containers.RepeatedScalarFieldContainer[int]
     shadow_price: _containers.RepeatedScalarFieldContainer[int]
-    violated_gate: _containers.RepeatedScalarFieldContainer[int]
+    violated_flowgate: _containers.RepeatedScalarFieldContainer[int]
     violation_w: _containers.RepeatedScalarFieldContainer[int]
     acceptances: _containers.RepeatedCompositeFieldContainer[RegionAcceptance]
     link_w: _containers.RepeatedScalarFieldContainer[int]
     link_witness_fine: _containers.RepeatedScalarFieldContainer[int]
     balance_sign: _containers.RepeatedScalarFieldContainer[int]
     imbalance_w: _containers.RepeatedScalarFieldContainer[int]
-    def __init__(self, interval: _Optional[_Union[Interval, _Mapping]] = ..., round: _Optional[int] = ..., energy_price: _Optional[_Iterable[int]] = ..., priced_gate: _Optional[_Iterable[int]] = ..., shadow_price: _Optional[_Iterable[int]] = ..., violated_gate: _Optional[_Iterable[int]] = ..., violation_w: _Optional[_Iterable[int]] = ..., acceptances: _Optional[_Iterable[_Union[RegionAcceptance, _Mapping]]] = ..., link_w: _Optional[_Iterable[int]] = ..., link_witness_fine: _Optional[_Iterable[int]] = ..., balance_sign: _Optional[_Iterable[int]] = ..., imbalance_w: _Optional[_Iterable[int]] = ...) -> None: ...
+    def __init__(self, interval: _Optional[_Union[Interval, _Mapping]] = ..., round: _Optional[int] = ..., energy_price: _Optional[_Iterable[int]] = ..., priced_flowgate: _Optional[_Iterable[int]] = ..., shadow_price: _Optional[_Iterable[int]] = ..., violated_flowgate: _Optional[_Iterable[int]] = ..., violation_w: _Optional[_Iterable[int]] = ..., acceptances: _Optional[_Iterable[_Union[RegionAcceptance, _Mapping]]] = ..., link_w: _Optional[_Iterable[int]] = ..., link_witness_fine: _Optional[_Iterable[int]] = ..., balance_sign: _Optional[_Iterable[int]] = ..., imbalance_w: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class RegionAcceptance(_message.Message):
     __slots__ = ("full", "partial", "partial_w", "moved", "witness_fine")

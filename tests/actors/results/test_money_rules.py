@@ -144,7 +144,7 @@ def test_a_credit_equals_that_of_the_chain(
     price=PRICES,
     into=st.tuples(ENERGIES_WH, ENERGIES_WH),
     tolerance_wh=st.sampled_from([0, 10**9]),
-    left_out=st.sampled_from([(), (), ("A",), ("C",)]),
+    uncovered=st.sampled_from([(), (), ("A",), ("C",)]),
 )
 def test_metered_exchange_equals_the_amounts_of_the_hub(
     rule: MeterRule,
@@ -152,12 +152,12 @@ def test_metered_exchange_equals_the_amounts_of_the_hub(
     price: int,
     into: tuple[int | None, int | None],
     tolerance_wh: int,
-    left_out: tuple[str, ...],
+    uncovered: tuple[str, ...],
 ) -> None:
     rules = TieRules((TieLine("tie-1", "A", "B", 2**40),), MeterRules(tolerance_wh, rule), 1)
     stated = {name: [Metered("tie-1", shown)] for name, shown in zip("AB", into, strict=True) if shown is not None}
-    due = amounts_due(rules, Exchange(HOUR, (TieSchedule(flow_w, price),)), stated, "ABC", left_out)
-    own = exchange_micro(rules, {"tie-1": (flow_w, price)}, stated, left_out, HOUR.duration_s)
+    due = amounts_due(rules, Exchange(HOUR, (TieSchedule(flow_w, price),)), stated, "ABC", uncovered)
+    own = exchange_micro(rules, {"tie-1": (flow_w, price)}, stated, uncovered, HOUR.duration_s)
     assert tuple(own[name] for name in "ABC") == due
 
 

@@ -112,7 +112,7 @@ def test_prices_split_into_energy_and_congestion(tables: dict[str, pa.Table]) ->
 def test_an_area_has_the_same_price_as_in_couple(tables: dict[str, pa.Table]) -> None:
     case = read_case(DAY)
     coupled = Study(case, Settings(relax_minimum=True)).couple(run_intervals(case, "", 1)[0])
-    first = [row for row in rows(tables["areas"]) if row["interval"] == rows(tables["intervals"])[0]["interval"]]
+    first = [row for row in rows(tables["regions"]) if row["interval"] == rows(tables["intervals"])[0]["interval"]]
     for name in ("lmp_weighted", "lmp_min", "lmp_max"):
         found = {row["region"]: row[f"{name}_eur_per_mwh"] for row in first}
         assert found == pytest.approx({region.name: getattr(region, name) for region in coupled.regions}, abs=1e-6)

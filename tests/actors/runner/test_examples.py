@@ -34,7 +34,9 @@ def test_five_carriers_are_traded_although_a_meter_is_slow_and_a_region_silent(t
     # Only an electric grid without converters can tell which end is wrong, so nobody is accused.
     (disputed,) = (row for row in tables["tie_lines"] if row["disputed"])
     assert (disputed["branch"], disputed["suspect"]) == ("heat-main", None)
-    assert {"unit-offshore", "unit-digester", "unit-wood"} <= {row["resource"] for row in tables["certificates"]}
+    assert {"unit-offshore", "unit-digester", "unit-wood"} <= {
+        row["resource"] for row in tables["certificates_of_origin"]
+    }
     left_mw = defaultdict[str, float](float)
     for row in tables["balances"]:
         left_mw[row["carrier"]] += row["power_mw"]

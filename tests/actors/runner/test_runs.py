@@ -207,7 +207,7 @@ def test_regions_trade_over_the_other_tie_line_during_an_outage_while_its_meter_
     scenario = scenario_file(tmp_path, intervals=3, parallel=True, faults=faults)
     log = run(scenario, tmp_path / "run", "--in-process")
     assert [one["alone"] for one in of_kind(log, "interval_ended")] == [[], [], []]
-    areas = read_tables(tmp_path / "run" / FOLDER)["areas"].to_pylist()
+    areas = read_tables(tmp_path / "run" / FOLDER)["regions"].to_pylist()
     shown = [price for one in of_kind(log, "interval_ended") for price in one["prices_per_mwh"].values()]
     assert shown == [row["lmp_weighted_eur_per_mwh"] for row in areas], "progress and report show the same prices"
     assert [(one["target"], one["number"]) for one in of_kind(log, "fault", fault="line_outage")] == [("3", 1)]

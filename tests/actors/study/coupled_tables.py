@@ -71,7 +71,7 @@ def _rows(case: Case, result: IntervalResult) -> Iterator[tuple[str, Row]]:
     )
     for region in result.regions:
         lmps = {f"lmp_{name}_eur_per_mwh": getattr(region, f"lmp_{name}") for name in ("weighted", "min", "max")}
-        yield "areas", {"region": region.name, "demand_mw": region.demand_mw, **lmps}
+        yield "regions", {"region": region.name, "demand_mw": region.demand_mw, **lmps}
     for price in result.prices:
         yield (
             "prices",

@@ -299,7 +299,7 @@ def test_renetting_pays_the_others_from_the_collateral_of_silent_regions() -> No
 
 def test_renetting_after_an_early_no_keeps_those_who_have_not_answered_yet() -> None:
     chains = netting()
-    chains.set_region("C", chains.region("C").changed(lambda books: replace(books, mandates={})))
+    chains.set_region("C", chains.region("C").changed(lambda books: replace(books, expected={})))
     chains.relay_to("C")
     chains.relay_from("C")
     again = chains.hub.books.last_sid
@@ -361,17 +361,17 @@ def test_a_region_refuses_a_netting_it_did_not_compute() -> None:
     books = world.regions[1].books
     opened = world.hub.observed.opened[0]
     assert on_hub_event(books, proven_hub(Opened(*opened)), Moment(1, 0)).events[0].verdict is Verdict.YES
-    for mandates in ({}, {(NONCE, NEUTRAL, EUR): 5}):
-        other = replace(books, mandates=mandates)
+    for expected in ({}, {(NONCE, NEUTRAL, EUR): 5}):
+        other = replace(books, expected=expected)
         transition = on_hub_event(other, proven_hub(Opened(*opened)), Moment(1, 0))
         assert transition.events[0].verdict is Verdict.NO
 
 
-def test_a_mandate_is_spent_by_the_commit() -> None:
+def test_an_expected_amount_is_spent_by_the_commit() -> None:
     chains = netting()
     chains.everybody()
     chains.relay_to("A")
-    assert not chains.region("A").books.mandates
+    assert not chains.region("A").books.expected
 
 
 def test_the_registry_has_the_epoch_that_a_region_reached() -> None:

@@ -84,8 +84,8 @@ class Interleavings(RuleBasedStateMachine):
         self.chains.put(self.chains.world.with_hub(hub))
         for leg in legs:
             region = self.chains.region(leg.region)
-            mandates = {**region.books.mandates, (nonce, NEUTRAL, EUR): leg.amount}
-            self.chains.set_region(leg.region, region.changed(partial(replace, mandates=mandates)))
+            expected = {**region.books.expected, (nonce, NEUTRAL, EUR): leg.amount}
+            self.chains.set_region(leg.region, region.changed(partial(replace, expected=expected)))
 
     @precondition(lambda self: self.chains.hub.published)
     @rule(place=PLACES, choice=st.integers(0, 10**6))

@@ -138,7 +138,7 @@ def test_a_schedule_has_one_row_for_each_offer_and_respects_its_limits() -> None
     assert state(chain, topic, Schedule(0, (load, too_much)).encode()) == "beyond_offer"
     assert books(chain).positions(FIRST) == {}
     assert state(chain, topic, Schedule(-5, (load, unit)).encode()) == ""
-    assert books(chain).escrow.mandate(books(chain).nonce(FIRST), b"neutral", "EUR") == -5
+    assert books(chain).escrow.expected_amount(books(chain).nonce(FIRST), b"neutral", "EUR") == -5
     assert books(chain).offers(FIRST) == {}
     kinds = [event.kind for block in chain.blocks for receipt in block.applied.receipts for event in receipt.events]
     assert kinds.count(DISPATCH_EVENT) == 1

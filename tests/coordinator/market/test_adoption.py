@@ -154,7 +154,9 @@ def _extend(name: str) -> Callable[[Any], None]:
 
 
 def _shift(name: str, place: int) -> Callable[[Any], None]:
-    step = {"balance_sign": -1, "partial": 1, "moved": 1, "priced_gate": 1, "violated_gate": 1}.get(name, 1 << 30)
+    step = {"balance_sign": -1, "partial": 1, "moved": 1, "priced_flowgate": 1, "violated_flowgate": 1}.get(
+        name, 1 << 30
+    )
 
     def change(message: Any) -> None:
         getattr(message, name)[place] += step

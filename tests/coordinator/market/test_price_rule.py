@@ -206,14 +206,14 @@ def congested_market() -> Market:
 
 def test_a_congested_market_has_provably_one_price() -> None:
     announced = Announced(congested_market())
-    assert announced.result.priced_gate
+    assert announced.result.priced_flowgate
     assert check_price_rule(announced.problem, announced.result)
 
 
 RESULTS: dict[str, Callable[[Any], object]] = {
     "a shadow price": lambda r: r.shadow_price.__setitem__(0, r.shadow_price[0] + ONE),
     "the sign of a shadow price": lambda r: r.shadow_price.__setitem__(0, -r.shadow_price[0]),
-    "a shadow price left out": lambda r: (r.priced_gate.pop(0), r.shadow_price.pop(0)),
+    "a shadow price left out": lambda r: (r.priced_flowgate.pop(0), r.shadow_price.pop(0)),
     "a shadow price beyond the violation price": lambda r: r.shadow_price.__setitem__(0, -(10**11 + 1) * ONE),
     "the energy price": energy_higher(ONE),
 }
@@ -260,7 +260,7 @@ def test_the_witness_of_another_interval_is_rejected() -> None:
 
 def test_another_displacement_of_a_binding_row_is_rejected() -> None:
     announced = Announced(congested_market())
-    binding = [0, *(1 + gate for gate in announced.result.priced_gate)]
+    binding = [0, *(1 + gate for gate in announced.result.priced_flowgate)]
     for row in binding:
         displaced = announced.problem.displacement_w.copy()
         displaced[row] += 40 if displaced[row] > 0 else -40

@@ -254,7 +254,7 @@ SUBMISSION = {
     "a balance missing": less("base_w"),
     "a balance too many": more("base_w", 0),
     "a huge balance": put("base_w", 2**63 - 1),
-    "a loading of a flowgate that is not active": more("gate_loading_fine", 0),
+    "a loading of a flowgate that is not active": more("flowgate_loading_fine", 0),
     "a step's price": lambda m: put("price_micro_per_mwh", m.price_micro_per_mwh[0] + 1)(m),
     "a step's width": lambda m: put("width_w", m.width_w[0] + 1)(m),
     "a width beyond 64 bits signed": put("width_w", 2**63),
@@ -274,9 +274,9 @@ SUBMISSION = {
     "a hash too many": more("proof", b"." * 32),
     "a component that does not exist": lambda m: m.component.extend([9] * len(m.bus)),
     "components of some steps": more("component", 0),
-    "a factor of a flowgate that is not active": lambda m: m.factors.add(gate=[99], bus=[0], factor=[0]),
-    "a factor block of the wrong shape": lambda m: m.factors.add(gate=[], bus=[0], factor=[1]),
-    "a factor of an absurd bus": lambda m: m.factors.add(gate=[], bus=[2**32 - 1], factor=[]),
+    "a factor of a flowgate that is not active": lambda m: m.factors.add(flowgate=[99], bus=[0], factor=[0]),
+    "a factor block of the wrong shape": lambda m: m.factors.add(flowgate=[], bus=[0], factor=[1]),
+    "a factor of an absurd bus": lambda m: m.factors.add(flowgate=[], bus=[2**32 - 1], factor=[]),
 }
 
 
@@ -290,10 +290,10 @@ LATER_SUBMISSION = {
     "a factor missing": lambda m: less("factor")(m.factors[0]),
     "a factor beyond any grid": lambda m: put("factor", HUGE)(m.factors[0]),
     "the factor that stands for none": lambda m: put("factor", -HUGE)(m.factors[0]),
-    "a factor of an unknown flowgate": lambda m: put("gate", 2**32 - 1)(m.factors[0]),
+    "a factor of an unknown flowgate": lambda m: put("flowgate", 2**32 - 1)(m.factors[0]),
     "a factor of an absurd bus": lambda m: put("bus", 2**32 - 1)(m.factors[0]),
-    "a loading missing": less("gate_loading_fine"),
-    "a huge loading": put("gate_loading_fine", 2**63 - 1),
+    "a loading missing": less("flowgate_loading_fine"),
+    "a huge loading": put("flowgate_loading_fine", 2**63 - 1),
 }
 
 
@@ -332,7 +332,7 @@ def test_a_false_flow_on_a_foreign_flowgate_names_its_sender() -> None:
     """
 
     def lie(message: Any) -> None:
-        message.gate_loading_fine[0] += 10 * MW << 10
+        message.flowgate_loading_fine[0] += 10 * MW << 10
 
     error = error_of(Tamper("Submission", REGION, edited("Submission", lie), round=2))
     assert_names(error, REGION)
@@ -367,10 +367,10 @@ RESULT = {
     ),
     "a link missing": none("link_w"),
     "a link beyond its limit": put("link_w", 10**12),
-    "a price on a flowgate that is not active": lambda m: (more("priced_gate", 99)(m), more("shadow_price", 1)(m)),
+    "a price on a flowgate that is not active": lambda m: (more("priced_flowgate", 99)(m), more("shadow_price", 1)(m)),
     "a price without flowgate": more("shadow_price", 1),
     "a violation of a flowgate that is not active": lambda m: (
-        more("violated_gate", 99)(m),
+        more("violated_flowgate", 99)(m),
         more("violation_w", 1)(m),
     ),
     "an imbalance missing": none("imbalance_w"),
@@ -388,8 +388,8 @@ LAST_RESULT = {
     "another energy price": lambda m: put("energy_price", m.energy_price[0] + (1 << 40))(m),
     "another shadow price": lambda m: put("shadow_price", m.shadow_price[0] // 2)(m),
     "a shadow price of the wrong sign": lambda m: put("shadow_price", -m.shadow_price[0])(m),
-    "a shadow price on an idle flowgate": lambda m: put("priced_gate", m.priced_gate[-1] + 1, -1)(m),
-    "no shadow prices": lambda m: (none("priced_gate")(m), none("shadow_price")(m)),
+    "a shadow price on an idle flowgate": lambda m: put("priced_flowgate", m.priced_flowgate[-1] + 1, -1)(m),
+    "no shadow prices": lambda m: (none("priced_flowgate")(m), none("shadow_price")(m)),
     "another link flow": lambda m: put("link_w", m.link_w[0] - MW)(m),
 }
 
@@ -585,7 +585,7 @@ def test_no_message_makes_the_hub_allocate_unlimited_memory() -> None:
     """A commitment to four million leaves and a factor for bus sixteen million must not allocate memory for them."""
     for kind, change in (
         ("OfferCommitment", lambda m: assign("offers_size", 2**22)(m)),
-        ("Submission", lambda m: m.factors.add(gate=[], bus=[2**24], factor=[])),
+        ("Submission", lambda m: m.factors.add(flowgate=[], bus=[2**24], factor=[])),
     ):
         tamper = Tamper(kind, REGION, edited(kind, change))
         tracemalloc.start()

@@ -24,7 +24,7 @@ class NotFound(LookupError):
     """The requested object does not exist, or not yet."""
 
 
-class Reader(StoreThread[TransactionIndex]):
+class Queries(StoreThread[TransactionIndex]):
     """Answers queries from the durable ledger. All methods except `submit` and `close` run in its thread."""
 
     def __init__(self, writer: Writer, name: str, signer: Signer) -> None:
