@@ -55,7 +55,8 @@ def keys(
     try:
         organization = Organization.model_validate(given)
     except ValidationError as error:
-        raise ConfigurationError(f"{home}: {explain(error, Organization, given)}; rename the folder") from None
+        remedy = "; rename the folder" if error.errors()[0]["loc"] == ("name",) else ""
+        raise ConfigurationError(f"{home}: {explain(error, Organization, given)}{remedy}") from None
     create_member(home, organization)
     typer.echo(f"{home / MEMBER}: send this file to the other organizations")
 

@@ -27,7 +27,7 @@ from coordinator.interval.chain.region import DISPATCH_EVENT, OFFERS, RegionInte
 from coordinator.interval.chain.region_records import Position
 from coordinator.interval.chain.sealing import OPEN, counted_offers
 from coordinator.interval.conduct.meter_names import parse_register_name
-from coordinator.interval.metering.energy import devices, meters
+from coordinator.interval.metering.energy import meters
 from coordinator.interval.statements.decisions import Agreed, decode_hub_message
 from coordinator.interval.statements.schedules import Bill, Curve, Dispatch, Offers
 from coordinator.interval.statements.signed import Statement, statements_in
@@ -158,14 +158,15 @@ def _links(
 
 
 def _readings(region: _Ledger, interval: Interval, device: str, resource: str) -> Iterator[Link]:
-    """Yield one link with the meters' total energy. Skip meters that lack a reading at the interval's start or end."""
+    """Yield one link with the meters' net energy. Skip meters that lack a reading at the interval's start or end."""
     view, readings = region.store.state.view, region.store.readings
-    registers = [device] if device != resource else devices({resource: meters(view).get(resource, ())})
+    signs = {register.device: register.sign for point in meters(view).get(resource, ()) for register in point}
+    registers = [device] if device != resource else list(signs)
     before, after = (readings.registers_wh(registers, at_s) for at_s in (interval.start_s, interval.end_s))
     known = [name for name in registers if name in before and name in after]
     if known:
         last = next(one for one in readings.between(known[0], interval.start_s, interval.end_s))
-        energy = decimal(sum(after[name] - before[name] for name in known))
+        energy = decimal(sum(signs.get(name, 1) * (after[name] - before[name]) for name in known))
         verb = f"meter {known[0]} showed" if len(known) == 1 else f"{len(known)} meters showed a total of"
         signers = known if len(known) <= _STEPS_SHOWN else [*known[:_STEPS_SHOWN], f"{len(known) - _STEPS_SHOWN} more"]
         yield region.link("reading", f"{verb} {energy} MWh", readings.place_of(last)[0], signers)

@@ -100,7 +100,7 @@ class OfferSettings(Strict):
     def _forecast_w(self, path: Path, interval: Interval) -> int:
         try:
             with path.open(encoding="utf-8", newline="") as stream:
-                _, *rows = csv.reader(stream)
+                _, *rows = filter(None, csv.reader(stream))
             return {int(start_s): int(power_w) for start_s, power_w in rows}.get(interval.start_s, self.fixed_w)
         except OSError as error:
             raise ConfigurationError(f"{path}: {error.strerror}; check the path") from None

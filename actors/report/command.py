@@ -79,8 +79,7 @@ def write_report(run: Path) -> Path:
 
 def _facts(manifest: Mapping[str, object]) -> dict[str, str]:
     """Return the lines about versions and settings that the page shows."""
-    names = {"version": "gridaccord", "state": "state", "seed": "seed", "solver": "solver"}
-    return {shown: str(manifest[name]) for name, shown in names.items() if name in manifest}
+    return {name: str(manifest[name]) for name in ("gridaccord", "state", "seed", "solver") if name in manifest}
 
 
 def verdict(verification: Verification) -> dict[str, object]:

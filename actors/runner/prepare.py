@@ -92,12 +92,15 @@ def _joining(market: ScenarioMarket, region: str | None, lines: Sequence[Branch 
 
 def _metered_ties(scenario: Scenario, market: ScenarioMarket, region: str) -> tuple[PlannedTie, ...]:
     """Return the meters at a region's ends of tie-lines, or none if no fault of the run needs them."""
-    slow = {(one.region, one.line): one for one in scenario.faults if one.kind is FaultKind.SLOW_TIE_METER}
+    faults = [one for one in scenario.faults if one.kind is FaultKind.SLOW_TIE_METER and one.region == region]
+    slow = {one.line: one for one in faults}
+    if len(slow) < len(faults):
+        raise ConfigurationError(f"faults: region {region} has two `slow_tie_meter` faults on one line; remove one")
     if not meters_ties(scenario.faults):
         return ()
     starts, found = [*(interval.start_s for interval in market.intervals), market.intervals[-1].end_s], []
     for line in _joining(market, region, market.case.grid.branches):
-        fault, name = slow.get((region, line)), tie_name(line)
+        fault, name = slow.get(line), tie_name(line)
         if fault is None:
             found.append(PlannedTie(name))
         else:

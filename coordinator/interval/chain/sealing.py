@@ -95,7 +95,8 @@ def _on_seal(context: Context, content: bytes) -> None:
 def _on_open(context: Context, content: bytes) -> None:
     opened, owner = OpenedOffers.decode(content), context.signer
     interval = opened.offers.interval
-    hashes = _hashes(context, interval).get(owner, ())
+    sealed = context.records.find(SEALED + interval.encode() + owner.encode(), SealedOffers)
+    hashes = () if sealed is None else sealed.hashes
     if interval != RegionIntervals(context).gate or opened.hash not in hashes:
         problem = "offers must be sealed first, and can be opened only once, just after gate closure"
         raise Rejected("not_sealed", f"offers of {owner} for {interval.start_s} s: {problem}")
@@ -139,11 +140,10 @@ def counted_offers(content: bytes, receipt: Receipt) -> Offers:
     return replace(offers, curves=tuple(one for place, one in enumerate(offers.curves) if not bits >> place & 1))
 
 
-def _hashes(context: Context, interval: Interval) -> dict[str, tuple[bytes, ...]]:
-    """Return the hashes of unopened offers by owner."""
+def _unopened(context: Context, interval: Interval) -> list[str]:
+    """Return the owners that still have sealed offers."""
     prefix = SEALED + interval.encode()
-    found = context.records.items(prefix)
-    return {key[len(prefix) :].decode(): SealedOffers.decode(value).hashes for key, value in found}
+    return [key[len(prefix) :].decode() for key, _ in context.records.items(prefix)]
 
 
 def _put_hashes(context: Context, interval: Interval, owner: str, hashes: tuple[bytes, ...]) -> None:
@@ -161,7 +161,7 @@ def _end_of_block(context: Context) -> None:
         return
     _forget_before(context, gate)
     now = Moment(context.block.height, context.block.time_ms)
-    closing, unopened = context.records.find(_CLOSING, Closing), _hashes(context, gate)
+    closing, unopened = context.records.find(_CLOSING, Closing), _unopened(context, gate)
     if closing is None or closing.interval != gate:
         if unopened:
             context.records.put(_CLOSING, Closing(gate, now).encode())

@@ -64,7 +64,7 @@ from coordinator.node.chain.alarms import Alarms
 from coordinator.node.chain.application import Application
 from coordinator.node.chain.commits import Commits
 from coordinator.node.chain.deliveries import Deliveries
-from coordinator.node.chain.execution import Execution, Payloads, transactions_of
+from coordinator.node.chain.execution import Execution, Payloads
 from coordinator.node.chain.intake import Intake
 from coordinator.node.chain.serve_store import serve_block, serve_range
 from coordinator.node.chain.writer import Writer
@@ -400,7 +400,7 @@ class ChainHost:
         before = self.execution.delivered
         block, applied = self.execution.deliver(header)
         self._deliveries.add(effect, before, block, applied)
-        self.mempool.finalized(applied.state, transactions_of(applied))
+        self.mempool.finalized(applied.state, applied.touched)
         started = self._application.take_build_start(header.digest)
         if started is not None:
             self.metrics.finalized_own(time.perf_counter() - started)

@@ -76,6 +76,14 @@ class Organization(Strict):
             raise ValueError(f"an organization's name must not end with {VALIDATOR}")
         return name
 
+    @field_validator("address")
+    @classmethod
+    def _has_port(cls, address: str) -> str:
+        host, _, port = address.rpartition(":")
+        if not host or not port.isdecimal() or not 0 < int(port) < 2**16:
+            raise ValueError(f"{address!r} is not a host with a port; write it like node.example.org:7101")
+        return address
+
 
 class Member(Organization):
     """The public part of an organization's keys."""

@@ -16,7 +16,7 @@ from itertools import islice
 
 from coordinator.consensus.signing import Scheme
 from coordinator.ledger.errors import InvalidTransaction, SequenceTaken
-from coordinator.ledger.formats.records import Participant
+from coordinator.ledger.formats.records import PARTICIPANT, Participant
 from coordinator.ledger.formats.transaction import SignedTransaction
 from coordinator.ledger.machine.registry import participant_of
 from coordinator.ledger.machine.state import LedgerState, allowance
@@ -193,14 +193,14 @@ class Mempool:
         """Remember that a block at this height contains these transactions and may become final."""
         self._in_blocks.update((digest, height) for digest in digests if digest in self._digests)
 
-    def finalized(self, state: LedgerState, digests: Iterable[bytes]) -> None:
+    def finalized(self, state: LedgerState, touched: Iterable[bytes]) -> None:
         """Drop transactions that are final or whose sequence number is used.
 
-        Transactions from blocks that did not become final count as waiting again.
+        `touched` has the keys that the final block wrote. Transactions from other blocks count as waiting again.
         """
         height = state.header.height
-        signers = dict.fromkeys(self._digests[digest][0] for digest in digests if digest in self._digests)
-        for signer in signers:
+        signers = {key.removeprefix(PARTICIPANT).decode() for key in touched if key.startswith(PARTICIPANT)}
+        for signer in signers & self._by_signer.keys():
             participant, waiting = participant_of(state.view, signer), self._by_signer[signer]
             assert participant is not None, "participants are never removed"
             for sequence in [sequence for sequence in waiting if sequence < participant.next_sequence]:

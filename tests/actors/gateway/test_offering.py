@@ -65,7 +65,7 @@ def test_offers_count_although_a_reply_is_lost_and_the_gateway_restarts(
 ) -> None:
     node, log = Node(is_lost=True), Log(io.StringIO())
     monkeypatch.setattr(time, "time", lambda: float(FIRST.start_s - node.parameters.gate_closure_s - 1))
-    (tmp_path / "forecast.csv").write_text(f"start_s,power_w\n{FIRST.start_s},3000000\n{SECOND.start_s},4\n")
+    (tmp_path / "forecast.csv").write_text(f"start_s,power_w\n{FIRST.start_s},3000000\n{SECOND.start_s},4\n\n")
     settings: dict[str, Any] = {"forecast": "forecast.csv", "steps": [{"power_w": 5 * MILLION, "price_per_mwh": 20.5}]}
     with pytest.raises(CallFailed):
         asyncio.run(offering(node, tmp_path, **settings).seal(log))

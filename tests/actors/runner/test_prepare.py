@@ -121,3 +121,12 @@ def test_a_load_profile_of_one_interval_has_its_length() -> None:
     profile = PROFILE | {"factors": [1.0], "minutes": 15}
     scenario = Scenario.model_validate({"name": "pjm", "case": pglib("5_pjm"), "load_profile": profile})
     assert [interval.duration_s for interval in market_of(scenario, read_case(scenario.case)).intervals] == [900]
+
+
+def test_two_faults_of_the_same_tie_line_meter_are_refused(tmp_path: Path) -> None:
+    """Regression: the first fault was ignored."""
+    path = case(tmp_path / "case", datetime(2020, 5, 1, tzinfo=UTC), minutes=60, count=3)
+    line, kind = read_case(path).grid.branches[0].id, FaultKind.SLOW_TIE_METER
+    faults = tuple(Fault(kind=kind, interval=at, region="south", line=line, factor=0.5) for at in (0, 2))
+    with pytest.raises(ConfigurationError, match="south has two `slow_tie_meter` faults on one line"):
+        prepare(Scenario(name="twice", case=path, faults=faults), RunFolder(tmp_path / "run"), resume=False)

@@ -9,8 +9,9 @@ import pytest
 from coordinator.node.setup.consortium import Consortium
 from coordinator.node.setup.errors import ConfigurationError
 from coordinator.node.setup.home import read_settings
+from coordinator.node.setup.members import Organization
 
-LEAST = "name: northern\norganizations: [{name: alpha, address: here}]\n"
+LEAST = "name: northern\norganizations: [{name: alpha, address: 'here:7101'}]\n"
 GRID = "chains: [{name: hub}]\nintervals: {grid: 2020-01-27, opens: 2020-01-27T00:00:00Z"
 
 
@@ -59,3 +60,9 @@ def test_dates_and_numbers_can_be_names(tmp_path: Path) -> None:
     assert given is not None
     assert (given.grid, given.regions, given.stepper) == (Path("2020-01-27"), "3", {"1": "alpha"})
     assert [resource.bus for resource in given.resources] == ["309", "0101"]
+
+
+@pytest.mark.parametrize("address", ["nonsense", ":7101", "host:port", "host:70000"])
+def test_an_address_needs_a_host_and_a_port(address: str) -> None:
+    with pytest.raises(ValueError, match="is not a host with a port"):
+        Organization(name="alpha", address=address)

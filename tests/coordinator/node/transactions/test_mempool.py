@@ -89,8 +89,8 @@ def test_a_participant_beyond_its_allowance_does_not_delay_others(monkeypatch: p
     payments = [chain.pay("alice", "bob", 1, ahead=place) for place in range(20)]
     for signed in payments:
         queue.add(chain.state, signed)
-    chain.make(*queue.candidates(chain.state, 200))
-    queue.finalized(chain.state, [signed.digest(chain.chain_id) for signed in payments[:3]])
+    final = chain.make(*queue.candidates(chain.state, 200))
+    queue.finalized(chain.state, final.applied.touched)
     assert not any(queue.waiting(chain.state)), "no block can include the others yet"
     payment = chain.pay("bob", "alice", 1)
     queue.add(chain.state, payment)
@@ -98,3 +98,12 @@ def test_a_participant_beyond_its_allowance_does_not_delay_others(monkeypatch: p
     assert queue.candidates(chain.state, 200) == [payment]
     chain.make(payment)
     assert queue.candidates(chain.state, 200) == [payments[3]], "each block gives Alice a part of her allowance back"
+
+
+def test_a_transaction_is_dropped_if_an_unknown_one_uses_its_sequence_number() -> None:
+    chain = Chain()
+    queue = queue_of(chain)
+    queue.add(chain.state, chain.pay("alice", "bob", 1))
+    final = chain.make(chain.pay("alice", "bob", 2))
+    queue.finalized(chain.state, final.applied.touched)
+    assert len(queue) == 0
