@@ -29,7 +29,7 @@ READERS: tuple[tuple[type[BaseModel], dict[str, str]], ...] = (
     (SweepFile, {"name": "x", "scenario": "x"}),
     (ContractFile, {"contracts": "[]"}),
     (GatewaySettings, {"home": "x", "chain": "x", "devices": "{x: {}}"}),
-    (Consortium, {"name": "x", "organizations": "[{name: x, address: x}]", "chains": "[{name: x}]"}),
+    (Consortium, {"name": "x", "organizations": "[{name: x, address: 'x:1'}]", "chains": "[{name: x}]"}),
 )
 """The readers of YAML files, with the keys that a part of a file may lack."""
 
