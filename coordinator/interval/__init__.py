@@ -32,8 +32,8 @@ Steps
     METERED    region   region       metered energy, from which the chain computes or corrects the bill
     TIES       region   both         meter readings at the region's ends of tie-lines
     TOTALS     region   hub          the sums of the region's bills, which the hub checks against TIES
-    ACCEPT     region   both         the region's consent to the amount that it receives or pays for metered exchange
-    REPAY      region   both         the region's consent to settle the balance of its collateral account at the hub
+    ACCEPT     region   both         the region agrees to pay or be paid for unscheduled energy on its tie-lines
+    REPAY      region   both         the region agrees to settle the debt or credit on its collateral account
     SUSPECTS   region   region       the meters that are suspected of showing too little; checked once a day
     At any time:
     OUTAGE     region   hub          the region disconnects or reconnects a tie-line, starting with a given interval
@@ -46,12 +46,12 @@ How an interval begins and ends
     The coupling always ends, because steps have deadlines and the number of rounds is limited. The hub excludes a
     region that makes no statement within `step_s` seconds of the start of a step. It also excludes a region that sends
     an unusable message or still objects in the last round. If the COMMIT step is already over, the other regions
-    start again from COMMIT, in a new "attempt". Each region can spoil one attempt, so the hub allows one attempt per
-    region. It adds a few more in case its own validators do not agree in time.
+    start again from COMMIT, in a new "attempt". Each region can make one attempt fail, so the hub allows as many
+    attempts as there are regions. It allows a few more in case its own validators do not agree in time.
 
-    An excluded region clears its own market (`party/fallback.py` has the rule for its exchange). In the next interval,
-    this region gets a shorter deadline for COMMIT, so that it cannot keep holding up the others. No region can delay
-    payments: if a region sets no schedule, its part of the settlement is booked on its collateral account.
+    An excluded region clears its own market. `party/fallback.py` decides how much it then exports or imports. In the
+    next interval, this region gets a shorter deadline for COMMIT, so that it cannot keep holding up the others. No
+    region can delay payments: if a region sets no schedule, its collateral account pays or receives its transfer.
 
 Restarts
     A validator that restarts computes the same messages as the others, because the chains hold all the history that it
@@ -60,8 +60,8 @@ Restarts
     the offers that the region publishes in the first round.
 
 Checks
-    A validator signs only messages that it has verified. A hub validator checks in integers that prices and accepted
-    quantities are optimal. For all other messages, a validator computes its own version and compares the two. Two
-    different messages for the same step can both be correct, for example because of rounding. If both get signed, the
-    first one on the chain counts. Deadlines are measured by the times of the hub's blocks.
+    A validator signs only messages that it has verified. A hub validator uses integer arithmetic to check that prices
+    and accepted quantities are optimal. For all other messages, a validator computes its own version and compares the
+    two. Two different messages for the same step can both be correct, for example because of rounding. If both get
+    signed, the first one on the chain counts. Deadlines are measured by the times of the hub's blocks.
 """

@@ -31,7 +31,8 @@ from coordinator.market.fixed_point import PRICE_BITS
 class TieLine(Record):
     """A tie-line from the hub's genesis. Power is positive from `from_region` to `to_region`.
 
-    `limit_w` is the highest mean power that counts as a plausible reading. `init` sets it to twice the line's limit.
+    `limit_w` is the highest mean power that counts as a plausible reading. `gridaccord init` sets it to twice the
+    line's limit.
     """
 
     name: str
@@ -46,8 +47,9 @@ class TieRules(Record):
 
     Once the first region has reported its readings, the hub waits `patience_s` seconds for the others. The payments for
     metered exchange are unknown at first, so the hub reserves a flat amount (`collateral`, in micro-units) from each
-    region. Once the payments are known, the hub reserves exactly what each region owes. Line losses appear on no bill,
-    so a share of a region's energy (`unbilled_per_mille`) may go unbilled.
+    region. Once the payments are known, the hub reserves exactly what each region owes.
+
+    Nobody is billed for line losses. `unbilled_per_mille` is the share of a region's energy that its bills may omit.
     """
 
     lines: tuple[TieLine, ...]
@@ -66,9 +68,9 @@ class Exchange(Record):
     """The metered exchange of a coupled interval. The hub keeps this entry until the exchange is settled.
 
     The current deadline is measured from the block `since`, which is None until a region has reported its readings.
-    `amounts` are the sums that regions receive, in micro-units. This tuple is empty while the hub waits for readings.
-    `accepted` are the numbers of the regions that have agreed to their amounts.
-    `scheduled` are the numbers of the regions that made their SCHEDULE statement in time.
+    `amounts` says how much each region receives, in micro-units. It is empty while the hub waits for readings.
+    `accepted` lists the regions that have agreed to their amounts.
+    `scheduled` lists the regions that made their SCHEDULE statement in time.
     """
 
     interval: Interval
@@ -93,8 +95,8 @@ def amounts_due(
 ) -> tuple[int, ...]:
     """Return what each region receives for the difference between metered and scheduled exchange, in micro-units.
 
-    The amounts sum to zero. `metered` has the readings that each region reported. Nothing is due for tie-lines of
-    regions in `without`.
+    The amounts sum to zero. `metered` has the readings that each region reported. A tie-line is skipped if
+    one of its regions is listed in `without`.
     """
     due = dict.fromkeys(regions, 0)
     duration_s = exchange.interval.duration_s
@@ -120,7 +122,7 @@ def _plausible(energy_wh: int | None, line: TieLine, duration_s: int) -> int | N
 
 
 def max_amount(rules: TieRules, ties: Sequence[TieSchedule], duration_s: int) -> int:
-    """Return an upper limit in micro-units for the amount of any region. It holds for all possible readings."""
+    """Return an upper limit on what any region can pay or receive, whatever the readings are, in micro-units."""
     worst = sum((line.limit_w + abs(tie.power_w)) * abs(tie.price) for line, tie in zip(rules.lines, ties, strict=True))
     return worst * duration_s // (WATT_SECONDS_PER_MWH << PRICE_BITS) + len(ties)
 

@@ -50,7 +50,7 @@ END_EVENT, OUTAGE_EVENT = "interval_end", "tie_outage"
 _REGIONS_TO_BEGIN = 2
 _SPARE_ATTEMPTS = 3
 _ROUNDING_MAX = 64
-"""Largest rounding error in an agreement, in micro-units for each region and link owner."""
+"""The sum of all transfers may differ from zero by this many micro-units per transfer, because of rounding."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -113,10 +113,10 @@ def _on_region_message(books: HubIntervals, topic: Topic, number: int, message: 
 
 
 def _on_outage(books: HubIntervals, topic: Topic, number: int, message: bytes) -> None:
-    """Change a region's breaker. Intervals that have begun do not change."""
+    """Record that a region opens or closes a breaker. This affects only intervals that have not begun yet."""
     outage = Outage.decode(message)
     if topic != outage.topic(books.parameters.duration_s, topic.round):
-        raise Rejected("malformed", f"{topic}: the topic does not fit the outage of {outage.tie[:60]!r}")
+        raise Rejected("malformed", f"{topic}: the topic does not match the outage of {outage.tie[:60]!r}")
     outage = replace(outage, from_s=max(outage.from_s, books.first_open_s))
     books.outages.add_statement(number, topic.round, outage, 0 if books.last is None else books.last.start_s)
     books.context.emit(OUTAGE_EVENT, BreakerChanged(number, outage).encode())
@@ -152,10 +152,10 @@ def _on_first_commitment(books: HubIntervals, topic: Topic, number: int, message
     on_grid = (topic.interval.start_s - parameters.opens_s) % parameters.duration_s == 0
     if topic.interval.duration_s != parameters.duration_s or not on_grid:
         length, opens_s = parameters.duration_s, parameters.opens_s
-        raise Rejected("no_such_interval", f"an interval starts every {length} s from {opens_s} s on")
+        raise Rejected("no_such_interval", f"an interval starts every {length} s, beginning at {opens_s} s")
     if topic != Topic(topic.interval, Step.COMMIT) or topic.interval.start_s < earliest_s:
         expected = f"a COMMIT statement for an interval that starts at {earliest_s} s or later"
-        raise Rejected("unexpected", f"{topic}: the hub waits for {expected}")
+        raise Rejected("unexpected", f"{topic}: the hub is waiting for {expected}")
     committed = Committed.decode(message)
     ready = Ready(topic.interval, digest_of(message), committed.topology)
     earlier = books.ready().get(number)
@@ -187,9 +187,9 @@ def _begin(books: HubIntervals, interval: Interval, agreeing: Mapping[int, Ready
 
 def _check_expected(books: HubIntervals, running: Running, topic: Topic, number: int) -> None:
     if topic != running.topic or not running.waits_for_regions:
-        raise Rejected("unexpected", f"{topic}: the hub waits for {running.topic}")
+        raise Rejected("unexpected", f"{topic}: the hub is waiting for {running.topic}")
     if number in running.excluded:
-        raise Rejected("excluded", f"this interval excludes {books.parameters.regions[number]}")
+        raise Rejected("excluded", f"{books.parameters.regions[number]} is excluded from this interval")
     if number in books.received_from():
         raise Rejected("again", f"{topic}: {books.parameters.regions[number]} has already made this statement")
 
@@ -254,9 +254,9 @@ def _close_gate(books: HubIntervals, running: Running, overdue: tuple[int, ...])
 
 
 def _reserve_for_held(books: HubIntervals, running: Running) -> None:
-    """Reserve collateral for the excluded regions that keep their last agreed exchange.
+    """Reserve collateral for excluded regions that continue to export or import the power that was last agreed.
 
-    A region with too little free collateral exchanges nothing instead.
+    If such a region has too little free collateral, its exchange is set to zero.
     """
     uncovered = []
     for number in sorted(books.held_injections().keys() & set(running.excluded)):
@@ -290,7 +290,7 @@ def _attempts_max(books: HubIntervals) -> int:
 def _on_hub_message(books: HubIntervals, topic: Topic, message: bytes) -> None:
     running = books.running
     if running is None or topic != running.topic or topic.step not in HUB_STEPS:
-        expected = "no interval is under way" if running is None else f"the hub waits for {running.topic}"
+        expected = "no interval is under way" if running is None else f"the hub is waiting for {running.topic}"
         raise Rejected("unexpected", f"{topic}: {expected}")
     decoded = decode_hub_message(message)
     _check_hub_message(books, running, decoded)
@@ -312,7 +312,7 @@ def _check_hub_message(books: HubIntervals, running: Running, message: HubMessag
         allowed, named = allowed | held, message.regions
     others = [number for number in named if number not in allowed]
     if others:
-        raise Rejected("malformed", f"{running.topic}: regions {others} do not take part")
+        raise Rejected("malformed", f"{running.topic}: the message lists regions that do not take part: {others}")
     if isinstance(message, Blamed) and not named:
         raise Rejected("malformed", f"{running.topic}: the message blames no region; name at least one")
     if not isinstance(message, Agreed):
@@ -369,8 +369,8 @@ def _apply_hub_message(books: HubIntervals, running: Running, message: HubMessag
 def _settle(books: HubIntervals, running: Running) -> None:
     """Open one settlement with all transfers of the interval, and end the interval.
 
-    If a region has set no schedule, its transfer is booked on its collateral account. If too many settlements are still
-    open, the hub cannot open this one and tries again at the end of a later block.
+    If a region has set no schedule, its collateral account pays or receives its transfer. If too many settlements are
+    still open, the hub cannot open this one and tries again at the end of a later block.
     """
     agreed, parameters = books.agreement, books.parameters
     assert agreed is not None, "schedules follow an agreement"
@@ -387,7 +387,7 @@ def _settle(books: HubIntervals, running: Running) -> None:
 
 
 def _legs(asset: str, agreed: Agreed) -> tuple[Leg, ...]:
-    """Return a credit or debit for each region and link owner, and one for the remainder on the rounding account."""
+    """Return a credit or debit (leg) for each region and link owner. The hub's rounding account balances them."""
     legs = [Leg(item.name, NEUTRAL, asset, item.amount) for item in agreed.regions if item.amount]
     legs += [Leg(HUB, b"owner/" + item.name.encode(), asset, item.amount) for item in agreed.owners if item.amount]
     remainder = -sum(leg.amount for leg in legs)
@@ -397,7 +397,7 @@ def _legs(asset: str, agreed: Agreed) -> tuple[Leg, ...]:
 
 
 def _end_interval(books: HubIntervals, running: Running, *, coupled: bool, release: bool = True) -> None:
-    """End the interval. With `release`, free the reserved collateral, because no settlement needs it."""
+    """End the interval. `release` frees the reserved collateral; set it if no settlement needs the collateral."""
     if release:
         books.escrow.apply(HubTransition(released=(books.nonce(running.interval),)))
     ended = books.end_interval(running, coupled)

@@ -149,7 +149,7 @@ class HubIntervals:
 
     @property
     def absent(self) -> tuple[int, ...]:
-        """Numbers of the regions that the last interval excluded."""
+        """Numbers of the regions that were excluded from the last interval."""
         return () if self.ended is None else self.ended.excluded
 
     @property
@@ -177,7 +177,7 @@ class HubIntervals:
         return self.parameters.opens_s if begun is None else begun.end_s
 
     def openings(self, before: Topic) -> tuple[bytes, ...]:
-        """Return the announcements of the flowgates that are active when this attempt begins, in their order."""
+        """Return the announcements that activated flowgates before this attempt began, oldest first."""
         end = _opening_key(replace(before, step=Step.DECISION, round=0))
         return tuple(value for key, value in self.records.items(_OPENING) if key < end)
 
@@ -231,7 +231,7 @@ class HubIntervals:
     # Writing.
 
     def put_running(self, running: Running) -> None:
-        """Begin a step, in which no region has made its statement yet."""
+        """Begin a new step, and forget which regions made their statements in the previous one."""
         for key, _ in tuple(self.records.items(_RECEIVED)):
             self.records.delete(key)
         self.records.put(_RUNNING, running.encode())
@@ -241,7 +241,7 @@ class HubIntervals:
         self.records.put(_PARAMETERS, parameters.encode())
 
     def put_agreement(self, agreed: Agreed) -> None:
-        """Store an agreement until the interval ends."""
+        """Store the agreed result of the coupling until the interval ends."""
         self.records.put(_TRANSFERS, replace(agreed, opening=b"").encode())
 
     def put_session(self, session: Session) -> None:
@@ -258,7 +258,7 @@ class HubIntervals:
         self.records.put(_opening_key(topic), opening)
 
     def end_interval(self, running: Running, coupled: bool) -> Ended:
-        """Store the end of the interval under way, and delete the entries about its steps."""
+        """Record that the current interval has ended, and delete the entries about its steps."""
         self.put_running(running)
         for key in (_RUNNING, _TRANSFERS, *(key for key, _ in tuple(self.records.items(_INJECTED)))):
             self.records.delete(key)
@@ -278,7 +278,7 @@ class HubIntervals:
                 self.records.put(_HELD + key, message)
 
     def delete_held_injections(self, numbers: Iterable[int]) -> None:
-        """Delete the kept INJECT messages of these regions. Such a region exchanges nothing if it is excluded."""
+        """Delete the saved INJECT messages of these regions, so that they exchange nothing if they are excluded."""
         for number in numbers:
             self.records.delete(_HELD + number.to_bytes(4, "big"))
 

@@ -33,7 +33,7 @@ def due_repayment(books: HubIntervals, number: int) -> Topic | None:
 
 
 def amount_to_repay(books: HubIntervals, number: int) -> int:
-    """Return what the region receives by its repayment, in micro-units. A negative amount means that it pays."""
+    """Return the amount that the hub owes the region, in micro-units. It is negative if the region owes the hub."""
     parameters = books.parameters
     return -books.escrow.claim(parameters.regions[number], parameters.asset)
 
@@ -62,7 +62,7 @@ def nonce_of(books: HubIntervals, interval: Interval, name: str) -> bytes:
 
 
 def _is_balance_changing(books: HubIntervals, name: str) -> bool:
-    """Return True if an undecided netting changes the balance of the region's collateral account."""
+    """Return True if an undecided netting may still change the balance of the region's collateral account."""
     account = collateral_account(name)
     records = (books.escrow.record(sid) for sid in books.escrow.unclosed())
     undecided = (record for record in records if record is not None and record.outcome is None)

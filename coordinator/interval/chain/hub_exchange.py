@@ -7,8 +7,8 @@ The hub settles past intervals while a later interval is under way.
              or `patience_s` seconds after the first statement at the latest. The hub releases the collateral that it
              reserved before the coupling, and reserves exactly the amounts that regions must pay
     ACCEPT   a region agrees to its amount
-    netting  the hub opens one settlement with all amounts. If a region has not accepted its amount, the amount is
-             booked on the region's collateral account
+    netting  the hub opens one settlement with all amounts. If a region has not accepted its amount, its collateral
+             account pays or receives the amount instead
 
 Every payment must be covered by collateral. If a region has too little, the hub treats that region's tie-lines as if
 they had carried exactly the scheduled energy. Nothing is then due for those lines. If no region reports readings,
@@ -45,7 +45,7 @@ from coordinator.ledger.machine.view import Records, View
 
 EXCHANGE_EVENT = "exchange"
 _KEPT = 256
-"""Maximum number of intervals that may wait for their first readings. Beyond it, the oldest are dropped unsettled."""
+"""At most this many intervals can wait for their first readings. If there are more, the oldest are never settled."""
 _RULES, _EXCHANGE, _TIED, _CLOCK = b"tie_rules", b"exchange/", b"tied/", b"clock/"
 
 
@@ -104,7 +104,7 @@ class Exchanges:
         return {int.from_bytes(key[len(prefix) :], "big"): TieMeters.decode(value).rows for key, value in entries}
 
     def nonce(self, interval: Interval) -> bytes:
-        """Return the nonce of the netting of an interval's metered exchange."""
+        """Return the nonce of the netting that settles an interval's metered exchange."""
         parameters = self.books.parameters
         return exchange_nonce(interval, parameters.topology, parameters.asset)
 
@@ -185,7 +185,7 @@ def _on_readings(exchanges: Exchanges, exchange: Exchange, number: int, message:
         raise Rejected("too_early", f"the interval ends at {interval.end_s} s; report the readings after that")
     stated = exchanges.stated(interval)
     if number in stated:
-        raise Rejected("again", f"{name} has already stated its readings of the interval at {interval.start_s} s")
+        raise Rejected("again", f"{name} has already reported its readings for the interval at {interval.start_s} s")
     rows, own_ties = TieMeters.decode(message).rows, rules.ties_of(name)
     unusable = [row.resource for row in rows if row.substituted or row.resource not in own_ties]
     if unusable:
@@ -236,7 +236,7 @@ def _on_acceptance(exchanges: Exchanges, exchange: Exchange, number: int, messag
     if number not in exchange.pending:
         raise Rejected("again", f"{name} has already accepted its amount, or the amount is zero")
     if message != Amount(exchange.amounts[number]).encode():
-        raise Rejected("other_message", f"{name} must accept {exchange.amounts[number]} micro-units")
+        raise Rejected("other_message", f"the amount for {name} must be {exchange.amounts[number]} micro-units")
     exchange = replace(exchange, accepted=tuple(sorted((*exchange.accepted, number))))
     exchanges.put(exchange)
     if not exchange.pending:
@@ -263,7 +263,7 @@ def _settle(exchanges: Exchanges, exchange: Exchange) -> None:
 
 
 def _is_overdrawn(books: HubIntervals, region: str) -> bool:
-    """Return True if other settlements have reduced the region's free collateral too much in the meantime.
+    """Return True if the region's collateral no longer covers all that the region may owe.
 
     The region's amount is then booked on its collateral account, so that the other regions do not have to wait.
     """
@@ -272,7 +272,7 @@ def _is_overdrawn(books: HubIntervals, region: str) -> bool:
 
 
 def end_of_block(books: HubIntervals) -> None:
-    """Continue each exchange without the regions that have missed a deadline."""
+    """Move each exchange to its next step if its deadline has passed, without waiting for late regions."""
     exchanges = Exchanges(books)
     for exchange in exchanges.in_progress():
         rules = exchanges.rules

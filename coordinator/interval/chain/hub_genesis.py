@@ -13,7 +13,7 @@ from coordinator.ledger.machine.genesis_section import SMALL, hash_of, number_of
 from coordinator.ledger.machine.view import Context
 
 REGIONS_MAX = LEGS_MAX - 1
-"""Maximum number of regions. One settlement holds a leg for each of them and one for the rounding remainder."""
+"""Maximum number of regions. A settlement needs one credit or debit (leg) per region, plus one for rounding."""
 _NUMBERS = ("duration_s", "step_s", "absent_s", "round_limit", "session_intervals")
 
 

@@ -1,8 +1,9 @@
 """The hub's records of tie-lines that are out of service. They determine the topology of each interval.
 
-A region makes an OUTAGE statement when the breaker at its end of a tie-line opens or closes. The statement applies from
-the interval that it names. If this interval has already begun on the hub, the statement applies from the next one, so
-an interval under way keeps its topology. Controllable links between regions count as tie-lines here.
+A region makes an OUTAGE statement when the breaker at its end of a tie-line opens or closes. The statement says in
+which interval the change takes effect. If that interval has already begun on the hub, the change waits for the next
+one. The topology therefore never changes during an interval. Controllable links between regions count as tie-lines
+here.
 
 Key                     entry
 tie_line/<name>         numbers of the regions at the tie-line's ends, from genesis

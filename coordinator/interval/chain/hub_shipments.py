@@ -1,11 +1,11 @@
-"""Forwards shipments between regions, and nets their money at the end of each interval.
+"""Forwards shipments between regions. The money in them is settled in one netting at the end of each interval.
 
 The hub forwards money only if the sender's collateral covers it. The netting posts one amount to each region's
 collateral account, and the region settles this balance as `hub_claims` describes.
 
 Key                      entry
 shipments/<number>/...   the channel to the region with this number
-shipped/<region>         a region's money received minus money sent, since the last netting
+shipped/<region>         the money that a region has received since the last netting, minus what it has sent
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ def shipments_nonce(interval: Interval) -> bytes:
 
 
 def forward(books: HubIntervals, number: int, message: bytes) -> None:
-    """Forward a region's batch. Money and certificates go back if they cannot reach their destination."""
+    """Forward a region's batch. Money and certificates that cannot be delivered return to the sender."""
     regions, asset, escrow = books.parameters.regions, books.parameters.asset, books.escrow
     sender = regions[number]
     reachable = {name for name in regions if name != sender and takes_part(escrow.region(name))}

@@ -15,8 +15,8 @@ class Running(Record):
     """The current interval.
 
     `waiting_for` is the current step, which began in the block `since`. `gate_height` is the height of the block that
-    closed the gate by ending the COMMIT step. Later attempts keep this height. That block's digest is the random seed
-    for choosing among equally good prices. `excluded` lists the numbers of the excluded regions.
+    ended the first COMMIT step; it does not change in later attempts. The digest of that block is the random seed for
+    choosing among equally good prices. `excluded` lists the numbers of the excluded regions.
     """
 
     interval: Interval
@@ -46,7 +46,7 @@ class Running(Record):
         return replace(self, waiting_for=Step.SUBMIT, round=self.round + 1, since=now)
 
     def next_attempt(self, without: tuple[int, ...], now: Moment) -> Running:
-        """Return the state at the beginning of another attempt, which starts with commitments.
+        """Return the state at the beginning of another attempt, which starts with the COMMIT step.
 
         The attempt also excludes the regions in `without`.
         """

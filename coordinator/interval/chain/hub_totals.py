@@ -1,8 +1,8 @@
 """Compares the sums of a region's bills with the meters of its tie-lines, so that neighbours notice false bills.
 
-If a region's bills show less consumption than scheduled, its tie-lines must show less import too. Bills are private, so
-the region reports only two sums (TOTALS). The hub emits the event `unbilled` if the sums contradict the meters or never
-arrive. This event does not affect any payment.
+For example, if a region bills 5 MWh less consumption than scheduled, it must also have produced or imported 5 MWh less.
+Bills are private, so the region reports only two sums (TOTALS). The hub emits the event `unbilled` if the sums
+contradict the meters or never arrive. This event does not affect any payment.
 
 Key                         entry
 inflow/<region><interval>   Inflow; kept until the region's sums arrive or are overdue. <region> is the region's number

@@ -5,7 +5,7 @@ gate closes.
 
 Transactions
 interval_offers  offers for the signer's resources
-interval_target  names the interval whose gate the stepper wants to close
+interval_target  the stepper asks the validators to close the gate of an interval
 mandate          lets an agent make offers for the signer's resource, until the signer withdraws this right
 statement        a message signed by the region's validators
 tie_outage       opens or closes the signer's breaker at the end of a tie-line
@@ -22,7 +22,7 @@ interval_rules  `Rules`, such as the time of gate closure
 resource        `NamedResource`: a new resource, or changed data of an existing one
 
 Agreement
-connection      like `resource`, but agreed by the grid operator, the current owner and the new owner
+connection      like `resource`, but approved by the grid operator and the old and new owners, not by the validators
 
 Key                              entry
 parameters                       Parameters
@@ -33,7 +33,7 @@ offer/<interval><name>           OwnOffer; kept until the interval has its sched
 scheduled                        the topic of the last schedule
 schedule/<interval><name>        Position (schedule and bill); kept as long as late readings can correct the bill
 stated/<topic>                   present once this TIES, ACCEPT or REPAY statement has been applied; prevents a replay
-owed/<owner> 0x00 <asset>        the total of unpaid bills, in 16 bytes; positive if the region owes it to the owner
+owed/<owner> 0x00 <asset>        what the region still owes the owner (16 bytes); negative if the owner is in debt
 
 `region_ties`, `region_outages`, `conduct/suspects` and `conduct/scores` list further entries.
 
@@ -120,7 +120,8 @@ HORIZON_MAX = 10_000
 SEALING_NAME, SEALED = "sealing", b"sealed/"
 """The name of the module for sealed offers, and the key prefix of offers that are still sealed.
 
-After gate closure, sealed offers are opened. While any are left, no schedule is made and owners cannot change agents.
+After gate closure, sealed offers are opened. The schedule waits until no sealed offer is left. During this wait, owners
+cannot change their agents.
 """
 _PARAMETERS, _RESOURCE, _GATE, _TARGET = b"parameters", b"resource/", b"gate", b"target"
 _OFFER, _SCHEDULED, _SCHEDULE, _OWED, _STATED = b"offer/", b"scheduled", b"schedule/", b"owed/", b"stated/"
@@ -249,7 +250,7 @@ class RegionIntervals:
         return [Interval.decode(key) for key in dict.fromkeys(keys)]
 
     def owed(self, owner: str) -> int:
-        """Return the total of unpaid bills, in micro-units. It is positive if the region owes it to the owner."""
+        """Return how much the region still owes an owner, in micro-units. It is negative if the owner is in debt."""
         return money(
             self.records, money_key(_OWED, present_name(self.context.view, owner).encode(), self.parameters.asset)
         )
@@ -334,7 +335,7 @@ def put_offers(books: RegionIntervals, signer: str, offers: Offers) -> None:
     for name, curve in offers.curves:
         resource = books.resource(name)
         if resource is None or not resource.obeys(signer):
-            problem = f"{signer} owns no resource {name[:60]!r} in this region, and has no mandate for it"
+            problem = f"{signer} is neither the owner nor the agent of a resource named {name[:60]!r} in this region"
             raise Rejected("not_owner", problem)
         try:
             check_curve(name, resource.bus, curve, MarketRules())
@@ -374,7 +375,7 @@ def _on_mandate(context: Context, content: bytes) -> None:
 
 
 def _on_outage(context: Context, content: bytes) -> None:
-    """Open or close the signer's breaker at a tie-line. Intervals whose gate is closed do not change."""
+    """Open or close the signer's breaker at a tie-line. This affects only intervals whose gate is still open."""
     books, outage = RegionIntervals(context), Outage.decode(content)
     if books.ties.breaker_owner(outage.tie) != context.signer:
         raise Rejected("not_owner", f"{context.signer} owns no end of tie-line {outage.tie[:60]!r} in this region")
@@ -393,7 +394,7 @@ def check_open(books: RegionIntervals, interval: Interval) -> None:
     parameters, earliest_s = books.parameters, books.first_open_s
     length = parameters.duration_s
     if interval != Interval(interval.start_s, length) or (interval.start_s - parameters.opens_s) % length:
-        raise Rejected("no_such_interval", f"an interval starts every {length} s from {parameters.opens_s} s on")
+        raise Rejected("no_such_interval", f"an interval starts every {length} s, beginning at {parameters.opens_s} s")
     if interval.start_s < earliest_s:
         raise Rejected("gate_closed", f"the gate of the interval at {interval.start_s} s is closed")
     if interval.start_s >= _horizon_s(books):
@@ -526,7 +527,7 @@ def _prune(books: RegionIntervals, interval: Interval) -> None:
 
 
 def _bill(books: RegionIntervals, topic: Topic, message: bytes) -> None:
-    """Settle metered energy. A correction is a new version of the bill, which pays the difference."""
+    """Pay or charge owners for their metered energy. If a bill corrects an earlier one, settle only the difference."""
     interval, parameters, paid = topic.interval, books.parameters, 0
     bill = Bill.decode(message)
     if bill.readings_height >= books.context.block.height:
@@ -577,7 +578,7 @@ def _missed_ppm(positions: Mapping[str, Position], duration_s: int) -> dict[str,
 def pay(books: RegionIntervals, owner: str, amount: int) -> None:
     """Transfer an amount between the neutral account and an owner, together with any earlier unpaid bills.
 
-    If the payer cannot pay the whole sum, all of it stays owed.
+    A positive amount goes to the owner. If the payer cannot afford the whole sum, nothing is paid and the debt remains.
     """
     view, asset, neutral = books.context.view, books.parameters.asset, NEUTRAL.decode()
     owner = present_name(view, owner)
@@ -593,14 +594,14 @@ def pay(books: RegionIntervals, owner: str, amount: int) -> None:
 
 
 def release_owed(books: RegionIntervals, owner: str) -> int:
-    """Delete and return the total of an owner's unpaid bills. Call this when another party takes over the sum."""
+    """Clear an owner's unpaid bills and return their total. Call this when another party takes them over."""
     owed = books.owed(owner)
     set_sum(books.records, money_key(_OWED, owner.encode(), books.parameters.asset), 0)
     return owed
 
 
 def _on_conviction(context: Context, payload: bytes) -> None:
-    """Lower the score of the organization whose validator was convicted."""
+    """Lower the score of the organization whose validator was convicted of misconduct."""
     owner = Conviction.decode(payload).participant.removesuffix(VALIDATOR)
     RegionIntervals(context).scores.convict(owner)
 
@@ -618,7 +619,7 @@ def check_meter_name(books: RegionIntervals, device: str, signer: str) -> None:
     elif parsed := parse_register_name(device):
         resource = books.resource(parsed[0])
         owner = books.ties.owners().get(parsed[0]) if resource is None else resource.owner
-        is_allowed, holder = signer == owner, f"the owner of an existing resource or tie-line {parsed[0]}"
+        is_allowed, holder = signer == owner, f"the owner of a resource or tie-line named {parsed[0]}"
     else:
         return
     if not is_allowed:
@@ -742,4 +743,4 @@ INTERVAL_REGION = Module(
 BILLING_PREFIXES = tuple(INTERVAL_REGION.prefix + key for key in (_GATE, _SCHEDULE))
 """Prefixes of the entries that decide which bill is due. The decision also depends on meters and readings."""
 RESOURCES_PREFIX = INTERVAL_REGION.prefix + _RESOURCE
-"""Prefix of the resource entries. Billing watches them, because a resource's owner determines which meters count."""
+"""Prefix of the resource entries. Billing watches them, because it uses only the meters of a resource's owner."""

@@ -24,7 +24,7 @@ class RegionOutages:
     records: Records
 
     def after(self, number: int) -> tuple[int, Outage] | None:
-        """Return the first stored outage with a greater number, together with its number, or None."""
+        """Return (number, outage) for the next stored outage after this number, or None."""
         for key, value in self.records.items(_BREAKER):
             next_number = int.from_bytes(key[len(_BREAKER) :], "big")
             if next_number > number:

@@ -85,7 +85,7 @@ class Resource(Record):
 
 @dataclass(frozen=True, slots=True)
 class Mandate(Record):
-    """The content of `mandate`: the owner lets an agent make offers, or withdraws this right if `agent` is empty."""
+    """A `mandate` transaction: the owner lets an agent make offers. An empty `agent` withdraws this right."""
 
     resource: str
     agent: str

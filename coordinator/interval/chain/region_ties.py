@@ -32,16 +32,16 @@ class RegionTies:
         return {key[len(_TIE) :].decode(): value.decode() for key, value in self.records.items(_TIE)}
 
     def breaker_owner(self, name: str) -> str | None:
-        """Return the participant that may open this region's end of a tie-line or link, or None."""
+        """Return the participant that may disconnect this region's end of a tie-line or link, or None."""
         ends = (end for prefix in (_TIE, _LINK) for end in self.records.items(prefix))
         return next((owner.decode() for key, owner in ends if key.partition(b"/")[2] == name.encode()), None)
 
     def stated(self, interval: Interval) -> bytes | None:
-        """Return the message that the validators have signed for an interval, or None."""
+        """Return the TIES message that the validators have signed for an interval, or None."""
         return self.records.get(_TIED + interval.encode())
 
     def put_stated(self, interval: Interval, message: bytes) -> None:
-        """Store a message that the validators have signed. Raises Rejected for rows of other tie-lines."""
+        """Store a signed TIES message. Raises Rejected if a row is estimated or refers to an unknown tie-line."""
         known = self.owners()
         if any(row.substituted or row.resource not in known for row in TieMeters.decode(message).rows):
             raise Rejected("malformed", "rows must be readings at tie-lines of this region; omit missing readings")

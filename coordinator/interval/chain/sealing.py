@@ -14,7 +14,7 @@ ignored        one bit for each offer of an `open_offers` transaction; the bit i
 Key                         entry
 rules                       Rules
 sealed/<interval><owner>    the hashes of offers that the owner has not opened
-barred/<interval><owner>    marks that the owner's score was too low to sell when it sealed its offers
+barred/<interval><owner>    present if the owner may not sell, because its score was too low at the time of sealing
 opened/<interval><name>     marks that an offer for this resource has been opened
 closing                     Closing: the latest gate closure; kept only while offers remain unopened
 
@@ -56,7 +56,10 @@ _RULES, _BARRED, _OPENED, _CLOSING = b"rules", b"barred/", b"opened/", b"closing
 
 @dataclass(frozen=True, slots=True)
 class Rules(Record):
-    """The rules from genesis. Offers can be opened for `opening_s` after gate closure. `penalty` is in micro-units."""
+    """The rules from genesis.
+
+    After gate closure, owners have `opening_s` seconds to open their offers. `penalty` is in micro-units.
+    """
 
     opening_s: Uint32
     penalty: Int64
@@ -100,7 +103,7 @@ def _on_open(context: Context, content: bytes) -> None:
     if interval != RegionIntervals(context).gate or opened.hash not in hashes:
         problem = "offers must be sealed first, and can be opened only once, just after gate closure"
         raise Rejected("not_sealed", f"offers of {owner} for {interval.start_s} s: {problem}")
-    # An owner may have dismissed this agent before the gate closed. The agent's offers for other owners stay valid.
+    # The signer may be an agent whom an owner has since dismissed. Ignore only the offers for that owner.
     resources = {name: RegionIntervals(context).resource(name) for name, _ in opened.offers.curves}
     allowed = {name for name, resource in resources.items() if resource is not None and resource.obeys(owner)}
     curves = tuple(one for one in opened.offers.curves if one[0] in allowed)
@@ -122,7 +125,7 @@ def _on_open(context: Context, content: bytes) -> None:
 
 
 def _is_barred(context: Context, interval: Interval, owner: str) -> bool:
-    """Return whether an owner's score is too low to sell.
+    """Return whether an owner is barred from selling because of a low score.
 
     An owner that seals its own offers is judged by its score at the time of sealing. This stops the owner from
     cancelling an offer after gate closure by ruining its score on purpose.
@@ -170,7 +173,7 @@ def _end_of_block(context: Context) -> None:
             pay(RegionIntervals(context), owner, -rules.penalty)
             _put_hashes(context, gate, owner, ())
         if unopened:
-            # Emit each event for all owners together. An event per owner could exceed the receipt's limit, and code at
+            # Each event covers all owners. An event per owner could exceed the receipt's limit, and code at
             # the end of a block must not fail.
             paying = sum(RegionIntervals(context).owed(owner) >= 0 for owner in unopened)
             for kind, owners in ((UNOPENED_EVENT, len(unopened)), (COLLECTED_EVENT, paying)):

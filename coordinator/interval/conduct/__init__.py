@@ -1,4 +1,4 @@
-"""The conduct of participants, as a region's chain records it, and the consequences that genesis defines.
+"""Records how well participants behave, and applies the penalties that the region's genesis defines.
 
 meter_names  the names of meters
 suspects     meters that show too little, according to feeder meters

@@ -1,4 +1,4 @@
-"""The names of meters. A name says what a device measures; `metering/energy.py` describes the forms."""
+"""The names of meters. A name says what a device measures; `metering/energy.py` lists the naming patterns."""
 
 from __future__ import annotations
 

@@ -26,7 +26,7 @@ from coordinator.ledger.machine.view import Records
 BEST = 1000
 PPM = 10**6
 CONVICTED_PPM = PPM // 2
-"""If an owner's validator is convicted, the owner's score drops to at most half of the best score."""
+"""If an owner's validator is convicted of misconduct, the owner's score drops to at most half of the best score."""
 _TRUSTED = 900
 """At or above this score, the schedule replaces missing readings without a penalty."""
 _DAY_S, _DAYS = 86_400, 10
@@ -79,7 +79,7 @@ class RegionScores:
         return 0 if found is None else found.score
 
     def knows(self, owner: str) -> bool:
-        """Return whether an owner has a bill or a conviction."""
+        """Return whether an owner has ever been billed, or convicted of misconduct."""
         return self.records.get(_LOST + owner.encode()) is not None
 
     def score(self, owner: str) -> int:

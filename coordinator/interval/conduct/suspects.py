@@ -54,9 +54,9 @@ class SuspectRules(Record):
 
     Validators look for slow meters every `period_s` seconds, in the readings of the last `window_s` seconds.
     `losses_per_mille` is the allowance for line losses between a feeder meter and its households. If an `accredited`
-    participant has installed a check meter, its readings replace those of the suspected meter. `tolerance_per_mille` is
-    the accuracy class of the operator's meters. `resistance_per_mille` is the usual ratio of resistance to reactance in
-    the grid.
+    participant has installed a check meter, bills use that meter's readings instead of those of the suspected meter.
+    `tolerance_per_mille` is the accuracy class of the operator's meters. `resistance_per_mille` is the usual ratio of
+    resistance to reactance in the grid.
     """
 
     period_s: Uint32
@@ -73,10 +73,10 @@ class SuspectRules(Record):
 class Suspect(Record):
     """A meter that shows too little.
 
-    If `meter` names a feeder meter, the suspicion falls on the meters behind it as a group: their total is too low.
+    If `meter` is a feeder meter, the suspicion falls on the meters behind it as a group: their total is too low.
 
-    `missing_per_mille` is the uncounted energy relative to the reading. A meter that shows 80 kWh instead of 100 has
-    the value 250.
+    `missing_per_mille` is the uncounted energy relative to the reading. If a meter shows 80 kWh instead of 100, then
+    20 kWh are missing. That is a quarter of the reading, so the value is 250.
     """
 
     meter: str
@@ -133,7 +133,7 @@ class RegionSuspects:
         suspects, known = Suspects.decode(message), self.findings().values()
         if self.rules is None or any(last <= finding.last for finding in known):
             problem = "there is a later statement, or genesis has no rules for suspects"
-            raise Rejected("unexpected", f"suspects after {last.start_s} s: {problem}")
+            raise Rejected("unexpected", f"cannot store the suspects for the interval at {last.start_s} s: {problem}")
         unknown = [row.meter for row in suspects.rows if device_of(self.records.view, row.meter) is None]
         if unknown:
             raise Rejected("unknown_device", f"{unknown[0][:60]!r} is not a registered meter")

@@ -6,6 +6,6 @@ recent_theft    uses a feeder's recent intervals to estimate the energy that slo
 grid_check      checks that the readings of one interval are consistent with each other
 witness         decides when a validator runs `grid_check`
 slow_meters     finds meters that show too little, by comparing them with the feeder meter of their bus
-suspicion       looks for such meters once a day, and estimates their energy in bills
-billing         the next bill that is due in a region
+suspicion       runs `slow_meters` once a day, and estimates how much energy to bill for a suspected meter
+billing         finds and computes a region's next bill
 """

@@ -1,7 +1,7 @@
 """Finds the next bill that is due in a region, and the readings at the region's ends of tie-lines.
 
-The search runs again only after a change of devices, resources, readings, schedules or the gate, or when a waiting time
-is over.
+The result is cached. The search runs again if devices, resources, readings or schedules change, if a gate closes, or if
+a deadline passes.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ _RECENT = 4
 _OLDER_AT_ONCE = 8
 """Number of older intervals that are examined in one call.
 
-The limit keeps the backlog after a restart from delaying the current interval.
+After a restart, many old intervals must be examined. Without this limit, they would delay the current interval.
 """
 _NEVER_MS = 2**63
 
@@ -83,14 +83,14 @@ class Billing:
                     self._examine(interval)
 
     def _examine(self, interval: Interval) -> None:
-        """Let the next search read the registers of an interval again and look for a new bill."""
+        """Drop an interval's cached readings, so that the next search checks whether a new bill is due."""
         self._increases_wh.pop(interval, None)
         self._tie_increases_wh.pop(interval, None)
         if interval in self._unsettled:
             self._unsettled[interval] = True
 
     def due(self, view: View, time_ms: int) -> DueBill | None:
-        """Return a bill that is due at this time, according to this final state and the readings, or None."""
+        """Return a bill that is due at this time, or None. `view` is the latest final state of the region's chain."""
         last_tree, self._last_tree = self._last_tree, view.tree
         prefixes = (DEVICE, RESOURCES_PREFIX, *BILLING_PREFIXES)
         is_same = [last_tree is not None and view.tree.shares(last_tree, prefix) for prefix in prefixes]
@@ -227,7 +227,7 @@ class Billing:
 
 
 def _is_open(positions: Mapping[str, Position], meters: Meters) -> bool:
-    """Return True if a bill is missing, or if readings could still replace a scheduled value."""
+    """Return True if a bill is missing, or if late readings could still replace an estimate in a bill."""
     return any(
         position.version == 0 or (position.substituted and name in meters) for name, position in positions.items()
     )

@@ -48,7 +48,7 @@ class Register:
 
 Point = tuple[Register, ...]
 RegistersWh = Callable[[Sequence[str], int], Mapping[str, int]]
-"""Returns the registers' values at a UTC time, without the devices that have no reading."""
+"""A function that returns the registers' values at a UTC time. It omits registers that have no reading."""
 Meters = Mapping[str, Sequence[Point]]
 """The metering points of each resource or tie-line that has any."""
 
@@ -69,7 +69,7 @@ def meters_of_owners(books: RegionIntervals, found: Mapping[tuple[str, str], Seq
 
 
 def meters_by_owner(view: View) -> Mapping[tuple[str, str], Sequence[Point]]:
-    """Return the meters by resource and by their owner. A former owner of the resource can still own meters."""
+    """Return the meters, keyed by (resource, meter owner). A former owner of the resource can still own meters."""
     registers: dict[tuple[str, str], dict[str, list[Register]]] = {}
     for key, value in view.items(DEVICE):
         device = key[len(DEVICE) :].decode()

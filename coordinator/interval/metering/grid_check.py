@@ -36,7 +36,7 @@ _CHANCE, _CHANCE_OF_LOSSES = 0.3, 0.1
 fluctuate.
 """
 _GROUPS = 64
-"""The check learns the line losses of each household. On a feeder with more households than this, it groups them."""
+"""The check learns each household's line losses. On a large feeder, households are pooled into this many groups."""
 _MOST_LOAD, _AGREEING = 10, 0.8
 _IDLE_RAD = 0.03
 """Reactive power causes losses even in an idle tie-line.
@@ -47,7 +47,7 @@ voltage angle across the line at that flow.
 
 
 class Blame(StrEnum):
-    """The meters that do not fit the rest of the grid."""
+    """Says which meters at a place are at fault."""
 
     FEEDER = "feeder meter"
     HOUSEHOLDS = "households"
@@ -58,7 +58,7 @@ class Blame(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Misfit:
-    """A place (feeder, tie-line or whole `grid`) whose readings disagree beyond losses and normal meter errors.
+    """A place (feeder, tie-line or whole `grid`) whose readings differ by more than losses and tolerances explain.
 
     `missing_wh` is negative if the meters show more energy coming out than going in. `significance` is the size of the
     discrepancy in standard deviations. `blame` is None if the check cannot tell which meters are wrong.
@@ -107,7 +107,7 @@ class GridCheck:
     _groups: dict[str, dict[str, int]] = field(default_factory=dict)
 
     def read_meters(self, view: View) -> None:
-        """Take the meters and resources from the region's chain."""
+        """Load the meters and resources from the region's chain."""
         buses = {name: one.bus for name, one in RegionIntervals.of(view).resources().items()}
         self.set_meters(buses, meters(view), feeders(view))
 
@@ -147,7 +147,10 @@ class GridCheck:
         return own + [name for place in self.places for name in place.households]
 
     def misfits(self, interval: Interval, increase_wh: Mapping[str, int], far_wh: Mapping[str, int]) -> list[Misfit]:
-        """Return the places that do not fit. `far_wh` has the energy that each tie-line delivers to the neighbour."""
+        """Return the places whose readings disagree.
+
+        `far_wh` has the energy that each tie-line delivered to the neighbouring region, as measured there.
+        """
         islands: dict[int | None, list[Place]] = {}
         for place in self.places:
             island = None if place.is_inner else int(self.grid.network.components[place.bus])
@@ -161,7 +164,7 @@ class GridCheck:
         return [*found, *self._with_silent_meters(increase_wh)]
 
     def _with_silent_meters(self, increase_wh: Mapping[str, int]) -> Iterator[Misfit]:
-        """Yield a misfit for each feeder where only some households have readings. Missing ones could hide a theft."""
+        """Yield a misfit for each feeder where only some households have readings. The others could hide a theft."""
         for place in self.places:
             shown_wh = [increase_wh[name] for name in place.households if name in increase_wh]
             if 0 < len(shown_wh) < len(place.households) and (own_wh := place.energy_wh(increase_wh)):
@@ -177,7 +180,7 @@ class GridCheck:
         balance: Difference | None,
         start_s: int,
     ) -> Iterator[Misfit]:
-        """Yield the misfits of an island, and learn from the places that fit."""
+        """Yield the misfits of an island, and update the calibration wherever the readings agree."""
         network, first = self.grid.network, min(place.bus for place in places)
         island = int(network.components[first])
         residuals = [self._residual(place, one, start_s) for place, one in pairs]

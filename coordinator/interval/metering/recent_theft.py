@@ -1,6 +1,6 @@
 """Uses a feeder's recent intervals to estimate how much energy slow meters are hiding there now.
 
-In a single interval, a small theft looks like line losses, unless earlier honest readings have shown the true losses.
+In a single interval, a small theft is hard to tell apart from line losses.
 Over several intervals, however, the stolen energy rises and falls with the readings of one household. Stepwise
 regression looks for such households, and for the intervals in which their thefts began or ended. This is the
 generalized likelihood ratio test of Willsky and Jones (1976).
@@ -21,7 +21,7 @@ The standard deviation is computed from the tolerances in genesis. Honest meters
 """
 _TINY, _LEAST_VARIANCE = 1e-9, 1e-3
 _ENDED = 8.0
-"""A theft is considered over only if that fits the data clearly better.
+"""The search assumes that a theft has ended only if this assumption fits the data clearly better.
 
 The sum of squared residuals must drop by at least this amount.
 """
@@ -34,7 +34,7 @@ class RecentTheft:
         self._rows: dict[int, FloatArray] = {}
 
     def residual(self, found: Difference, start_s: int) -> Residual | None:
-        """Add an interval. Return the energy that slow meters hide in it, or None if there is no sign of any."""
+        """Add an interval, and return the energy that slow meters failed to count. None means no sign of theft."""
         chance_wh = float(np.hypot(found.chance_wh, found.rounding_wh))
         self._rows[start_s] = np.concatenate([[found.missing_wh], found.lasting_wh, found.groups_wh]) / chance_wh
         rows = np.array([self._rows[at_s] for at_s in sorted(self._rows) if at_s <= start_s])

@@ -22,7 +22,7 @@ _LEAST_RATIO = 0.05
 When the households of a bus are judged together, the missing energy is divided by the feeder meter's energy instead.
 """
 _LEAST_INTERVALS, _LEAST_TO_NAME, _LEAST_PER_HOUSEHOLD = 4, 24, 0.75
-"""The number of intervals with readings that a finding requires.
+"""The search needs readings from at least this many intervals before it reports anything.
 
 Judging the households' total requires `_LEAST_INTERVALS`. Accusing a single meter requires `_LEAST_TO_NAME`, or more on
 a large feeder: 100 households need 75 intervals (`_LEAST_PER_HOUSEHOLD`). With fewer intervals, the wrong meter could
@@ -30,7 +30,7 @@ be accused.
 """
 _UNEVEN_LOSSES = 0.8
 _DOUBTS = (0.03, 0.1, 0.25, 0.5, 0.75)
-"""An estimate replaces each missing reading. Its relative error is unknown, so the search tries these in turn."""
+"""Possible relative errors of the estimates that replace missing readings. The search tries each value in turn."""
 _ROUNDING_WH = 1.0
 _ITERATIONS_PER_METER = 100
 
@@ -168,7 +168,7 @@ def _scatter(shown: FloatArray, difference: FloatArray) -> float:
 
 
 def _together(feeder_wh: FloatArray, errors: _Errors, difference: FloatArray) -> list[SlowMeter]:
-    """Return an entry for the sum of all households if it is much too small, or nothing."""
+    """Return a list with one finding if the households' total is much too small. Otherwise return an empty list."""
     total = errors.whiten(feeder_wh[:, np.newaxis])[:, 0]
     share = float(total @ difference) / float(total @ total)
     significance = share * float(np.linalg.norm(total))

@@ -18,12 +18,13 @@ from topology.arrays import FloatArray
 _LIMIT, _LIMIT_AGAIN, _AGAIN_S = 4.5, 2.0, 86_400
 """The size at which a residual is significant, in standard deviations.
 
-`_LIMIT` normally applies. Once a place has reached it, the stricter `_LIMIT_AGAIN` applies there for a day.
+The normal threshold is `_LIMIT`. Once a residual reaches it, that place gets the lower `_LIMIT_AGAIN` for a day.
 """
 _DECISIVE = 9.0
-"""If two readings disagree, the check drops each in turn. It blames one only if the fit is clearly better without it.
+"""The evidence that is needed to blame one of two conflicting readings.
 
-The two sums of squared residuals must differ by at least this much.
+The check computes the sum of squared residuals twice, leaving out one reading each time. It blames a reading only if
+the two sums differ by at least this much.
 """
 _PRIOR_INTERVALS, _LEAST_SCATTER, _MEMORY = 4, 0.01, 0.99
 _MARGINAL_LOSSES = 0.05
@@ -69,7 +70,7 @@ UNKNOWN = Residual(0.0, inf)
 
 
 class Calibration:
-    """Learns the lasting errors, the losses and the scatter at one place, by recursive least squares.
+    """Learns the persistent meter errors, the losses and the random noise at one place, by recursive least squares.
 
     Even honest meters always read slightly high or low. These errors can add up to as much energy as one household
     could steal. Without calibration, these errors would hide such a theft.

@@ -1,4 +1,4 @@
-"""Searches once a day for meters that show too little, and estimates their energy in bills.
+"""Searches once a day for meters that show too little, and estimates how much energy to bill for them.
 
 The search uses floats, so the chain cannot repeat it. Instead, a quorum of validators signs the list of suspects
 (`conduct/suspects.py`). The bills that follow from this list are computed in integers, so anyone with the readings can
@@ -13,8 +13,8 @@ reproduce them:
 
 If a household's reading is missing, the unaccounted energy may simply be that household's consumption. Then only
 individually suspected meters are charged, and only up to their estimated shortfall. If one feeder meter is behind
-another, the meters behind the inner one are corrected first. Later readings can correct every bill in which something
-is estimated.
+another, the meters behind the inner one are corrected first. Any bill that contains an estimate can be
+corrected when more readings arrive.
 """
 
 from __future__ import annotations
@@ -67,7 +67,10 @@ class Suspicion:
 
 
 def suspicion(view: View, interval: Interval, areas: Mapping[str, Sequence[str]]) -> Suspicion | None:
-    """Return the suspicion in an interval, or None. `areas` has the meters behind each feeder meter."""
+    """Return an interval's suspected meters and the rules for billing them, or None if no meter is suspected.
+
+    `areas` maps each feeder meter to the meters behind it.
+    """
     books = RegionIntervals.of(view)
     suspects, rules = books.suspects.at(interval), books.suspects.rules
     if rules is None or not suspects.rows:
@@ -161,11 +164,11 @@ class SuspectSearch:
         self._found: Suspects | None = None
 
     def due(self, view: View, time_ms: int) -> tuple[Interval, Suspects] | None:
-        """Return the next statement about suspects, and the last interval that it uses, or None.
+        """Return (last interval examined, suspected meters) if a SUSPECTS statement is due. Otherwise return None.
 
-        A statement is due after the deadline for a period's readings, but only if the list of suspects has changed.
-        Until a quorum signs the statement, the list is recomputed at each gate closure, because late readings may
-        change it.
+        The search runs once per period (usually a day), after the deadline for readings. A statement is due only if the
+        list of suspects has changed. Until a quorum signs the statement, the list is recomputed at each gate closure,
+        because late readings may change it.
         """
         books = RegionIntervals.of(view)
         rules, gate = books.suspects.rules, books.gate

@@ -22,7 +22,7 @@ IncreasesWh = Callable[[Sequence[str], Interval], Mapping[str, int]]
 
 
 class Witness:
-    """Runs this node's checks of one region's readings, if genesis has rules for suspects."""
+    """Checks one region's readings on this node. It does nothing unless genesis has rules for suspected meters."""
 
     def __init__(self, view: View, grid: RegionGrid, public: Interconnection) -> None:
         books = RegionIntervals.of(view)
@@ -42,7 +42,7 @@ class Witness:
             self._due |= {interval} & self._reported.keys()
 
     def on_first_bill(self, interval: Interval) -> None:
-        """Note that the first bill of an interval is due."""
+        """Schedule a comparison for an interval whose first bill is due."""
         if interval not in self._reported:
             self._reported[interval] = set()
             self._due.add(interval)

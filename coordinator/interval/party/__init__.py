@@ -1,14 +1,14 @@
-"""A validator's role in an interval: it computes its messages, checks those of others, and finds the statements due.
+"""A validator's role in an interval: it computes its messages, checks those of others, and decides what to sign.
 
 Nothing here does I/O. The node passes in final blocks, and collects signatures for the messages.
 
 following     the attempt and step that the hub has reached
-transcript    the statements on the hub about the interval under way
-fallback      the exchange of an excluded region
+transcript    collects the statements that the hub has accepted in the current interval
+fallback      decides how much an excluded region exports or imports
 dispatch      converts offers to a market problem, and the solution to a schedule
 region_party  a region's messages and schedule
 hub_party     a hub validator's proposals, and its checks of other proposals
-hub_duty      the statements that are due from a hub validator
-rounding      compares messages of machines that round floats differently
-region_duty   the statements that are due from a region's validator
+hub_duty      finds the statements that a hub validator must sign next
+rounding      compares messages, allowing for rounding differences between machines
+region_duty   finds the statements that a region's validator must sign next
 """

@@ -1,4 +1,4 @@
-"""Converts a region's offers to the steps of its market, and the market result to a schedule in whole watts."""
+"""Converts a region's offers to the input of the market solver, and the market result to a schedule in whole watts."""
 
 from __future__ import annotations
 
@@ -73,7 +73,7 @@ def known_prices(
 def scheduled(offers: Offered, clearing: Clearing) -> tuple[Scheduled, ...]:
     """Return each resource's net injection and the price at its site.
 
-    For a converter, the power that it draws takes the place of the net injection.
+    For a converter, return the power that it draws instead of a net injection.
 
     Shed demand is divided among the resources at the bus, in proportion to their inflexible demand. Curtailment is
     divided in proportion to their fixed injection.

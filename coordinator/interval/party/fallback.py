@@ -1,11 +1,10 @@
-"""The exchange of an excluded region, according to the consortium's fallback rule.
+"""Decides how much an excluded region exports or imports, according to the consortium's fallback rule.
 
 `zero_exchange`: the region exchanges nothing and clears its own market. Its lines and tie-lines stay in the network and
 carry the loop flows of the other regions.
 
-`held`: the region keeps importing or exporting as in its last coupled interval. The other regions plan with this
-exchange, and the region must deliver the exchange when clearing its own market. Meters at its tie-lines show the actual
-exchange.
+`held`: the region keeps importing or exporting as in its last coupled interval. The other regions rely on this
+exchange, so the region must include it when it clears its own market. Meters at its tie-lines show the actual exchange.
 """
 
 from __future__ import annotations

@@ -61,7 +61,8 @@ class GateClosure:
     """Data from the hub's chain at the end of the COMMIT step.
 
     `beacon` is the random seed for choosing among equally good prices. `openings` are the hub's announcements of the
-    active flowgates. `held` are the INJECT messages that fix the exchange of excluded regions, by the region's number.
+    active flowgates. `held` maps a region's number to its last agreed INJECT message. If the region is excluded, this
+    message determines its exchange.
     """
 
     excluded: tuple[int, ...]
@@ -113,7 +114,7 @@ class HubParty:
         return self._awaits
 
     def close_gate(self, topic: Topic, commitments: Mapping[int, bytes], closure: GateClosure) -> None:
-        """Process the commitments of all participating regions."""
+        """Process the COMMIT messages of all participating regions."""
         hub = self._hub
         if hub is None or topic != self._awaits:
             return
@@ -148,7 +149,10 @@ class HubParty:
         self._awaits = Topic(topic.interval, FOLLOWING[topic.step], topic.attempt, topic.round)
 
     def _is_complete(self, messages: Mapping[int, bytes]) -> bool:
-        """Return True if every region's message is known. Otherwise abstain: the node joined the attempt too late."""
+        """Return True if every region's message is known.
+
+        A missing message means that this node joined the attempt too late. The validator then abstains.
+        """
         count = self._known.public.interconnection.region_count
         complete = {*messages, *self._excluded_numbers} == set(range(count))
         if not complete:
@@ -171,7 +175,7 @@ class HubParty:
     # Proposals, and checks of other proposals.
 
     def propose(self, topic: Topic) -> bytes | None:
-        """Return this validator's message in a step of the hub, or None if it cannot compute one."""
+        """Return this validator's proposal for a RESULT, STATE or DECISION step, or None if it cannot compute one."""
         if self._hub is None or topic != self._awaits:
             return None
         if self._proposed is None or self._proposed[0] != topic:

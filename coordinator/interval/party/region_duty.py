@@ -24,7 +24,7 @@ from coordinator.ledger.machine.view import View
 _AloneKey = tuple[Interval, bytes | None, tuple[str, ...]]
 """The cache key for a schedule that the region cleared alone: (interval, last agreed exchange, tie-line outages)."""
 TieRows = Callable[[Interval, bool], Sequence[Metered] | None]
-"""Returns the energy at a region's tie-lines in an interval, or None while readings are missing.
+"""A function that returns the energy at a region's tie-lines in an interval, or None while readings are missing.
 
 If the second argument is True, it returns the available rows even if some tie-lines still lack readings.
 """
@@ -47,7 +47,7 @@ class Drafts:
 
 
 class RegionDuty:
-    """One validator's part in its region's statements."""
+    """Works out which statements one validator must sign for its region."""
 
     def __init__(self, known: RegionKnowledge, transcript: Transcript) -> None:
         """`transcript` supplies the statements in the hub's final blocks since the last interval ended."""
@@ -95,7 +95,11 @@ class RegionDuty:
         self._party.begin(attempt, here.offers(interval), here.resources(), last_prices, self._ties_out)
 
     def _is_new(self, attempt: Topic, on_hub: HubIntervals, here: RegionIntervals) -> bool:
-        """Return True if the attempt is new, or if tie-line outages changed before the hub got this region's COMMIT."""
+        """Return True if the validator must start its computations afresh.
+
+        This happens at each new attempt. It also happens if a tie-line is connected or disconnected before the hub has
+        received this region's COMMIT statement.
+        """
         if attempt != self._attempt:
             return True
         return on_hub.ties_out(attempt.interval) != self._ties_out and self._number not in on_hub.received_from()
@@ -159,7 +163,7 @@ class RegionDuty:
         return self._cleared_alone[1]
 
     def _awaited_topic(self, on_hub: HubIntervals, here: RegionIntervals) -> Topic | None:
-        """Return the topic of the statement that the hub awaits from this region in the interval under way, or None."""
+        """Return the topic of the statement that the hub needs from this region in the current step, or None."""
         running = on_hub.running
         if running is None:
             return self._attempt if self._attempt == self._attempt_of(on_hub, here) else None

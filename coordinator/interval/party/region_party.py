@@ -34,7 +34,7 @@ UNUSABLE = (ProtocolError, CertificateError, OfferError, SolverError, Arithmetic
 
 @dataclass(frozen=True, slots=True)
 class RegionKnowledge:
-    """The data that a region's validators need besides its chain: the grid, the public data and the region's secret."""
+    """The off-chain data that a region's validators need: the grid, the public data and the region's secret."""
 
     grid: RegionGrid
     public: PublicNetwork
@@ -63,7 +63,10 @@ class RegionParty:
 
     @property
     def awaits(self) -> Topic | None:
-        """The topic of the next statement that this validator needs from the hub; COMMIT until the gate closes."""
+        """The topic of the next statement that this validator needs from the hub.
+
+        At the start of an attempt, this is the COMMIT topic: the validator is waiting for the hub to finish that step.
+        """
         return self._awaits
 
     def begin(
@@ -103,7 +106,7 @@ class RegionParty:
         return self._agent
 
     def close_gate(self, topic: Topic, openings: Sequence[bytes]) -> None:
-        """Compute the first submission, once the COMMIT step is over. `openings` lists the active flowgates."""
+        """Compute the first SUBMIT message, once the COMMIT step is over. `openings` lists the active flowgates."""
         if topic != self._awaits or self._agent is None:
             return
         try:
@@ -120,7 +123,7 @@ class RegionParty:
         held: bytes | None = None,
         ties_out: tuple[str, ...] = (),
     ) -> bytes | None:
-        """Return the schedule of the region if it is excluded and clears its own market.
+        """Clear the market of an excluded region on its own, and return the schedule.
 
         Under the fallback rule `held`, the region keeps its last agreed exchange. The argument `held` is the INJECT
         message that describes this exchange. The region exchanges nothing if the argument is None, or if its offers

@@ -1,6 +1,6 @@
 """Compares the messages of two validators in the same region. Their machines may round floats differently.
 
-Discrete choices must be identical: published steps, accepted power, votes and flowgates. Results of linear algebra may
+Discrete choices must be identical: published offers, accepted power, votes and flowgates. Results of linear algebra may
 differ in their last digits. If that is the only difference, a validator signs the other validator's message, but keeps
 its own numbers for later steps.
 """
@@ -23,7 +23,7 @@ from protos.gridaccord.v1 import coupling_pb2 as pb
 _UNITS, _BITS = 2, 36
 """Two numbers match if they differ by at most `_UNITS + largest / 2**_BITS`.
 
-`largest` is the largest magnitude of the same kind in the message, such as the highest price.
+For a price, `largest` is the largest absolute price in the message. Other kinds of numbers work the same way.
 """
 _GAP_UNITS = 10**7 << PRICE_BITS
 """Tolerance for the gap of an optimality certificate: the cost of 1 W at 10 EUR/MWh.
@@ -99,7 +99,7 @@ def _vote(message: bytes) -> _Split:
 
 
 def _encoded(message: Message) -> bytes:
-    """Encode the message, including unknown fields: messages that differ in them are not equal."""
+    """Encode the message together with its unknown fields, so that the comparison covers them too."""
     return message.SerializeToString(deterministic=True)
 
 

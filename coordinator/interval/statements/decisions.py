@@ -9,7 +9,7 @@ from coordinator.ledger.formats.codec import Hash, Int64, OneOf, Record, Rest, S
 
 _COUNT_MAX = 4096
 Numbers = Annotated[tuple[Uint32, ...], Size(0, _COUNT_MAX)]
-"""Numbers of regions: their positions in the list of regions in the hub's genesis."""
+"""A list of regions, each identified by its position in the hub's genesis."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,7 +49,10 @@ class Blamed(Record):
 
 @dataclass(frozen=True, slots=True)
 class Transfer(Record):
-    """The sum that a region or a link's owner receives for the interval, in micro-units. Owners are paid on the hub."""
+    """The amount that a region or a link's owner receives for the interval, in micro-units.
+
+    If the amount is negative, the region or owner pays. Owners are paid on the hub's chain.
+    """
 
     name: str
     amount: Int64
@@ -68,7 +71,7 @@ class TieSchedule(Record):
 
 @dataclass(frozen=True, slots=True)
 class Agreed(Record):
-    """DECISION: no region objects. The objective and its certified gap are in micro-units per hour.
+    """DECISION: no region objects. The objective and its gap (distance from the optimum) are in micro-units per hour.
 
     `ties` lists the tie-lines in the same order as the hub's genesis. `opening` is the `RoundOpening` that activates
     further flowgates.

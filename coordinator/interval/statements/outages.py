@@ -4,7 +4,7 @@ Each end of a tie-line has a breaker, which only the region at that end controls
 if both breakers are closed. Either region can therefore take the line out of service on its own. The line returns to
 service once both breakers are closed again.
 
-A statement names the interval from which it applies. For this interval and later ones, it replaces all earlier
+Each statement says in which interval it takes effect. From then on, it replaces all earlier
 statements about the same breaker.
 """
 
@@ -18,7 +18,7 @@ from coordinator.ledger.formats.codec import Height, Record
 
 @dataclass(frozen=True, slots=True)
 class Outage(Record):
-    """The new state of a region's breaker at a tie-line, from the time `from_s` on. `out` is True if it is open.
+    """A region opens (`out` is True) or closes its breaker on a tie-line, with effect from the time `from_s`.
 
     This is the content of a `tie_outage` transaction on the region's chain, and the message of the OUTAGE statement
     that the region then makes on the hub.

@@ -43,7 +43,7 @@ _Step = Annotated[
 
 @dataclass(frozen=True, slots=True)
 class Curve(Record):
-    """An offer of a resource: a fixed injection, and steps of rising price above it.
+    """An offer of a resource: a fixed injection, plus steps of additional power at rising prices.
 
     `fixed_cost_micro_per_h` is the cost of the fixed injection. It counts towards the system cost but sets no price.
     """
@@ -128,9 +128,9 @@ class Schedule(Record):
 class Metered(Record):
     """The metered energy of a resource or a tie-line, injection positive.
 
-    `substituted` is true if readings are missing or suspected, and an estimate replaces them. `estimated_wh` is never
-    negative. It is the scheduled energy of the metering points that have no readings, plus the energy added for
-    suspected meters.
+    `substituted` is True if the energy includes an estimate, because readings are missing or a meter is suspected.
+    `estimated_wh` says how much is estimated, and is never negative. It adds up the scheduled energy of metering points
+    without readings, and the corrections for suspected meters.
     """
 
     resource: str

@@ -44,11 +44,11 @@ class Cargo(IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class Shipment(Record):
-    """Money (in micro-units) or certificates (in Wh) for a participant whose name is the same in both regions.
+    """Money (in micro-units) or certificates (in Wh) for `party`, who must have the same name in both regions.
 
-    On the way to the hub, `region` names the destination. Once the hub has forwarded the shipment, `region` names the
-    sender. In a shipment of certificates, `resource` and `interval` say which unit produced the energy and when.
-    `meter` says whose consumption the certificates are to cover.
+    On the way to the hub, `region` is the destination. Once the hub has forwarded the shipment, `region` is the sender.
+    In a shipment of certificates, `resource` and `interval` say which unit produced the energy and when. The
+    certificates will cover the consumption at `meter`.
     """
 
     cargo: Cargo
@@ -93,7 +93,7 @@ class Batch(Record):
 
 @dataclass(frozen=True, slots=True)
 class Counts(Record):
-    """Numbers of shipments since genesis. A sent shipment is `confirmed` once the other chain reports its arrival."""
+    """Counts of shipments since genesis. A shipment is `confirmed` once the other chain reports its arrival."""
 
     sent: Height = 0
     confirmed: Height = 0
@@ -128,7 +128,7 @@ class Channel:
         self.records.put(self.prefix + _COUNTS, replace(counts, sent=counts.sent + 1).encode())
 
     def due(self, other: Channel) -> dict[Topic, bytes]:
-        """Return the statement that the other end needs, if it lacks shipments or confirmations."""
+        """Return the SHIPMENTS statement that brings the other end up to date, if one is needed."""
         own, theirs = self.counts, other.counts
         is_outdated = theirs.received < own.confirmed or own.sent < theirs.received or own.received < theirs.confirmed
         if is_outdated or (own.sent, own.received) == (theirs.received, theirs.confirmed):

@@ -43,13 +43,13 @@ class Step(IntEnum):
     TIES = 11
     """Region, after the interval: metered energy at its ends of tie-lines."""
     ACCEPT = 12
-    """Region: it agrees to its part of the settlement of metered exchange."""
+    """Region: it agrees to pay or be paid for unscheduled energy on its tie-lines."""
     REPAY = 13
     """Region: it agrees to settle the balance of its collateral account at the hub."""
     OUTAGE = 14
     """Region: its end of a tie-line is open or closed from this interval on. The topic's round is a sequence number."""
     SUSPECTS = 15
-    """Region, on its own chain: the meters that show too little, based on readings up to this interval's end."""
+    """Region, on its own chain: the meters suspected of showing too little energy, as of this interval's end."""
     SHIPMENTS = 16
     """Region, on either chain: the next shipments from the other chain's queue."""
     TOTALS = 17
@@ -101,7 +101,7 @@ def netting_nonce(interval: Interval, topology: bytes, asset: str) -> bytes:
 
 
 def exchange_nonce(interval: Interval, topology: bytes, asset: str) -> bytes:
-    """Return the nonce of the netting of an interval's metered exchange."""
+    """Return the nonce of the netting that pays for an interval's unscheduled energy on tie-lines."""
     return hashlib.sha256(_EXCHANGE + netting_nonce(interval, topology, asset)).digest()
 
 
