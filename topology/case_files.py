@@ -42,7 +42,10 @@ def _read_case(path: Path) -> Case:
 
 
 def scenario_folders(path: Path) -> tuple[Path, ...]:
-    """Return the cases in a folder, sorted by name. If the path is itself a case, or holds none, return the path."""
+    """Return the subfolders of `path` that contain a case, sorted by name.
+
+    If there are none, or if `path` is itself a case, return just `path`.
+    """
     if not path.is_dir():
         return (path,)
     inside = tuple(sorted(child for child in path.iterdir() if (child / "system.csv").is_file()))
@@ -57,7 +60,7 @@ def case_files(path: Path) -> tuple[Path, ...]:
 
 
 def input_files(case: Path, regions: str) -> tuple[Path, ...]:
-    """Return the files of a case and the file of regions, if `regions` names one."""
+    """Return the files of a case. If `regions` is the path of a file, include that file too."""
     file = regions_file(regions)
     return case_files(case) if file is None else (*case_files(case), file)
 

@@ -31,7 +31,7 @@ class Mix(NamedTuple):
 
 
 def mix(unit: Resource, from_bus: str, area: str, points: Sequence[tuple[Output, ...]]) -> Mix:
-    """Return the elements for a converter with these points. `unit` is the resource that makes its offers.
+    """Return the elements for a converter with these operating points. `unit` makes the converter's offers.
 
     Each point has more capacity than the main converter, so only the main converter's limit binds. At market prices,
     only a converter at its limit makes a profit, so all profit goes to `unit`.

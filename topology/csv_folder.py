@@ -1,7 +1,7 @@
 """Reads and writes a case as a folder of CSV files. The documentation of the input formats describes the columns.
 
 Each value is checked as it is read, so that an error names the file, the line, and what to write instead. A blank cell
-means the default of its column, as if the column were missing.
+gets the default value of its column, as if the column were missing.
 """
 
 from __future__ import annotations
@@ -307,7 +307,7 @@ def _measures(rows: Iterable[_Row]) -> tuple[Measure, ...]:
 
 
 def _with_heat_losses(buses: Iterable[Bus], pipes: Iterable[_Row]) -> tuple[Bus, ...]:
-    """Return the buses with pipe heat losses added. Each end of a pipe bears half the loss, regardless of flow."""
+    """Return the buses with the pipes' heat losses added as constant demand, half at each end of a pipe."""
     lost_mw: dict[str, float] = {}
     for row in pipes:
         if loss := row.number("loss_mw_per_k", 0.0):
@@ -394,7 +394,10 @@ def _unit(row: _Row, bus_of: Mapping[str, Bus]) -> Resource:
 
 
 def _converters(rows: Iterable[_Row], bus_of: Mapping[str, Bus]) -> Iterator[tuple[Sequence[_Row], Mix]]:
-    """Yield the source rows and the elements of each converter. Rows that share an id are operating points."""
+    """Yield the source rows and the elements of each converter.
+
+    Rows with the same id describe different operating points of one converter.
+    """
     rows_of: dict[str, list[_Row]] = {}
     for row in rows:
         rows_of.setdefault(row.text("id"), []).append(row)
@@ -574,7 +577,8 @@ def _converter_rows(grid: Grid, unit_at: Mapping[str, Resource]) -> Iterator[Seq
         unit, outputs = unit_at[whole.id], [cell for output in converter.outputs for cell in output]
         if unit.min_mw or len(converter.outputs) > len(_OUTPUT_COLUMNS):
             problem = f"it has a minimum of {unit.min_mw:g} MW and feeds {len(converter.outputs)} buses"
-            raise GridError(grid.name, label(whole), problem, "converters.csv allows no minimum and up to three buses")
+            remedy = "in converters.csv, a converter must have a minimum of 0 MW and feed at most three buses"
+            raise GridError(grid.name, label(whole), problem, remedy)
         blank = [None] * (2 * len(_OUTPUT_COLUMNS) - len(outputs))
         yield (whole.id, unit.kind, whole.from_bus, unit.max_mw, *outputs, *blank, unit.in_service)
 

@@ -1,13 +1,13 @@
 """The linear (DC) power flow model of a grid, in integers. Every validator computes flows from this model.
 
-flow = susceptance * (angle_from - angle_to) + shift_flow, positive from `from_bus` to `to_bus`, lossless, voltages at 1
-per unit (Stott, Jardim, Alsac, "DC power flow revisited", IEEE Trans. Power Syst. 24(3), 2009). Two named conventions
-turn impedances into susceptances:
+The flow from `from_bus` to `to_bus` is susceptance * (angle_from - angle_to) + shift_flow. The model ignores losses and
+assumes that all voltages are 1 per unit (Stott, Jardim, Alsac, "DC power flow revisited", IEEE Trans. Power Syst.
+24(3), 2009). There are two conventions to turn impedances into susceptances:
 
 * `pglib`: b = x / (r^2 + x^2). Taps and phase shifts are ignored. This gives the DC costs that PGLib-OPF publishes.
 * `matpower`: b = 1 / (x * tap). Phase shifts change the flow by -b * shift (MATPOWER manual, section 3.7).
 
-In both conventions, the normal rating and the angle-difference limits bound the flow.
+In both conventions, a branch's flow is limited by its normal rating and by its limits on the angle difference.
 """
 
 from __future__ import annotations
@@ -52,7 +52,7 @@ class Conversions:
     ratio: IntArray
 
     def part(self, converters: IntArray, bus_position: IntArray) -> Conversions:
-        """Return only these converters, given the new position of each bus."""
+        """Return a copy with only these converters. `bus_position` maps old bus positions to new ones."""
         place = np.full(len(self.ids), -1, dtype=np.int64)
         place[converters] = np.arange(len(converters))
         kept = np.flatnonzero(place[self.converter] >= 0)
@@ -260,7 +260,7 @@ def build_dc_network(grid: Grid, convention: Convention = "pglib") -> DcNetwork:
             raise GridError(
                 grid.name,
                 branch.label,
-                f"reactance {branch.reactance_pu} per unit is outside what the integer model can hold",
+                f"reactance {branch.reactance_pu} per unit is too small or too large for the integer model",
                 "merge its two buses, or correct the reactance",
             )
         low, high = _flow_limits_w(branch, susceptance_w, shift_w)
@@ -344,7 +344,7 @@ class PowerTransferFactors:
         return solution
 
     def row(self, branch: int) -> FloatArray:
-        """Return the flow on a branch per unit injected at each bus and withdrawn at the component's reference."""
+        """Return, for each bus, the flow on `branch` if 1 W is sent from that bus to its component's reference bus."""
         return np.asarray(self.rows(np.array([branch], dtype=np.int64))[0])
 
     def rows(self, branches: IntArray) -> FloatArray:

@@ -40,7 +40,7 @@ LINK_LOSSES = "link losses"
 def resource_name(prefix: str, element: str, longest: int = 38) -> str:
     """Return the name that an element has in a run.
 
-    Ledgers allow names of 48 characters. `longest` is lower, to leave room for the text that a meter's name adds.
+    Ledgers allow names of 48 characters. `longest` is lower, because the names of meters are built from this name.
     PyPSA's ids are often too long or contain unsupported characters, such as spaces. Such a name is shortened if
     necessary, and those characters become underscores. A short hash is appended to keep the name unique.
     """
@@ -52,7 +52,7 @@ def resource_name(prefix: str, element: str, longest: int = 38) -> str:
 
 
 def load_name(bus: str) -> str:
-    """Return the name that a bus's load has in a run. It is kept short so that household meters can add a number."""
+    """Return the name that a bus's load has in a run. It is short, to leave room for a household's number."""
     return resource_name("load-", bus, longest=31)
 
 
@@ -97,8 +97,8 @@ class Branch:
     """A line, a transformer or a pipe. Flow is positive from `from_bus` to `to_bus`.
 
     `tap` is the off-nominal turns ratio (1.0 for a line). `shift_deg` is the phase shift; a positive value delays the
-    to-side (MATPOWER manual, eq. 3.2). `reverse` ratings default to the forward ones. Angle limits bound the angle at
-    `from_bus` minus the angle at `to_bus`, in degrees; None is no limit. Reactance may be negative, but not zero.
+    to-side (MATPOWER manual, eq. 3.2). `reverse` ratings default to the forward ones. The angle limits apply to the
+    angle at `from_bus` minus the angle at `to_bus`; None means no limit. Reactance may be negative, but not zero.
     """
 
     id: str
@@ -229,7 +229,7 @@ class Grid:
         return {unit: resource_name(f"{kind}-", unit) for unit, kind in kinds.items()}
 
     def region_of_site(self, region_of_bus: Sequence[str]) -> dict[str, str]:
-        """Return the region of each site, given the region of each bus. A converter is in its buses' region."""
+        """Return the region of each site, given the region of each bus. A converter belongs where its buses are."""
         regions = dict(zip(self.bus_position, region_of_bus, strict=True))
         return regions | {converter.id: regions[converter.from_bus] for converter in self.converters}
 

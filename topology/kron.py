@@ -66,7 +66,7 @@ class KronReduction:
         return angles
 
     def boundary_rows(self, branches: IntArray) -> FloatArray:
-        """Return the flow on these lines per angle of each boundary bus, in W/rad; shape (branches, boundary)."""
+        """Return how these lines' flows change with each boundary angle, in W/rad; shape (branches, boundary)."""
         ends = self._weighted_ends(branches)
         return np.asarray(ends[:, self.boundary].toarray() - ends[:, self._interior] @ self._transfer)
 
@@ -130,7 +130,7 @@ class BoundaryImpedance:
 def _boundary_components(public: Interconnection, internal: list[IntArray]) -> IntArray:
     """Return the component of each boundary bus.
 
-    Tie-lines and the inner networks of the regions connect boundary buses.
+    Two boundary buses share a component if a path of tie-lines or of lines inside regions connects them.
     """
     heads = [public.tie_from]
     tails = [public.tie_to]

@@ -114,7 +114,7 @@ class _Table:
 
 def _text(path: Path) -> str:
     try:
-        # Only comments and names may hold bytes that are not UTF-8. In a table, they lead to the error "not a number".
+        # Bytes that are not UTF-8 are harmless in comments and names. In a table, they cause the error "not a number".
         return path.read_text(encoding="utf-8", errors="replace")
     except OSError as error:
         problem = f"cannot be read ({error.strerror})"
@@ -290,7 +290,8 @@ def _places(grid: Grid, bus: _Table) -> Mapping[str, tuple[str, str]]:
 def _costs(gencost: _Table, units: int) -> Sequence[CostRow]:
     if len(gencost) not in (units, 2 * units):
         problem = f"has {len(gencost)} rows for {units} generators"
-        raise GridError(gencost.source, "mpc.gencost", problem, "give a row per generator, or two with reactive costs")
+        remedy = "give a row per generator, or two rows if reactive power has costs too"
+        raise GridError(gencost.source, "mpc.gencost", problem, remedy)
     models, counts = gencost.ids("MODEL")[:units], gencost.ids("NCOST")[:units]
     rows = gencost.values[:units, _COST_START:].tolist()
     return [
@@ -345,7 +346,7 @@ def _cost_warnings(given: bool, rows: int, units: int) -> Iterator[str]:
     if not given:
         yield f"no mpc.gencost: the {units} generators have no costs"
     elif rows > units:
-        yield f"mpc.gencost rows {units + 1} to {rows} ignored: costs of reactive power"
+        yield f"mpc.gencost rows {units + 1} to {rows} are ignored: they are costs of reactive power"
 
 
 def _isolation_warnings(isolated: set[str], bus: _Table, rows: tuple[int, int, int], grid: Grid) -> Iterator[str]:
@@ -354,7 +355,7 @@ def _isolation_warnings(isolated: set[str], bus: _Table, rows: tuple[int, int, i
     yield counted("isolated buses (type 4) dropped", [bus_id for bus_id in bus.ids("BUS_I") if bus_id in isolated])
     counts = [count - len(left) for count, left in zip(rows, (grid.branches, grid.resources, grid.links), strict=True)]
     if any(counts):
-        yield "dropped with their isolated bus: {} branches, {} units, {} DC lines".format(*counts)
+        yield "dropped because their bus is isolated: {} branches, {} units, {} DC lines".format(*counts)
 
 
 def _grid_warnings(grid: Grid) -> Iterator[str]:

@@ -1,5 +1,6 @@
-"""Checks a case for values that are probably wrong: repairs rounding errors in costs, and reports kW or GW given as MW.
+"""Checks a case for values that are probably wrong.
 
+The checks repair rounding errors in costs. They also report powers that seem to be in kW or GW instead of MW.
 `topology.case_files.read_case` runs these checks on every case, whatever its format.
 """
 
@@ -60,7 +61,7 @@ def slope(left: Point, right: Point) -> float:
 
 
 def _repaired(cost: CostRow) -> tuple[tuple[Point, ...], float]:
-    """Return convex cost points, and the largest change in money per hour.
+    """Make a cost curve convex. Return its new points, and the largest correction to the cost per hour.
 
     If the deviation from convexity is more than a rounding error, the points are left unchanged. The market then
     rejects the curve with an error that names the unit.

@@ -30,7 +30,7 @@ _Series = Mapping[tuple[str, str], list[float]]
 def write_pypsa(case: Case, path: Path) -> tuple[str, ...]:
     """Write `case` to a netCDF file if the path ends in .nc, otherwise to a folder. Return warnings about lost data.
 
-    Each of the case's series must have a value at every time.
+    All time series of the case must cover the same times.
     """
     network = pypsa_library(str(path)).Network(name=case.grid.name)
     times = sorted({datetime.fromisoformat(row.time).astimezone(UTC) for row in case.series})
@@ -132,7 +132,7 @@ def _limit_w(model: DcNetwork, branch: int) -> int:
 
 
 def _units(case: Case) -> tuple[dict[str, _Row], dict[str, _Row]]:
-    """Return the rows of generators and of links. Converters become links. Each piece of a unit's cost gets a row."""
+    """Return the rows of generators and of links. Converters become links. Each piece of a cost curve gets a row."""
     grid, series = case.grid, _series(case)
     cost_of = {cost.resource: cost for cost in case.costs}
     converter_of = {converter.id: converter for converter in grid.converters}
@@ -168,7 +168,7 @@ def _ends(from_bus: str, outputs: Sequence[tuple[str, float]], ports: int) -> _R
 
 
 def _operation(unit: Resource, cost: CostRow | None, series: _Series) -> Iterator[_Row]:
-    """Return the limits and costs of a unit, for each piece of its cost.
+    """Yield a row of limits and costs for each piece of a unit's cost curve.
 
     If the case has time series, units may run below their minimum, as in `gridaccord couple`.
     """

@@ -296,8 +296,8 @@ class _Reader:
     def _add_unit(self, kind: str, name: str, unit: str, bus: str, label: str) -> None:
         """Add the unit of a generator or converter, with its costs and series.
 
-        In a case with time series, the market lets units run below `min_mw`. If a unit must never fall below
-        `p_min_pu`, that minimum is therefore stored as the series `must_take`.
+        In a case with time series, the market lets units run below `min_mw`. A strict minimum (`p_min_pu`) is
+        therefore stored in the series `must_take` instead.
         """
         elements = self._kinds[kind]
         most_mw, least_mw = (elements.limits_mw(name, limit) for limit in ("p_max_pu", "p_min_pu"))
@@ -385,10 +385,10 @@ class _Reader:
         if self._lossy:
             yield counted("links whose losses and costs apply in both directions, unlike in PyPSA", self._lossy)
         if self._one_way:
-            yield counted("links between carriers, restricted to forward flow", self._one_way)
+            yield counted("links between carriers that cannot run backwards, unlike in PyPSA", self._one_way)
         shifted = [branch.id for branch in branches if branch.shift_deg]
         if shifted:
-            yield counted("transformers with a phase shift, ignored without --convention matpower", shifted)
+            yield counted("transformers whose phase shift is ignored unless you use --convention matpower", shifted)
 
 
 def _carrier(name: str) -> str:

@@ -1,11 +1,11 @@
-"""The files of a grid cut into regions: a public document for the interconnection, and a private one per region.
+"""Saves and reads the regions of a grid: a public document for the interconnection, and a private one per region.
 
 Each document is one JSON object with its format, its version, and columns of names and whole numbers. Keys end in their
 unit of measure, such as `_w` for watts. A document has no floating-point numbers, and no angles, prices or offers.
 
-Reading is strict. Unknown, repeated and missing keys, fractions, wrong lengths and values out of range are errors.
-Nothing in a file is ignored or guessed. Organizations can compare digests to confirm that they have the same public
-document.
+Reading is strict. The reader rejects keys that are unknown, repeated or missing. It also rejects fractions, lists of
+the wrong length, and values out of range. Nothing in a file is ignored or guessed. Organizations can compare digests to
+confirm that they have the same public document.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ def write_interconnection(public: Interconnection, path: Path) -> bytes:
 
 
 def read_interconnection(path: Path) -> Interconnection:
-    """Read a public document. Raise GridError with the file and the field."""
+    """Read a public document. If it is invalid, raise a GridError that names the file and the field."""
     return decode_interconnection(_bytes(path), str(path))
 
 
@@ -56,7 +56,7 @@ def write_region(region: RegionGrid, path: Path) -> None:
 
 
 def read_region(path: Path) -> RegionGrid:
-    """Read the private document of a region. Raise GridError with the file and the field."""
+    """Read the private document of a region. If it is invalid, raise a GridError that names the file and field."""
     return decode_region(_bytes(path), str(path))
 
 
@@ -92,7 +92,7 @@ def encode_interconnection(public: Interconnection) -> bytes:
 
 
 def decode_interconnection(document: bytes, source: str) -> Interconnection:
-    """Return the interconnection in a document. Raise GridError with `source` as the document's name."""
+    """Decode a public document, or raise GridError. `source` is the document's name in error messages."""
     fields = _Fields(document, source, INTERCONNECTION_FORMAT)
     names = fields.texts("regions", distinct=True)
     boundary = fields.texts("boundary_buses", distinct=True)
@@ -171,7 +171,7 @@ def encode_region(region: RegionGrid) -> bytes:
 
 
 def decode_region(document: bytes, source: str) -> RegionGrid:
-    """Return the region in a document. Raise GridError with `source` as the document's name."""
+    """Decode a region's private document, or raise GridError. `source` is the document's name in error messages."""
     fields = _Fields(document, source, REGION_FORMAT)
     name, network = fields.text("name"), _network(fields)
     size, lines = network.bus_count, network.branch_count
@@ -386,7 +386,7 @@ class _Fields:
         return self.integers(key, count, -UNLIMITED_W, UNLIMITED_W)
 
     def susceptances(self, key: str, count: int) -> IntArray:
-        """Return a column in W/rad without zeros."""
+        """Return a column in W/rad. Raise GridError if it contains a zero."""
         most = SUSCEPTANCE_LIMIT_W_PER_RAD - 1
         values = self.integers(key, count, -most, most)
         self.expect(bool((values != 0).all()), key, "holds a zero")

@@ -29,7 +29,7 @@ PARTITION_SEED = 1
 
 
 def tie_name(branch_id: str) -> str:
-    """Return the name of a tie-line in lists that also contain resources."""
+    """Return `tie-<id>`. The prefix distinguishes tie-lines from resources where both appear in one list."""
     return resource_name("tie-", branch_id)
 
 
@@ -71,7 +71,7 @@ class Interconnection:
 
     @property
     def tie_names(self) -> tuple[str, ...]:
-        """Names of the tie-lines in lists that also contain resources: `tie-<id>`."""
+        """The name of each tie-line: `tie-<id>` (see `tie_name`)."""
         return tuple(map(tie_name, self.tie_ids))
 
     @property
@@ -88,8 +88,8 @@ class Interconnection:
     def without_ties(self, names: Collection[str]) -> Interconnection:
         """Return the interconnection with these tie-lines and links out of service. Such links get limits of zero.
 
-        Boundary buses keep their positions, even if they are islands now. Raise GridError for a name that is not in
-        `tie_names` or `joining_links`.
+        Boundary buses keep their positions, even if they no longer have a tie-line. Raise GridError for a name that
+        is not in `tie_names` or `joining_links`.
         """
         unknown = sorted(set(names) - {*self.tie_names, *self.joining_links})
         if unknown:
@@ -306,9 +306,9 @@ def _read_mapping(grid: Grid, path: Path, reader: csv.DictReader[str]) -> dict[s
 
 
 def regions_automatic(network: DcNetwork, count: int) -> tuple[str, ...]:
-    """Divide the buses into `count` regions of similar size, with few strong tie-lines (METIS k-way, fixed seed).
+    """Divide the buses into `count` regions of similar size, with the graph partitioner METIS (k-way, fixed seed).
 
-    Edge weights are susceptances relative to their median. The buses of a converter stay together and count as one
+    METIS keeps the total susceptance of the tie-lines low. The buses of a converter stay together and count as one
     bus. Raise GridError if there are fewer buses than regions.
     """
     group = _converter_groups(network)
@@ -352,7 +352,10 @@ def _without_empty(parts: IntArray, count: int) -> IntArray:
 
 
 def _weighted_adjacency(network: DcNetwork, group: IntArray) -> sp.csr_matrix:
-    """Return METIS edge weights: susceptances between groups of buses in tenths of their median, clipped to 1..1000."""
+    """Return the edge weights for METIS, which are proportional to the susceptances between groups of buses.
+
+    The median susceptance gets a weight of 10. All weights are clipped to the range from 1 to 1000.
+    """
     entries = network.laplacian.tocoo()
     near, far, size = group[entries.row], group[entries.col], int(group.max()) + 1
     strength = sp.csr_matrix((np.abs(entries.data) * (near != far), (near, far)), (size, size))

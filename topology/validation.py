@@ -170,7 +170,7 @@ def _position_problems(bus: Bus) -> Iterator[_Problem]:
         yield _Problem(label(bus), "only one of latitude and longitude is given", "give both or neither")
     elif abs(latitude) > 90 or abs(longitude) > 180:
         problem = f"latitude {latitude:g} and longitude {longitude:g} are not a place on Earth"
-        yield _Problem(label(bus), problem, "give degrees, -90 to 90 and -180 to 180")
+        yield _Problem(label(bus), problem, "give degrees: latitude from -90 to 90, longitude from -180 to 180")
 
 
 def _unknown_buses(grid: Grid) -> Iterator[_Problem]:

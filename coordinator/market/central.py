@@ -1,9 +1,9 @@
 """Central clearing by one solver that knows the whole problem: the reference for the coupling.
 
 `solve_central` solves the textbook DC optimal power flow in bus angles (B-theta). `solve_central_flowgates` uses the
-method of the coupling, but without regions and messages: it adds a limit only when a flow exceeds that limit. Its run
-time is the baseline for measuring the overhead of regions and messages. Both functions return floats.
-`rounded_clearing` turns these floats into the integers that a certificate covers.
+method of the coupling, but without regions and messages: it adds a limit only when a flow exceeds that limit. Compare
+its speed with the coupling's to see how much time regions and messages add. Both functions return floats.
+`rounded_clearing` turns these floats into integers, which `certificate.verify` can check.
 """
 
 from __future__ import annotations
@@ -227,7 +227,7 @@ def _check_balanced(problem: Problem, optimum: Optimum) -> None:
     for component in np.flatnonzero(np.abs(optimum.imbalance_w) > problem.rules.tolerance_w):
         network = problem.network
         first = network.bus_ids[int(np.flatnonzero(network.components == component)[0])]
-        raise InfeasibleError(f"the component of bus {first} cannot balance; check the minimum flows of its links")
+        raise InfeasibleError(f"the AC component of bus {first} cannot balance; check its links' minimum flows")
 
 
 def _component_balance(problem: Problem) -> ComponentBalance:

@@ -82,7 +82,8 @@ class TieTerms:
 class Certificate:
     """The result of the checks: the objective, and an upper bound on the welfare gap.
 
-    `objective` and `gap_exact` add up over regions. `residual_w` and `overload_w` are the largest errors found.
+    `objective` and `gap_exact` are exact, so the values of several regions can be added.
+    `residual_w` is the largest imbalance at a bus, and `overload_w` is the largest overload of a line.
     `shed_w` and `curtailed_w` list unserved demand and curtailed injections by bus id; `violation_w` lists violated
     limits by branch id.
     """
@@ -167,10 +168,10 @@ def price_tolerance(*prices: IntArray) -> int:
 def highest_price_micro_per_mwh(
     price_micro_per_mwh: IntArray, width_w: IntArray, accepted_w: IntArray, *announced: IntArray
 ) -> int:
-    """Return the largest absolute price, considering both the announced prices and the steps in use.
+    """Return the largest absolute value among the `announced` prices and the prices of the steps that are in use.
 
-    A step with a positive price is in use if any of it is accepted. A step with a negative price is in use unless it is
-    fully accepted.
+    A step with a positive price is in use if any of it is accepted. A step with a negative price is in use if any of
+    it is rejected. In both cases, the choice adds to the cost.
 
     A step in use can cost more than every announced price. Suppose that the market needs only 5 W of an expensive step.
     Prices are computed with slightly different demand, say 20 W less (see `flowgate_program`). A cheaper step then sets
@@ -238,7 +239,7 @@ def _check_balance(problem: Problem, clearing: Clearing) -> None:
 
 
 def _link_terms(problem: Problem, clearing: Clearing) -> WideArray:
-    """Return the rent that each link could still earn within its limits at these prices."""
+    """Return how much more congestion rent each link would earn at these prices if it carried its best flow."""
     network = problem.network
     value = clearing.price[network.link_to] - clearing.price[network.link_from]
     best = np.where(value > 0, network.link_max_w, network.link_min_w)
@@ -272,7 +273,7 @@ def _bus_residual(
     if size and scaled[worst] > problem.rules.tolerance_w << _RESIDUAL_BITS:
         miss = residual.at(worst) / (1 << ANGLE_BITS)
         raise CertificateError(
-            "bus", f"bus {network.bus_ids[worst]}", f"injection exceeds outgoing flow by {miss:.1f} W"
+            "bus", f"bus {network.bus_ids[worst]}", f"injection minus outgoing flow is {miss:.1f} W, not 0"
         )
     box = ANGLE_BOX_RAD << ANGLE_BITS
     far = np.flatnonzero(np.abs(clearing.angle) > box)
@@ -339,7 +340,10 @@ def _step_terms(problem: Problem, clearing: Clearing) -> WideArray:
 
 
 def _conversion_terms(problem: Problem, clearing: Clearing) -> int:
-    """Return the gap term for rounding at converters: half a watt and half a price unit at each of their buses."""
+    """Return the part of the gap that allows for rounding at converters.
+
+    At each bus of a converter, the power may be off by half a watt, and the price by half a fixed-point unit.
+    """
     conversions, steps = problem.network.conversions, problem.steps
     if not conversions.ids:
         return 0
@@ -405,7 +409,9 @@ def _raise_largest_term(problem: Problem, clearing: Clearing, gap: int, toleranc
         if link_terms.at(link) > max(step_gap, line_gap):
             carried = int(clearing.link_w[link])
             raise CertificateError(
-                "gap", f"link {network.link_ids[link]}", f"carries {carried} W but could earn more; {total}"
+                "gap",
+                f"link {network.link_ids[link]}",
+                f"carries {carried} W but could earn more at another flow; {total}",
             )
     if max(step_gap, line_gap) * 2 <= gap * _MICRO_SCALE // max(1, problem.steps.count + network.branch_count):
         raise CertificateError("gap", network.name, f"rounding residuals of prices and angles are too large; {total}")
@@ -422,7 +428,7 @@ def _raise_largest_term(problem: Problem, clearing: Clearing, gap: int, toleranc
         "gap",
         network.branch_labels[worst_line],
         f"has a shadow price of {_money(clearing.shadow_price[worst_line])} while carrying "
-        f"{int(flow_w[worst_line])} W between {low} W and {high} W; {total}",
+        f"{int(flow_w[worst_line])} W; its limits are {low} W and {high} W; {total}",
     )
 
 

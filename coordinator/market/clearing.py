@@ -63,7 +63,7 @@ def rounded_balanced(
 ) -> IntArray:
     """Round quantities to whole watts within their bounds so that each group sums to its target exactly.
 
-    `target_w[g]` is the sum of group g. The rounding remainder goes first to the quantities farthest from their bounds.
+    Group g must sum to `target_w[g]`. The rounding remainder goes first to the quantities farthest from their bounds.
     At equal distance, the earlier quantity comes first. A quantity that is exactly at a bound is changed only if its
     group would otherwise miss the target by more than `slack_w[g]`. Raises RoundingError if the bounds leave too little
     room.

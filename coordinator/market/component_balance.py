@@ -76,13 +76,13 @@ class ComponentBalance:
         return total
 
     def worth(self, price: IntArray) -> IntArray:
-        """Return the value of one unit of each column at these component prices."""
+        """Return the value per MWh of each step and link, given the price in each component."""
         value = np.zeros(self.columns, dtype=np.int64)
         np.add.at(value, self.column, scaled(price[self.row], self.ratio))
         return value
 
     def room(self, quantity: FloatArray, lower: FloatArray, upper: FloatArray) -> tuple[FloatArray, FloatArray]:
-        """Return how much more and how much less each component could receive if there were no flowgates."""
+        """Return how far the injection into each component could rise, and how far it could fall. Ignore flowgates."""
         size = np.abs(self.coefficient)
         more, less = size * (upper - quantity)[self.column], size * (quantity - lower)[self.column]
         gives = self.ratio > 0

@@ -35,7 +35,7 @@ def offer_from_cost(
     point (0 MW, no cost) is added to the published cost curve, and the offer follows the lower convex envelope of the
     result.
 
-    A unit without a cost offers at a price of zero. Raises OfferError, which names the unit, if the available power is
+    If `cost` is None, the price is zero. Raises OfferError, which names the unit, if the available power is
     below the minimum or the cost cannot be expressed as an offer.
     """
     low, high = resource.min_mw, resource.max_mw if available_mw is None else min(resource.max_mw, available_mw)
@@ -90,7 +90,7 @@ class _Piece(NamedTuple):
 def _pieces(
     resource: Resource, cost: CostRow | None, low: float, high: float, segments: int, relax_minimum: bool
 ) -> tuple[float, list[_Piece]]:
-    """Return the cost per hour at the lower end, and the pieces from there to the upper end.
+    """Return the cost per hour at the power `low`, and the linear pieces of the cost curve from `low` to `high`.
 
     Slopes come directly from the published coefficients or points. Subtracting the costs at the two ends of a narrow
     piece would lose precision.
@@ -117,8 +117,9 @@ def _pieces(
 def _piecewise(
     resource: Resource, points: Sequence[Point], low: float, high: float, relax_minimum: bool
 ) -> tuple[float, list[_Piece]]:
-    """Return a piecewise cost clipped to the range. Beyond the published points, the first and last slopes continue.
+    """Return the result of `_pieces` for a piecewise linear cost.
 
+    If `low` or `high` lies outside the published curve, its first or last piece is extended.
     With `relax_minimum`, an idle unit costs nothing, whatever its published cost at 0 MW is.
     """
     curve = list(points)

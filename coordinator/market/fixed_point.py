@@ -4,8 +4,8 @@ A `WideArray` holds value = high * 2**40 + low with 0 <= low < 2**40. This form 
 order of addition. No operation overflows silently: `multiply` checks the range of its factors first.
 
 All agreed numbers have these scales: power in W, angles in 2**-40 rad, factors (sensitivities) in 2**-40, prices in
-2**-20 micro-units per MWh. A bit shift therefore converts an offer's price to this scale without rounding. Rounding is
-half up unless a docstring says otherwise.
+2**-20 micro-units per MWh. Offers are priced in whole micro-units per MWh, so a bit shift converts their prices
+exactly. Rounding is half up unless a docstring says otherwise.
 """
 
 from __future__ import annotations
@@ -57,7 +57,7 @@ class WideArray:
         return _normalized(self.high - other.high, self.low - other.low)
 
     def rounded(self) -> IntArray:
-        """Return the integers nearest to value / 2**40, half up."""
+        """Return value / 2**40, rounded to the nearest integer. Halves are rounded up."""
         return self.high + (self.low >> (_LIMB_BITS - 1))
 
     def absolute(self) -> WideArray:
@@ -118,7 +118,7 @@ def multiply(left: IntArray, right: IntArray) -> WideArray:
 
 
 def scaled(values: IntArray, ratio: IntArray) -> IntArray:
-    """Return values * ratio / 2**RATIO_BITS, half up."""
+    """Return values * ratio / 2**RATIO_BITS, rounded half up."""
     whole = ratio >> RATIO_BITS
     if np.array_equal(whole << RATIO_BITS, ratio):
         return values * whole
@@ -154,7 +154,7 @@ def exact_sum(values: IntArray) -> int:
 
 
 def to_fixed(values: FloatArray, bits: int) -> IntArray:
-    """Convert a solver's floats to integers of scale 2**-bits, half to even.
+    """Convert a solver's floats to integers of scale 2**-bits, rounding half to even.
 
     Raises FixedPointRangeError if a result needs more than 62 bits.
     """

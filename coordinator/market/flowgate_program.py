@@ -8,17 +8,18 @@ Here x is the power of each step and each controllable link, and base is the inj
 flow-based market coupling with nodal prices. The hub solves the problem over the steps that regions have published so
 far; the central reference solves it over all steps.
 
-Flowgate rows are elastic: they can be violated at the line violation price. Supply and demand may also be out of
-balance, but only while unpublished steps could make up the difference. An imbalance costs ten times the line violation
-price, or less if there are converters. This penalty then sets the component's energy price. The regions see that their
-unpublished steps would be used at such a price, and publish them in the next round.
+Flowgate rows are elastic: a flow may exceed its limit, but the excess costs the line violation price.
+
+Supply and demand may be out of balance, but only while unpublished steps could make up the difference. An imbalance
+costs ten times the line violation price, or less if there are converters. This penalty then sets the component's energy
+price. The regions see that their unpublished steps would be used at such a price, and publish them in the next round.
 
 The prices are the duals of this problem, but they are often not unique. To select one set of prices, the problem is
 solved again with each right-hand side shifted ("displaced") by a few watts. `displacements_w` derives these shifts from
 a hash. On a chain, nobody can predict this hash when offers are made. The module `coupling.price_rule` explains the
 rule and checks it.
 
-A displacement always widens a line limit, so that a feasible dispatch stays feasible. In a balance row, it acts as a
+A line limit is always displaced outwards, so that a feasible dispatch stays feasible. A displaced balance row has a
 little more or a little less demand. If the component's steps cannot follow this change, the direction is reversed. If
 they cannot follow in either direction, the row is not displaced. `balance_sign` records this choice.
 """
@@ -58,9 +59,9 @@ GATE_EXTRA_W = 48
 def imbalance_price_factor(balance: ComponentBalance) -> float:
     """Return the price of an imbalance relative to the line violation price.
 
-    Converters can multiply this price. If heat is short and a heat pump has a ratio of 3, electricity can be worth
-    three times the penalty for heat. The factor is therefore divided by the largest conversion ratio, so that all
-    prices fit the integer format.
+    Suppose that heat is scarce, and that a heat pump turns 1 W of electricity into 3 W of heat. Electricity can then be
+    worth three times the penalty for missing heat. Such a price might not fit the integer format, so the factor is
+    divided by the largest conversion ratio.
     """
     return BALANCE_PRICE_FACTOR / max(1.0, float(balance.coefficient.max(initial=1.0)))
 
@@ -166,7 +167,7 @@ def _solve_displaced(
     dropped. Linked components depend on each other, so their signs change together.
 
     `short` marks components that do not balance even without a displacement: 1 for too little power, -1 for too much.
-    Their displacement makes the imbalance larger.
+    These components are always displaced in the direction that makes their imbalance larger.
     """
     linked = program.balance.linked
     while True:
@@ -252,7 +253,10 @@ class _LazyProgram:
         self._blocks.append(len(gates))
 
     def solve_or_relax(self, shift: FloatArray) -> _LazySolution:
-        """Return the result of `solve`. If the program is infeasible, make all balances elastic to show which fail."""
+        """Return the result of `solve`.
+
+        If the program is infeasible, allow imbalances everywhere. The result then shows which components are at fault.
+        """
         try:
             return self.solve(shift)
         except InfeasibleError:
@@ -303,7 +307,7 @@ class _LazyProgram:
         return solution, quantity_w, flow_w
 
     def _missed_w(self, solution: Solution, quantity_w: FloatArray, flow_w: FloatArray, shift: FloatArray) -> float:
-        """Return the largest violation of a row in the solver, in W, beyond what its slack columns allow."""
+        """Return the solver's largest error in any constraint, in W. Using a slack column is not an error."""
         lower, upper = self._balance_bounds(shift)
         gate_lower, gate_upper = self._gate_bounds(self._rows, shift)
         activity = np.concatenate([self._program.balance.sums(quantity_w), flow_w[self._rows]]) - self._stretch(
@@ -334,7 +338,7 @@ class _LazyProgram:
         )
 
     def _stretch(self, solution: Solution) -> FloatArray:
-        """Return how far the slack columns stretch each row in the solver, in W.
+        """Return each component's imbalance and each flowgate's overload in W, as the slack columns show them.
 
         Each block of slack columns has the upward slacks first, then the downward slacks.
         """

@@ -5,7 +5,7 @@ increasing price on top of that. Generation, demand response and storage all hav
 would buy `w` watts up to price `p` has fixed_w = -w and one step of width w at price p. If the market accepts the step,
 the load gives up its `w` watts.
 
-Prices are in micro-units of the asset per MWh; if a price is positive, consumers pay. Costs are per hour.
+Prices are in micro-units of the currency per MWh. If a price is positive, consumers pay. Costs are per hour.
 """
 
 from __future__ import annotations
@@ -33,14 +33,14 @@ class MarketRules:
 
     Offer prices must lie between floor and cap. Unserved demand and curtailed fixed injections cost the value of lost
     load. A flow may exceed its limit, but the excess costs the line violation price. The market therefore overloads a
-    line only if there is no cheaper solution, and the clearing then reports the overload. `tolerance_w` is the accepted
-    error of a bus balance or a limit.
+    line only if there is no cheaper solution, and the clearing then reports the overload. The checks allow a bus
+    balance or a line's flow to be off by `tolerance_w`.
 
     The welfare gap bounds how far a clearing is from the optimum. The largest allowed gap is the sum of
 
     * `gap_parts_per_million` of the objective,
     * `gap_floor_micro_per_h`, which matters if the objective is near zero,
-    * the cost of `tolerance_w` at the highest price in the clearing, or at the line violation price if that is lower.
+    * `tolerance_w` times the highest price in the clearing. This price is capped at the line violation price.
     """
 
     value_of_lost_load_micro_per_mwh: int = 10_000 * MICRO
@@ -71,7 +71,7 @@ class MarketRules:
             )
 
     def gap_tolerance_micro_per_h(self, objective_micro_per_h: int, highest_price_micro_per_mwh: int) -> int:
-        """Return the accepted welfare gap for this objective, given the highest price in the clearing."""
+        """Return the largest allowed welfare gap for this objective, given the highest price in the clearing."""
         watts = self.tolerance_w * min(highest_price_micro_per_mwh, self.line_violation_micro_per_mwh) // MICRO
         return self.gap_floor_micro_per_h + abs(objective_micro_per_h) * self.gap_parts_per_million // MICRO + watts
 
@@ -107,7 +107,7 @@ def check_offer(offer: Offer, rules: MarketRules) -> None:
         price = step.price_micro_per_mwh
         if not isinstance(step.width_w, int) or not isinstance(price, int):
             raise OfferError(
-                f"{place}: {step.width_w} W at {price} micro-units per MWh must be whole numbers; round them"
+                f"{place}: width {step.width_w} W and price {price} (micro-units) must be whole numbers; round them"
             )
         if step.width_w <= 0:
             raise OfferError(f"{place}: width {step.width_w} W is not positive; remove the step")
@@ -134,8 +134,8 @@ class OfferBook:
     step's offer in `offer_ids`, and `bus` the position of its bus in the network.
 
     `injection_w`, `withdrawal_w` and `sheddable_w` have an entry for each bus, and are never negative. The first two
-    are the fixed quantities. `sheddable_w` is the withdrawal that remains even if all steps are accepted. This demand
-    has no price limit, so it is shed only if it cannot be served.
+    are the fixed quantities. `sheddable_w` is the withdrawal that remains even if all steps are accepted. Its customers
+    would pay any price, so it is shed only if it cannot be served.
     """
 
     offer_ids: tuple[str, ...]
@@ -152,7 +152,7 @@ class OfferBook:
 def build_book(
     offers: Sequence[Offer], demand_w: Mapping[str, int], bus_position: Mapping[str, int], rules: MarketRules
 ) -> OfferBook:
-    """Check offers and combine them with the demand per bus (W, positive withdraws, negative injects).
+    """Check offers and combine them with the demand at each bus, in W. A negative demand is an injection.
 
     Raises OfferError, which names the offer, if a curve is invalid or an offer is given twice. Also raises OfferError
     for an unknown bus, or if the offers are not all in the same asset.
@@ -228,12 +228,12 @@ class Objective:
 
     @property
     def micro_per_h(self) -> int:
-        """Whole micro-units per hour, half to even."""
+        """The cost in whole micro-units per hour, rounded half to even."""
         return divide_half_even(self.exact, MICRO)
 
     @property
     def per_h(self) -> float:
-        """Units of the asset per hour."""
+        """The cost in currency units per hour, such as EUR/h."""
         return self.exact / MICRO**2
 
 
@@ -331,7 +331,7 @@ class TabulatedBook:
 
 
 def tabulate(book: OfferBook, rules: MarketRules) -> TabulatedBook:
-    """Merge equal offers, and add steps for demand that may be shed and injections that may be curtailed."""
+    """Merge steps with the same bus and price, and add steps for shedding demand and curtailing injections."""
     lost = rules.value_of_lost_load_micro_per_mwh
     key = np.stack([book.bus, book.price_micro_per_mwh])
     merged, step_of_row = np.unique(key, axis=1, return_inverse=True)

@@ -2,8 +2,8 @@
 
 The quantities in a converter's offer refer to the power that it draws at its input bus. Each output bus receives
 this power times a ratio. The price at a converter is therefore the value of its outputs minus the price of its input.
-For example, take a heat pump with a ratio of 3. If heat costs 20 and electricity 50, the price at the heat pump is 3 *
-20 - 50 = 10. With power and price defined this way, a converter clears like any other unit.
+For example, take a heat pump with a ratio of 3. If heat costs 20 and electricity 50, the price at the heat pump is
+3 * 20 - 50 = 10. With power and price defined this way, a converter clears like any other unit.
 
 Sites are numbered consecutively: first the buses of the network, then its converters. In a network without converters,
 the sites are just the buses, and the conversion functions return their arguments.

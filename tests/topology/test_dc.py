@@ -108,9 +108,9 @@ def test_angle_limits_apply_to_the_bus_angles_without_the_phase_shift() -> None:
     ("branch", "problem"),
     [
         (line(reactance=0.0), "zero reactance"),
-        (line(reactance=1e-9), "outside what the integer model can hold"),
-        (line(reactance=-1e-9), "outside what the integer model can hold"),
-        (line(reactance=1e12), "outside what the integer model can hold"),
+        (line(reactance=1e-9), "too small or too large for the integer model"),
+        (line(reactance=-1e-9), "too small or too large for the integer model"),
+        (line(reactance=1e12), "too small or too large for the integer model"),
         (line(ratings=Ratings(10.0), angle_min_deg=5.0, angle_max_deg=6.0), "limits conflict"),
     ],
 )

@@ -240,7 +240,7 @@ def test_reactive_costs_are_ignored_with_a_warning(read: Read) -> None:
     costs = "mpc.gencost = [\n\t2 0 0 2 2 3;\n\t2 0 0 2 4 5;\n];\n"
     case = read(HEADER + BUSES + gens(1) + LINE + costs)
     assert case.costs == (CostRow("gen1", polynomial=(3, 2)),)
-    assert case.warnings == ("mpc.gencost rows 2 to 2 ignored: costs of reactive power",)
+    assert case.warnings == ("mpc.gencost rows 2 to 2 are ignored: they are costs of reactive power",)
 
 
 def test_missing_costs_and_unread_fields_give_warnings(read: Read) -> None:
@@ -262,7 +262,7 @@ def test_isolated_buses_are_dropped_with_their_elements(read: Read) -> None:
     assert [cost.resource for cost in case.costs] == ["gen1"]
     assert case.warnings[:2] == (
         "isolated buses (type 4) dropped: 1 (203)",
-        "dropped with their isolated bus: 3 branches, 2 units, 1 DC lines",
+        "dropped because their bus is isolated: 3 branches, 2 units, 1 DC lines",
     )
 
 

@@ -20,7 +20,7 @@ public           the boundary impedance and the active flowgates, which everybod
 interval_state   the state of a region while an interval is coupled
 region           a region's side: publishes offers and votes on each result
 published        the hub's record of the offers and factors that regions have published
-price_rule       checks the choice of prices when several are optimal
+price_rule       checks that the hub chose the right prices if several sets of prices are optimal
 round_problem    the clearing problem of a round
 rounding         rounds the solver's quantities to whole watts that balance
 announcement     the hub's result of a round

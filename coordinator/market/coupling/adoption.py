@@ -5,8 +5,8 @@ announced imbalances must follow from the quantities exactly, except for roundin
 violations must match the flows within a tolerance. Prices must follow the price rule (`price_rule`), and the accepted
 quantities must be optimal at these prices, up to the permitted gap.
 
-The checks also catch a node that invents a shortage or a surplus. For example, a shortage is valid only together with
-an extremely high penalty price. At that price, the optimality check fails if the result leaves useful supply unused.
+The checks also catch a node that invents a shortage or a surplus. For example, a result with a shortage must have an
+extremely high price. Any supply is worth accepting at that price, so unused supply makes the optimality check fail.
 
 One input is not exact: the constant flow that phase shifters cause on a flowgate. It comes from a matrix inverse in
 floating point, so it differs slightly between machines. `Hub.tally` checks the flows again when it counts the votes.
@@ -91,7 +91,8 @@ def _check_gap(displaced: DisplacedProblem, announced: Announcement, rules: Mark
     reduced = (displaced.price_micro_per_mwh << PRICE_BITS) - displaced.balance.worth(energy)
     reduced = reduced - row_dots(displaced.factors[mu != 0].T, mu[mu != 0])
     away_w = quantity - np.where(reduced > 0, displaced.lower_w, displaced.upper_w)
-    # Skip steps at their optimal bound: they add no gap, and a penalty price at a converter could overflow `multiply`.
+    # Skip steps that are rightly accepted in full or rightly rejected, since they add nothing to the gap.
+    # Otherwise an extreme price at a converter could make `multiply` overflow.
     terms = multiply(np.where(away_w == 0, 0, reduced), away_w)
     limit = np.where(mu > 0, displaced.gate_min_w, displaced.gate_max_w) << FINE_BITS
     gates = dot(mu, np.where(mu != 0, _flow_fine(displaced, quantity) - limit, 0)) >> FINE_BITS

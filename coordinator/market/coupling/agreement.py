@@ -154,7 +154,7 @@ class PublicCertificate:
         return highest_price_micro_per_mwh(offered, widths, announced.accepted_w, *prices)
 
     def _link_gap(self) -> int:
-        """Return the rent that links could still earn within the limits of this interval."""
+        """Return how much more congestion rent the links would earn if each carried its best permitted flow."""
         steps, displaced, outcome = self.problem.step_count, self.problem.displaced, self.outcome
         value = np.zeros(len(outcome.link_w), dtype=np.int64)
         for end, price in zip(self.public.link_ends, outcome.link_end_price, strict=True):

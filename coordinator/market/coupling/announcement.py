@@ -22,7 +22,7 @@ from topology.arrays import IntArray
 
 @dataclass(frozen=True, slots=True)
 class Announcement:
-    """A result as arrays.
+    """The hub's result of a round, decoded into arrays.
 
     Energy prices are per component. Shadow prices and violations are per flowgate. Quantities are per published step
     and per link. Imbalances are per component, and do not include the few watts caused by rounding at converters.
@@ -105,7 +105,7 @@ def _acceptances(problem: RoundProblem, accepted: IntArray, witness: IntArray) -
 
 
 def read_announcement(problem: RoundProblem, message: pb.IntervalResult) -> Announcement:
-    """Return a result as arrays.
+    """Decode the hub's result of a round into arrays.
 
     Raises ProtocolError if entries are missing, or if a price or a power is out of range.
     """

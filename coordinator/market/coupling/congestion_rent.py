@@ -1,7 +1,7 @@
 """Payments between regions after a coupling, computed from public integers. They sum to zero.
 
 At nodal prices, the amount that a region's loads pay differs from the amount that its generators earn. Let surplus_k be
-this difference in region k. Then every region satisfies
+the loads' payments minus the generators' earnings in region k. Then every region satisfies
 
     surplus_k + E_k + F_k = rent of its own lines,   E_k = sum_boundary lambda_i * export_i
                                                      F_k = sum_boundary beta_i * theta_i
@@ -12,8 +12,11 @@ Here lambda and theta are the prices and the angles at the boundary buses. L_k i
 angle.
 
 E_k is the value of the region's exports at boundary prices, and F_k is its compensation for loop flows: power that
-enters the region at one boundary bus and leaves at another. A positive amount is paid to the region. All regions
-together pay -sum (E_k + F_k) into a pool called the interface fund. This fund equals the total rent of the tie-lines.
+enters the region at one boundary bus and leaves at another. The region receives E_k + F_k, or pays if this sum is
+negative.
+
+Together, the regions usually pay more than they receive. The difference, -sum (E_k + F_k), goes into a pool called the
+interface fund. This fund equals the total rent of the tie-lines.
 The regions at the two ends of a tie-line share its rent equally. The rent of a line is -mu * flow. It can be negative
 only if the line's limits force it to carry power.
 
@@ -41,10 +44,11 @@ ROUNDING_ACCOUNT = "rounding"
 
 @dataclass(frozen=True)
 class RegionalTransfer:
-    """The amounts that one region receives from the others for an interval, in micro-units. Negative means it pays.
+    """The amounts that one region receives from the others for an interval, in micro-units.
 
+    If an amount is negative, the region pays.
     `energy` is E and `loop_flow` is F of the module docstring. `interface_share` is the region's part of the interface
-    fund. `links` settles the power of controllable links at the region's buses.
+    fund. `links` is the money for power that the region sells to the owners of controllable links, or buys from them.
     """
 
     region: str
@@ -74,7 +78,7 @@ class InterregionalSettlement:
 
     @property
     def total(self) -> int:
-        """The sum of everything; zero by construction of `rounding`."""
+        """The sum of all payments. It is zero, because `rounding` takes the remainder."""
         return sum(transfer.total for transfer in self.transfers) + sum(self.link_receipts.values()) + self.rounding
 
 
@@ -112,7 +116,7 @@ class _Money:
 
 
 def _energy_exact(public: PublicNetwork, outcome: PublicOutcome) -> list[int]:
-    """Return E of each region: its exports over tie-lines at its own boundary prices."""
+    """Return E of each region: the value of its net exports over tie-lines, at its own boundary prices."""
     interconnection = public.interconnection
     flow = public.tie_flow_w(outcome.boundary_angle)
     values = []

@@ -1,5 +1,6 @@
-"""Uses public data to create messages on behalf of a region that is silent or still objects after the last round.
+"""Creates messages on behalf of an excluded region, using only public data.
 
+A region is excluded if it is silent, or if it still objects after the last round.
 To the hub, the excluded region looks like an ordinary region that has no offers. The region's exchange follows the
 consortium's fallback rule: zero, or the boundary injection to which the region last agreed.
 

@@ -45,7 +45,10 @@ from topology.arrays import BoolArray, FloatArray, IntArray
 
 @dataclass(frozen=True)
 class Decision:
-    """The result of a round: an agreement or None, and the message that activates new flowgates."""
+    """The hub's decision after the regions have voted on a round.
+
+    `agreement` is None if another round is needed. `opening` is the message that activates new flowgates.
+    """
 
     agreement: Agreement | None
     opening: bytes
@@ -114,7 +117,7 @@ class Hub:
             parsed.append(only(message.intervals, region))
         expect(len(parsed) == len(self._regions()), -1, f"{len(parsed)} messages for {len(self._regions())} regions")
         for region, message in enumerate(parsed):
-            expect(message.interval == self._interval, region, "a message for another interval")
+            expect(message.interval == self._interval, region, "it sent a message for another interval")
         return parsed
 
     def copy(self) -> Hub:
@@ -138,7 +141,7 @@ class Hub:
         return pb.CouplingResult(scope=self._scope, intervals=[result]).SerializeToString(deterministic=True)
 
     def adopt(self, submissions: Sequence[bytes], result: bytes) -> None:
-        """Adopt the result that another hub node cleared from the same submissions, as if this node had announced it.
+        """Adopt the result that another hub node computed from the same submissions, instead of solving the round.
 
         Raises ProtocolError or CertificateError, which name what is wrong. The hub is then unchanged.
         """
@@ -156,7 +159,7 @@ class Hub:
         parsed = parse(kind, message, HUB)
         expect_scope(parsed.scope, self._scope, HUB)
         interval = only(parsed.intervals, HUB)
-        expect(interval.interval == self._interval, HUB, "a message for another interval")
+        expect(interval.interval == self._interval, HUB, "it sent a message for another interval")
         return interval
 
     def _next_round(self, submissions: Sequence[bytes]) -> RoundProblem:
@@ -182,7 +185,7 @@ class Hub:
         self._boundary = None
 
     def _store_submission(self, region: int, message: pb.IntervalSubmission) -> None:
-        """Check a submission against its commitment and store it."""
+        """Check that a submission matches the hash of the region's offers from gate closure, and store it."""
         publishes_nothing = region in self._must_publish and len(message.bus) == 0
         expect(not publishes_nothing, region, "it objected because of unpublished steps, so it must now publish them")
         expect(message.round == self._round, region, f"the submission is for round {message.round}, not {self._round}")
@@ -237,7 +240,10 @@ class Hub:
         return from_fine(np.concatenate(parts))
 
     def _check_sums(self, region: int, injection_fine: IntArray) -> None:
-        """Check a region's net export in each component: fixed injection + accepted steps + net link inflow."""
+        """Check that a region's boundary injections add up to its scheduled net export in each AC component.
+
+        The scheduled net export is fixed injection + accepted steps + net inflow over controllable links.
+        """
         public, columns = self._public, self._problem.steps_of(region)
         balance = self._problem.displaced.balance
         accepted_w = np.zeros(balance.columns, dtype=np.int64)
@@ -278,7 +284,7 @@ class Hub:
         expect(bool(miss[worst] <= self._rules.tolerance_w), region, reason)
 
     def tally(self, votes: Sequence[bytes]) -> Decision:
-        """Return the agreement if nobody objects, and the flowgates that become active next.
+        """Count the regions' votes, decide whether another round is needed, and activate new flowgates.
 
         Lines and tie-lines become flowgates when they are overloaded or nearly full. Nearly full lines are added even
         if all regions accept the result. This avoids objections in the next interval.

@@ -84,8 +84,8 @@ class IntervalState:
 class RoundResult:
     """The hub's result, as one region needs it.
 
-    `accepted_w` covers the region's steps. `injection_w` covers its buses and includes links. The other fields are
-    public.
+    `accepted_w` has an entry for each step of the region. `injection_w` has an entry for each bus of the region, and
+    includes the power of links. The other fields are public.
     """
 
     accepted_w: IntArray

@@ -70,8 +70,8 @@ def check_price_rule(problem: DisplacedProblem, result: pb.IntervalResult) -> bo
 def check_round_prices(problem: DisplacedProblem, result: pb.IntervalResult, tolerance_fine: int) -> None:
     """Check prices as `check_price_rule` does, but for any round, including one that does not balance yet.
 
-    A component may be unbalanced only if its energy price equals the penalty for an imbalance. In such a component, the
-    witness need not balance either. Raises CertificateError.
+    A component may be unbalanced only if its energy price equals the penalty for an imbalance. The witness may then be
+    unbalanced there too. Raises CertificateError.
     """
     witness, shadow, energy = (
         witness_fine(problem, result),
@@ -106,7 +106,7 @@ def witness_fine(problem: DisplacedProblem, result: pb.IntervalResult) -> IntArr
 
 
 def accepted_w(problem: DisplacedProblem, result: pb.IntervalResult) -> IntArray:
-    """Return the accepted quantities of all columns."""
+    """Return the accepted power of each published step, followed by the flow on each link."""
     parts, first = [], 0
     for size, acceptance in zip(problem.region_sizes, result.acceptances, strict=True):
         taken = np.where(from_bitmap(acceptance.full, size), problem.upper_w[first : first + size], 0)
@@ -116,11 +116,11 @@ def accepted_w(problem: DisplacedProblem, result: pb.IntervalResult) -> IntArray
 
 
 def _signed_displacement(problem: DisplacedProblem, result: pb.IntervalResult) -> IntArray:
-    """Return the displacements of the balance rows with their announced signs.
+    """Return the displacement of each component's demand: kept, reversed or omitted, as the hub announced.
 
     A displacement may be impossible: for example, demand cannot rise if all supply is in use. Only then may the result
-    reverse or omit it. Raises CertificateError if the change was clearly unnecessary. The check skips the components
-    that `_interdependent` marks.
+    reverse or omit it. Raises CertificateError if the change was clearly unnecessary. The check skips components for
+    which `_interdependent` returns True.
     """
     rows = len(problem.base_w)
     sign = integers(result.balance_sign)
@@ -144,9 +144,9 @@ def _signed_displacement(problem: DisplacedProblem, result: pb.IntervalResult) -
 def _interdependent(problem: DisplacedProblem, result: pb.IntervalResult) -> BoolArray:
     """Return True for each component whose ability to absorb a displacement may depend on other components.
 
-    Only a solver could check such a component. Components that have links or converters are treated as one group. The
-    result is True for the whole group if any member cannot absorb its displacement with its own published steps. It is
-    also marked if the result does not balance.
+    Only a solver could check such a component. All components with links or converters get the same answer. It is True
+    if one of them has too little room in its own published steps to absorb its displacement. It is also True if
+    `result` has an imbalance anywhere.
     """
     balance, accepted = problem.balance, accepted_w(problem, result).astype(np.float64)
     lower, upper = (np.where(balance.joins, accepted, bound) for bound in (problem.lower_w, problem.upper_w))
@@ -194,9 +194,10 @@ def _check_gates(problem: DisplacedProblem, witness: IntArray, shadow: IntArray,
 def _check_reduced_costs(
     problem: DisplacedProblem, witness: IntArray, energy: IntArray, shadow: IntArray, tolerance_fine: int
 ) -> int:
-    """Return the number of columns strictly inside their bounds.
+    """Check that the witness is optimal at these prices. Return the number of steps and links that are not at a bound.
 
-    Raises CertificateError if a reduced cost has the wrong sign.
+    A step's reduced cost is its price minus its LMP. The step must be fully accepted if this cost is negative, and
+    rejected if it is positive. Raises CertificateError otherwise.
     """
     value = problem.balance.worth(energy)
     priced = np.flatnonzero(shadow)

@@ -34,10 +34,10 @@ from topology.kron import BoundaryImpedance
 from topology.regions import Interconnection
 
 WATCH_MARGIN = 0.1
-"""A line that ends an interval within 10 % of its limit becomes an active flowgate for the next interval.
+"""If a line's agreed flow is within 10 % of its limit, the line becomes an active flowgate for the next interval.
 
 This saves rounds. In five PGLib cases, 92.7-99.0 % of the intervals needed only one round, compared with 87.5-93.8 %
-without the margin. The cost is up to a third more traffic.
+without the margin. In return, up to a third more data is sent.
 """
 
 LAPLACIAN_LIMIT_FINE = 1 << 56
@@ -47,7 +47,7 @@ TIE = -1
 
 @dataclass(frozen=True)
 class ActiveFlowgate:
-    """A line with an active limit. `row` has the flow on the line per W injected at each boundary bus.
+    """A line whose limit the hub enforces. `row` has the flow on the line per W injected at each boundary bus.
 
     (`owner`, `branch`) identifies the flowgate. `owner` is the number of the region that contains the line. For a
     tie-line, `owner` is TIE and `line` is the number of the tie-line. `base_fine` is the constant flow that phase
@@ -66,7 +66,7 @@ class ActiveFlowgate:
 
     @property
     def name(self) -> str:
-        """The flowgate's name, which goes into the price rule's hash. It does not depend on the choice of regions."""
+        """The name that the price rule hashes. It stays the same if the grid is divided into other regions."""
         return f"branch/{self.branch}"
 
 
@@ -104,7 +104,7 @@ class PublicNetwork:
     def without_ties(self, names: Sequence[str]) -> PublicNetwork:
         """Return this network with some tie-lines out of service, or itself if `names` is empty.
 
-        Call this method on the intact network. The regions need not publish anything again, because their own lines
+        `self` must have all its tie-lines. The regions need not publish anything again, because their own lines
         are unchanged. Flowgates, factors and angles depend on the impedance, so they are valid for one topology only.
         Every message carries the topology's id.
         """
@@ -150,7 +150,7 @@ class PublicNetwork:
         expect(
             message.region < regions,
             message.region,
-            f"a flowgate names this region, but there are only {regions} regions",
+            f"a flowgate refers to this region, but there are only {regions} regions",
         )
         block = self.interconnection.boundary_of(message.region)
         width = block.stop - block.start
@@ -223,7 +223,7 @@ class PublicNetwork:
         )
 
     def tie_gap(self, angle: IntArray, shadow_price: IntArray, violation_w: IntArray, rules: MarketRules) -> int:
-        """Check tie limits and return the tie-lines' exact part of the welfare gap. Raises CertificateError."""
+        """Check the limits of the tie-lines, and return their part of the welfare gap. Raises CertificateError."""
         public, flow = self.interconnection, self.tie_flow_w(angle)
         excess = np.maximum(flow - public.tie_flow_max_w, public.tie_flow_min_w - flow) - violation_w
         for tie in np.flatnonzero(excess > rules.tolerance_w)[:1]:
@@ -240,8 +240,8 @@ def objection_margin(round_number: int) -> float:
     """Return the margin for objections: a line is reported once its flow comes this close to its limit.
 
     The margin is 5 % of the limit in the first round, 10 % in the second, and 20 % after that. Reporting a line before
-    it is overloaded can save a later objection. The margin halves the number of rounds when a congested grid starts
-    with no active flowgates.
+    it is overloaded can save a later objection. If a congested grid starts with no active flowgates, it needs only
+    half as many rounds with this margin.
     """
     return float(min(0.05 * 2 ** (round_number - 1), 0.2))
 
@@ -262,7 +262,7 @@ def loaded_lines(
 
 
 def flowgate_content(branch: str, row_fine: IntArray, flow_min_w: int, flow_max_w: int) -> bytes:
-    """Return the bytes that represent a line in the region's Merkle tree. Published flowgates are checked with them."""
+    """Return the bytes that represent a line in the region's Merkle tree of possible flowgates."""
     name = branch.encode()
     limits = np.array([flow_min_w, flow_max_w], dtype=">i8").tobytes()
     return len(name).to_bytes(4, "big") + name + limits + row_fine.astype(">i8").tobytes()
@@ -328,4 +328,5 @@ def _check_laplacian(region: int, message: pb.BoundaryEquivalent) -> None:
     )
     labels = integers(message.internal_component)
     accompanied = np.bincount(labels)[labels] > 1 if labels.size else labels.astype(np.bool_)
-    expect(not (accompanied & (laplacian.diagonal() == 0)).any(), region, "a connected boundary bus has a row of zeros")
+    reason = "a connected boundary bus has a row of zeros in the boundary Laplacian"
+    expect(not (accompanied & (laplacian.diagonal() == 0)).any(), region, reason)

@@ -31,8 +31,9 @@ MAXIMUM_BUSES = 1 << 17
 
 @dataclass
 class Published:
-    """The data that one region has published for the interval: its steps in order of publication, and its latest sums.
+    """The data that one region has published for the interval.
 
+    It consists of single steps, in order of publication, and the latest totals for the unpublished steps.
     At gate closure, the region put all its steps into a Merkle tree, and sent the tree's `root` and `size`. Every step
     that it publishes must be in that tree.
     """
@@ -76,7 +77,7 @@ class Published:
     def components(self) -> IntArray:
         """The component of each step's bus.
 
-        A converter belongs to no AC component, so its steps get a placeholder: the number of components.
+        A converter belongs to no AC component, so its steps get a placeholder index, one past the last component.
         """
         return _joined(self.component)
 
@@ -98,7 +99,7 @@ class Published:
         )
 
     def take(self, message: pb.IntervalSubmission, gate_count: int, components: int) -> None:
-        """Check a submission against the commitment and store it. Raises ProtocolError, which names what is wrong."""
+        """Check a submission against the Merkle root and store it. Raises ProtocolError, which says what is wrong."""
         region, count = self.region, len(message.bus)
         same = len(message.price_micro_per_mwh) == len(message.width_w) == count
         named = len(message.component) == (count if components > 1 else 0)

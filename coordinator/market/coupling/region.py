@@ -66,9 +66,10 @@ from topology.regions import RegionGrid
 ANGLE_LIMIT = 1 << 52
 """Announced angles must be below this value, so that computations with them cannot overflow."""
 MISPLACED_TOLERANCE_MICRO = 0.5
-"""An unpublished step is assumed to be either fully accepted or rejected.
+"""The tolerance for deciding whether an unpublished step is misplaced, in micro-units per MWh.
 
-The step is misplaced if the LMP at its bus contradicts this assumption by more than this many micro-units per MWh.
+A region assumes that cheap unpublished steps are accepted, and that expensive ones are rejected. A step is misplaced if
+its LMP contradicts this assumption. For example, a step priced at 30 was assumed to be rejected, but its LMP is 35.
 """
 
 
@@ -211,8 +212,8 @@ class RegionAgent:
 
         A carrier such as heat has few offers, so its price can jump out of the window. The region checks whether it can
         balance its part of each component, using only links and the steps in the window. If not, it adds the next offer
-        in order of price. If other regions share the component, they can move its price up or down. The window then
-        also includes the next converter offer in each direction.
+        in order of price. If other regions share the component, they can move its price up or down. In that case, the
+        region also publishes the first converter offer that would respond to a rise, and the first for a fall.
         """
         steps, network, public = state.steps, self._region.network, self._public.interconnection
         balance = self._balance(steps)
@@ -261,7 +262,7 @@ class RegionAgent:
         parsed = parse(kind, message, HUB)
         expect_scope(parsed.scope, self._scope, HUB)
         interval = only(parsed.intervals, HUB)
-        expect(interval.interval == self._current.interval, HUB, "a message about another interval")
+        expect(interval.interval == self._current.interval, HUB, "it sent a message about another interval")
         return interval
 
     def open_round(self, message: bytes) -> None:
@@ -294,7 +295,10 @@ class RegionAgent:
         self._openings = (*self._openings, message)
 
     def activate(self, gates: list[ActiveFlowgate]) -> None:
-        """Compute the region's factors on new flowgates. For its own lines, add `KronReduction.private_rows`."""
+        """Compute the region's factors on new flowgates.
+
+        If a flowgate is one of the region's own lines, its factors also include `KronReduction.private_rows`.
+        """
         if not gates:
             return
         rows = np.array([gate.row[self._block] for gate in gates])
@@ -384,7 +388,7 @@ class RegionAgent:
         return np.asarray(cheap & ~state.published)
 
     def _unsent_factors(self) -> list[pb.FactorBlock]:
-        """Return the factors that were not sent yet, for published steps and link ends, in rectangular blocks."""
+        """Return the factors of published steps and link ends that the hub lacks, in blocks of flowgates by buses."""
         state = self._current
         ends = np.array([end.bus for end in self._region.link_ends], dtype=np.int64)
         buses = np.unique(np.concatenate([state.steps.bus[state.order], ends]))
@@ -454,7 +458,11 @@ class RegionAgent:
         return injection_w
 
     def vote(self, message: bytes) -> bytes:
-        """Accept with the region's certificate, or object because of overloaded lines or misplaced steps."""
+        """Return the region's vote on the round's result.
+
+        The region objects if a line is overloaded or a step is misplaced (see `_misplaced`). Otherwise it accepts.
+        If the result also balances, the vote includes the objective and the gap from the region's certificate.
+        """
         state, result = self._current, self._round_result
         public = self._from_hub(pb.BoundaryState, message)
         size = len(self._public.interconnection.boundary_ids)
@@ -495,7 +503,7 @@ class RegionAgent:
         return pb.Vote(scope=self._scope, intervals=[vote]).SerializeToString(deterministic=True)
 
     def close(self) -> None:
-        """End the interval after an agreement: keep its prices for the next interval's window."""
+        """End an interval that all regions accepted. Its prices become the centre of the next price window."""
         self._last_price = self._price
 
     def _prices(self, result: RoundResult) -> FloatArray:
@@ -553,7 +561,10 @@ class RegionAgent:
     def _clearing(
         self, result: RoundResult, angles: FloatArray, price: FloatArray, boundary: BoundaryValues
     ) -> Clearing:
-        """Return the region's part of the outcome: agreed integers at the boundary, its own rounded numbers inside."""
+        """Return the region's part of the outcome.
+
+        Boundary buses get the angles and prices that the hub announced. Other buses get the region's own, rounded.
+        """
         at_buses = price[: self._region.network.bus_count]
         fixed_angle, fixed_price = to_fixed(angles, ANGLE_BITS), to_fixed_price(at_buses)
         fixed_angle[self._region.boundary] = boundary.angle[self._block]

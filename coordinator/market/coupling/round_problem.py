@@ -1,4 +1,4 @@
-"""The public problem of a round, built from published data: in floats to solve it, in integers to check the result."""
+"""The public problem of a round, built from published data. The solver gets it in floats, the checks in integers."""
 
 from __future__ import annotations
 

@@ -61,7 +61,7 @@ def _move_link(
 ) -> None:
     """Change the flow of one link by the watts that the steps of a component cannot provide.
 
-    Links in `moved` are skipped. The link whose other end has the most published supply is tried first.
+    Links in `moved` are skipped. The function prefers the link that leads to the most published supply.
     """
     link_w, link_min_w, link_max_w = links
     other = {(end.link, -end.sign): end.component for end in public.link_ends}
@@ -94,8 +94,8 @@ def cost_preserved(problem: RoundProblem, optimum: Optimum, rounded_w: IntArray)
     rows = np.vstack([balance.matrix_with_slacks()[:, free].toarray(), program.factors[:, free]])
     missed_w = np.append(balance.sums(error_w), program.factors @ error_w)
     allowed_w = np.maximum(np.abs(missed_w), _MISS_W)
-    # The checks round each converter output, so reserve half a watt per output. The imbalance that they compute is an
-    # integer, so an extra 0.9 W cannot push it above `rounding_w`.
+    # The checks round each converter output, so reserve half a watt per output. An extra 0.9 W is safe: the checks
+    # compute the imbalance in whole watts, and an integer below `rounding_w` + 1 is at most `rounding_w`.
     outputs = np.bincount(balance.row, balance.coefficient % 1 != 0, balance.components)
     allowed_w[: balance.components] = np.minimum(
         allowed_w[: balance.components], balance.rounding_w + 0.9 - outputs / 2

@@ -2,10 +2,9 @@
 
 The coupling always ends. In each round all regions agree, or somebody objects. An objection has one of two reasons.
 Either a line is overloaded and is not a flowgate yet, or a region wrongly assumed that an unpublished step would be
-accepted or rejected. The next round includes this line or step. Within an interval, the numbers of published steps and
-active flowgates only grow. Each objection adds at least one, so there are at most (limited lines + steps + 1) rounds.
-Every round has a solution: at every bus demand can be shed and fixed injections can be curtailed, and limits can be
-violated at a price.
+accepted or rejected. The next round includes this line or step. No line or step is removed within an interval,
+so there are at most (lines with a limit + steps + 1) rounds.
+Every round has a solution, because the market can shed demand, curtail fixed injections, and overload lines at a price.
 
 An outcome without objection is optimal for the whole grid. The published steps are cleared optimally, no further line
 is overloaded, and the prices confirm the assumptions about the unpublished steps. The sum of the certificates proves
@@ -63,7 +62,7 @@ class Outcome:
     """One coupled interval. Money is in micro-units per hour.
 
     * seconds               the time that the rounds would take if all regions worked in parallel
-    * gate_closure_seconds  time spent on commitments before the first round
+    * gate_closure_seconds  the time that regions spend hashing their offers before the first round
     * disclosed_share       the number of published steps divided by the number of offered steps. Offers with the same
                             bus and price count as one step
     * congested             shadow prices of branches and tie-lines by name, in 2**-20 micro-units per MWh
@@ -219,7 +218,7 @@ def _bound(function: Callable[..., _T], *arguments: object) -> Callable[[], _T]:
 
 
 def split_book(cut: RegionCut, book: OfferBook, rules: MarketRules) -> list[StepTable]:
-    """Tabulate each region's part of an offer book of the whole network."""
+    """Split the offer book of the whole network into one step table for each region."""
     return [tabulate(regional_book(cut, book, index), rules).steps for index in range(len(cut.regions))]
 
 

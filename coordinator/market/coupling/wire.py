@@ -36,7 +36,7 @@ def parse(kind: type[_M], data: bytes, sender: int) -> _M:
 def only(intervals: Sequence[_M], sender: int) -> _M:
     """Return the one interval of a message. Raises ProtocolError if it has none or several."""
     if len(intervals) != 1:
-        raise ProtocolError(sender, f"a message about {len(intervals)} intervals; this session couples one at a time")
+        raise ProtocolError(sender, f"the message is about {len(intervals)} intervals; send one at a time")
     return intervals[0]
 
 
@@ -51,9 +51,11 @@ def expect_scope(scope: _Scope, expected: _Scope, sender: int) -> None:
     """Raise ProtocolError unless a message is about this market and topology, and names its real sender."""
     same = (scope.carrier, scope.asset) == (expected.carrier, expected.asset)
     expect(
-        same, sender, f"a message about {scope.carrier} in {scope.asset}, not {expected.carrier} in {expected.asset}"
+        same,
+        sender,
+        f"it sent a message about {scope.carrier} in {scope.asset}, not {expected.carrier} in {expected.asset}",
     )
-    expect(scope.topology_id == expected.topology_id, sender, "a message for another topology; publish it again")
+    expect(scope.topology_id == expected.topology_id, sender, "the message is for another topology; publish it again")
     expect(sender < 0 or scope.region == sender, sender, f"the message gives its sender as region {scope.region}")
 
 
@@ -116,7 +118,7 @@ def from_fine(values: IntArray) -> FloatArray:
 
 
 def runs(sorted_values: IntArray) -> list[int]:
-    """Encode ascending distinct integers as runs: first, count, first, count, ..."""
+    """Encode ascending distinct integers as runs, each with a start and a length: 4, 5, 6, 9 becomes 4, 3, 9, 1."""
     if not sorted_values.size:
         return []
     starts = np.concatenate([[0], np.flatnonzero(np.diff(sorted_values) != 1) + 1])
