@@ -46,18 +46,18 @@ Rules
     R1   view_entry.enter
          A validator never goes back to an earlier view. On entering a view, it sets two deadlines. The proposal must
          arrive within pause + 2 delta, where the pause is the longest time that a leader may wait (R13). The view must
-         end within pause + 3 delta. If either deadline is missed, the validator votes to nullify the view. The
-         validator does not wait for these deadlines if it has recently heard from a quorum, but not from the leader.
+         end within pause + 3 delta. If either deadline is missed, the validator votes to nullify the view. If the
+         leader has been silent lately while a quorum was active, the validator casts that vote at once.
     R2   propose.try_propose
          The leader builds on the latest usable block. A block is usable if it is final, or if it is notarized and
          certified. Every view between that block's view and the current view must be nullified. The leader requests
          missing certificates. If the application cannot build a block, the leader votes to nullify the view.
     R3   notarize.try_notarize
          A validator votes to notarize the leader's first proposal in the current view. It does so only once per view,
-         and never after voting to nullify the view. There are three conditions. The parent block must be final or
-         notarized in the parent view. Every view between the parent view and the current one must be nullified. The
-         proposed block must be certified. If the proposal can never be valid, the validator votes to nullify at once.
-         If a block or certificate is missing, the validator requests it and waits.
+         and never after voting to nullify the view. There are three conditions. The parent block must have been
+         notarized or finalized in the parent view. Every view between the parent view and the current one must be
+         nullified. The proposed block must be certified. If the proposal can never be valid, the validator votes to
+         nullify at once. If a block or certificate is missing, the validator requests it and waits.
     R4   certify.advance_notarized
          Once a block is notarized, the validator uses that block, even if it received a different proposal in that
          view. If the application certifies the block, the validator votes to finalize it and enters the next view. A
@@ -65,7 +65,8 @@ Rules
          rejects the block, the validator votes to nullify the view, and nobody builds on the block. A later leader may
          need a notarized block as its parent. The application therefore checks such blocks even after the validator has
          left their view or voted to nullify it. The check is no longer needed once that view, or a later one, has a
-         final block. R5   finalize.apply_certificate
+         final block.
+    R5   finalize.apply_certificate
          Once a view is nullified, the validator enters the next view. If the nullified view also has a notarized block,
          the application still checks that block (R4).
     R6   finalize.finalize
@@ -99,7 +100,7 @@ Safety, if at most f validators are faulty
     2. A view has at most one notarized block, because an honest validator votes to notarize only once per view (R3).
     3. A finalized block is notarized in its view, because an honest validator votes to finalize only after a
        notarization (R4). By step 2, no other block is notarized in that view.
-    4. Suppose that a block is notarized in view v with parent view p. Then its parent is final or notarized in p, and
+    4. Suppose that a block is notarized in view v with parent view p. Then its parent is notarized or final in p, and
        every view between p and v is nullified. An honest validator in the quorum has checked both conditions (R3).
     5. If block b is final in view v, every block notarized in a later view is b or descends from b. To see this, follow
        the later block's parents backwards. This path skips only nullified views (step 4). View v is not nullified (step
@@ -128,8 +129,8 @@ Differences from the paper (Chan, Pass: Simplex Consensus, 2023)
       therefore rests on R8 to R10.
     - A certificate has one signature for each voter. Anyone can verify a certificate, but it is not unique: different
       quorums produce different certificates for the same vote.
-    - Notarize and finalize votes both wait until the application has checked the block. The verdict is the same on all
-      nodes.
+    - Notarize and finalize votes both wait until the application has checked the block. All nodes reach the same
+      verdict on a block.
     - A view has two timeouts: one for the proposal, and one for a notarized and certified block. Timeouts grow, and
       silent leaders are skipped. A leader may vote to nullify its own view. A block can be notarized and still never
       become final.

@@ -50,7 +50,7 @@ class Certificate:
 
     @property
     def value(self) -> tuple[int, bytes]:
-        """Subject of the votes: parent view, and digest of the block."""
+        """The parent view and the digest of the block that the quorum voted for."""
         return self.parent_view, self.digest
 
     def encode(self) -> bytes:

@@ -120,9 +120,9 @@ class Certify:
     """Ask the application whether the block is valid. Reply with Certified(digest, ok).
 
     The payload is durable already. The parent is final, or the application has found it valid. The answer must depend
-    only on the block and its ancestors, and must never change. The application must therefore never answer False just
-    because it cannot decide yet. The core may ask again after a restart, because the application may have lost the
-    results of execution.
+    only on the block and its ancestors, and must never change. If the application cannot decide yet, it must wait
+    rather than answer False. After a restart, the core may ask about the same block again, so that the application can
+    rebuild that block's state.
     """
 
     header: Header
@@ -162,8 +162,8 @@ class ServePayload:
 class ServeRange:
     """Send a `Blocks` message to a peer: headers of final blocks, and the certificate that finalizes the last of them.
 
-    Take at most `limit` headers, ascending from `from_height`. Then drop headers from the end until the last one has a
-    certificate of its own. If no header has its own certificate, send nothing.
+    Read up to `limit` headers, starting at `from_height`. Not every final block has its own certificate, so cut the
+    list after the last header that has one. If none has, send nothing.
     """
 
     to: bytes

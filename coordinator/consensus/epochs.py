@@ -1,6 +1,6 @@
 """Epochs: each has a fixed number of blocks, one set of validators and one protocol version.
 
-The validators and the version are known one epoch ahead.
+The validators and the version are known one epoch in advance.
 """
 
 from __future__ import annotations

@@ -97,7 +97,7 @@ def make_evidence(validators: ValidatorSet, view: int, signer: int, one: SignedV
 
 
 def decode_evidence(data: bytes) -> Evidence:
-    """Return the evidence that these bytes encode. Only `verify_evidence` checks that it proves a fault."""
+    """Return the evidence that these bytes encode. Call `verify_evidence` to check that it proves a fault."""
     reader = Reader(data, "evidence")
     chain_id, epoch, view, signer = _HEAD.unpack(reader.take(_HEAD.size, "head"))
     first, second = (_decode_vote(reader) for _ in range(2))
@@ -110,7 +110,7 @@ def decode_evidence(data: bytes) -> Evidence:
 def _decode_vote(reader: Reader) -> SignedVote:
     kind, parent_view, digest, signature = _VOTE.unpack(reader.take(_VOTE.size, "vote"))
     if kind not in VoteKind._value2member_map_:
-        raise DecodeError(f"evidence: there is no kind of vote {kind}")
+        raise DecodeError(f"evidence: unknown vote kind {kind}")
     if kind == VoteKind.NULLIFY and (parent_view != 0 or any(digest)):
         raise DecodeError("evidence: a nullify vote must not name a block")
     return SignedVote(VoteKind(kind), parent_view, digest, signature)

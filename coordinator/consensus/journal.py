@@ -52,7 +52,7 @@ class CertifiedRecord:
 
 @dataclass(frozen=True, slots=True)
 class FloorRecord:
-    """A note that this node lost records. It must not vote in `epoch` until the last final view exceeds `view`.
+    """A note that this node lost records. The node must not vote in `epoch` until a view after `view` is final.
 
     `nonce` is the `rejoin_nonce` with which the node began to rejoin. `next_epoch_too` is True if the node may also
     have lost votes of the next epoch.
@@ -102,7 +102,7 @@ def decode_record(data: bytes) -> Record:
 def _decode_vote(reader: Reader) -> VoteRecord:
     kind, epoch, view, parent_view, digest = _VOTE.unpack(reader.take(_VOTE.size, "vote"))
     if kind not in VoteKind._value2member_map_:
-        raise DecodeError(f"record: there is no kind of vote {kind}")
+        raise DecodeError(f"record: unknown vote kind {kind}")
     if kind == VoteKind.NULLIFY and (parent_view != 0 or digest != ZERO_HASH):
         raise DecodeError("record: a nullify vote must not name a block")
     if view < 1 or parent_view >= view:

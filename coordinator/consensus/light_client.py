@@ -1,4 +1,4 @@
-"""A light client: it learns the validators of each epoch from one header and one certificate, starting at genesis.
+"""A light client: it tracks a chain's validators from genesis on, using one header and one certificate per epoch.
 
 It trusts the validators of genesis, and assumes that fewer than a third of each epoch's validators are faulty. It needs
 only the last block of each epoch. If two certificates finalize different blocks of the same height, it reports the

@@ -38,7 +38,7 @@ class Vote:
 
     @property
     def value(self) -> tuple[int, bytes]:
-        """Subject of the vote: parent view, and digest of the block."""
+        """The parent view and the digest of the block that this vote is for."""
         return self.parent_view, self.digest
 
 
@@ -59,13 +59,13 @@ class Proposal:
 
     @property
     def value(self) -> tuple[int, bytes]:
-        """Subject of the proposal: parent view, and digest of the block."""
+        """The parent view and the digest of the proposed block."""
         return self.parent_view, self.header.digest
 
 
 @dataclass(frozen=True, slots=True)
 class Want:
-    """Request for the certificates of a view, or for a certificate that finalizes this view or a later one."""
+    """Request for the certificates of a view. The peer may instead send the finalization of this or a later view."""
 
     epoch: int
     view: int

@@ -3,7 +3,7 @@
 All nodes must agree on which signatures are valid. Otherwise one node would accept a certificate that others reject.
 All nodes therefore verify with libsodium. This library rejects non-canonical encodings. It also rejects weak keys and
 nonces (curve points of small order). Ed25519 libraries disagree on such edge cases. The test suite ed25519-speccheck
-lists 12 of them, and libsodium accepts only the fourth. Libsodium is also twice as fast as OpenSSL.
+has 12 borderline signatures, and libsodium rejects all but the fourth. Libsodium is also twice as fast as OpenSSL.
 
 Signatures must be deterministic: a validator that signs a recorded vote again after a restart must produce the same
 bytes.

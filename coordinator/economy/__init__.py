@@ -7,7 +7,7 @@ templates    formulas for common contracts
 baseline     the energy that a customer would have used without a demand response event
 volumes      the energy of a meter since the start of the month
 remittances  payments to and from parties that keep their money in another region
-pseudonyms   a participant's change to another pseudonym
+pseudonyms   lets a participant switch to a new pseudonym
 matching     the share of an owner's consumption that certificates of origin cover
 sites        the carriers at the buses and converters of a region
 origin       the ledger module for certificates of origin

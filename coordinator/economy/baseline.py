@@ -2,7 +2,7 @@
 
 The baseline is the mean energy that the resource withdrew at the same time of day on `Terms.baseline_days` earlier
 days. These are the last qualifying days before the event was announced, so the customer cannot raise the baseline after
-hearing of the event. Energy without a reading counts as 0.
+hearing of the event. If a day's reading is missing, its energy counts as 0.
 
 A day qualifies if the resource took part in the market and the contract's payer called no event for it that day. Events
 of other payers do not disqualify a day. Otherwise a friend of the customer could call events on days of low
@@ -50,7 +50,7 @@ def baseline_wh(terms: Terms, interval: Interval, books: RegionIntervals, events
 def stored_baseline_wh(
     records: Records, contract: bytes, terms: Terms, interval: Interval, books: RegionIntervals, events: list[Period]
 ) -> int:
-    """Return the baseline of a contract on the chain. The first call for an interval fixes the choice of days."""
+    """Return the baseline of a contract on the chain. The first call chooses the days; later calls reuse them."""
     places = [SAMPLE + earlier.encode() + contract for earlier in _earlier(terms, interval)]
     samples = [found for place in places if (found := records.find(place, Sample)) is not None]
     if not samples:

@@ -1,8 +1,8 @@
 """The ledger module for contracts: payments between participants, computed from a region's bills.
 
-Agreement     contracts      `Contracts`, in force as soon as all parties have accepted
+Agreement     contracts      a list of new contracts (`Contracts`), which begin once all parties have accepted it
 Transactions  end_contract   one side ends a contract after the notice period
-              pay_debt       pays the debt that arose when a side had too little money
+              pay_debt       one side pays an amount that it could not afford when it was due
 Event         contracts_paid all contracts have been paid for an interval; emitted again after a corrected bill
 
 Key                       entry
@@ -14,16 +14,17 @@ due/<late><interval>      Due: progress in paying an interval. `late` is 1 for c
 closing/<time_s><id>      an index of the contracts by `Contract.closes_s`, the time when their payments become final
 prices/<interval>         Prices
 prices/<interval><bus>    the price at a bus, in 8 bytes
-mark                      Mark: the latest price at which forward contracts are valued
+mark                      Mark: the price that is currently used to value forward contracts
 bus/<bus> 0x00 <id>       an index of the contracts by the buses whose prices they use
 right/<id>                an index of the contracts that are transmission rights
 abroad/, allowed/         see `remittances`
 sample/...                see `baseline`
 volume/, again/, turn     see `volumes`
 
-When a bill is corrected, a contract pays only the difference. The balances end up as if the readings had been right
-from the start. Each block pays a limited number of contracts, which bounds its execution time. The clock for contracts
-advances at each gate closure; the timestamps of blocks play no part.
+To "pay a contract" is to compute its amount for an interval and move that money between its two sides. When a bill is
+corrected, only the difference is paid. The balances end up as if the readings had been right from the start. Each block
+pays a limited number of contracts, which bounds its execution time. The clock for contracts advances at each gate
+closure; the timestamps of blocks play no part.
 
 A contract lists one or more resources. If the first of them gets a new owner, the contract ends.
 """
@@ -84,12 +85,19 @@ A contract whose formula depends on earlier intervals costs 4 units. Every 16 re
 """
 _ID_BYTES = 32
 RESOURCE_CONTRACTS_MAX = 64
-"""Maximum number of contracts with the same first resource. This includes ended ones with payments not yet final."""
+"""Maximum number of contracts with the same first resource.
+
+A contract that has ended still counts towards this limit until its payments are final.
+"""
 
 
 @dataclass(frozen=True, slots=True)
 class Rules(Record):
-    """Rules from genesis: the grace period before a debt ends a contract, and how many contracts a block pays."""
+    """The rules for contracts, from genesis.
+
+    A contract ends if a debt stays unpaid for longer than `grace_s`. `payments_per_block` limits the payments in one
+    block.
+    """
 
     grace_s: Uint32
     payments_per_block: Uint32
@@ -99,8 +107,8 @@ class Rules(Record):
 class Contract(Record):
     """A contract, which applies to intervals that start before `until_s`.
 
-    `owed` is the payer's unpaid debt; it is negative if the payee owes money. `since_s` is the time when the debt
-    arose. After `closes_s`, no bill can change the contract's payments.
+    `owed` is the unpaid debt: positive if the payer owes it, negative if the payee does. `since_s` is the time when the
+    debt arose. After `closes_s`, no bill can change the contract's payments.
 
     If the chain ended the contract early, `problem` gives the reason: the formula failed (`formula`), a bus had no
     price (`price`), a debt was overdue (`unpaid`), or the resource changed hands (`owner`).
@@ -146,7 +154,7 @@ class Due(Record):
 
 @dataclass(frozen=True, slots=True)
 class ContractsPaid(Record):
-    """The event `contracts_paid`: how many contracts made a new payment, and the sum of the absolute amounts."""
+    """The event `contracts_paid`: how many contracts made a new payment, and how much money changed hands."""
 
     interval: Interval
     count: Uint32
@@ -207,7 +215,7 @@ class RegionContracts:
         return {bus: int.from_bytes(value, "big", signed=True) for bus, value in found.items() if value}
 
     def is_due(self, interval: Interval) -> bool:
-        """Return whether contracts still have to be paid for an interval, for the first time or again."""
+        """Return whether an interval still has contract payments to make, including corrections."""
         repeated = any(start <= interval.encode() for _, start in self.records.items(volumes.AGAIN))
         return repeated or any(self.records.get(_due(interval, is_late=late)) is not None for late in (False, True))
 
@@ -235,14 +243,14 @@ def _begin(context: Context, content: bytes) -> None:
     for terms in Contracts.decode(content).contracts:
         _check_parties(context, books, terms)
         if terms.from_s < books.first_open_s:
-            raise Rejected("too_late", f"{terms.name}: the contract must begin with an interval whose gate is open")
+            raise Rejected("too_late", f"{terms.name}: the gate of the first interval has closed; choose a later start")
         if terms.noticed_s > books.first_open_s:
             raise Rejected("too_late", f"{terms.name}: `noticed_s` is in the future; give the time of the announcement")
         _add(context, books, terms)
 
 
 def _add(context: Context, books: RegionIntervals, terms: Terms) -> None:
-    """Store a contract, and take the collateral."""
+    """Store a contract, and lock the collateral of both sides."""
     _check_cover(context, terms)
     _check_place(context, books, terms)
     contract = id_of(terms)
@@ -283,7 +291,10 @@ def _check_place(context: Context, books: RegionIntervals, terms: Terms) -> None
 
 
 def signer_for(books: RegionIntervals, side: str) -> str:
-    """Return who signs for a side of a contract. If that side is the congestion rent, the grid's operator signs."""
+    """Return who signs for a side of a contract.
+
+    A transmission right is paid from the congestion rent, so the grid's operator signs as its payer.
+    """
     return books.parameters.operator if side == RENT else present_name(books.context.view, side)
 
 
@@ -298,7 +309,7 @@ def _check_parties(context: Context, books: RegionIntervals, terms: Terms) -> No
     for party, part in needed.items():
         signer = signer_for(books, party)
         if signer not in context.parties or participant_of(context.view, signer) is None:
-            raise Rejected("not_party", f"{terms.name}: {signer[:60]!r}, {part}, must be a party of the agreement")
+            raise Rejected("not_party", f"{terms.name}: {signer[:60]!r}, {part}, must be a party to the agreement")
 
 
 def _check_cover(context: Context, terms: Terms) -> None:
@@ -314,7 +325,7 @@ def _check_cover(context: Context, terms: Terms) -> None:
 
 
 def _covered_ppm(covers: Collection[Cover]) -> int:
-    """Return the largest part of a meter that contracts cover at the same time."""
+    """Return the largest share of a meter's energy that the contracts together cover at any one time."""
     parts = (sum(one.part_ppm for one in covers if one.from_s <= other.from_s < one.until_s) for other in covers)
     return max(parts, default=0)
 
@@ -341,7 +352,7 @@ def _closes_s(context: Context, until_s: int) -> int:
 
 
 def _put(context: Context, contract: bytes, changed: Contract) -> None:
-    """Store a contract, what it covers, and when it closes."""
+    """Store a contract, and update its entries in the indexes `of/` and `closing/`."""
     before, terms = context.records.find(_CONTRACT + contract, Contract), changed.terms
     if before is not None:
         context.records.delete(_closing(contract, before.closes_s))
@@ -352,7 +363,7 @@ def _put(context: Context, contract: bytes, changed: Contract) -> None:
 
 
 def _ended(context: Context, contract: Contract, until_s: int, problem: str = "") -> Contract:
-    """Return the contract, shortened to end by `until_s`. A contract that has not begun by then never applies."""
+    """Return a copy of the contract that ends no later than `until_s`. If it would start later, it never applies."""
     until_s = min(contract.until_s, until_s)
     problem = contract.problem if contract.problem == "unpaid" else problem
     return replace(contract, until_s=until_s, closes_s=_closes_s(context, until_s), problem=problem)
@@ -409,7 +420,7 @@ def _on_dispatch(context: Context, payload: bytes) -> None:
     for right, _ in records.items(_RIGHT):
         found = records.find(_CONTRACT + right[len(_RIGHT) :], Contract)
         if found is not None and found.is_in_force(interval):
-            with suppress(FormulaError):  # The error recurs at billing, and the contract ends then.
+            with suppress(FormulaError):  # Billing will hit the same error and end the contract.
                 wanted += max(0, payment(found.terms, interval, {}, Prices(mean), at_buses))
     transfer = books.escrow.expected_amount(books.nonce(interval), NEUTRAL, books.parameters.asset) or 0
     mark = (earlier or Mark()).following(interval.start_s, mean)
@@ -450,7 +461,7 @@ def _put_due(context: Context, interval: Interval, *, is_late: bool) -> None:
 
 @contextmanager
 def _reporting_rent(context: Context) -> Iterator[None]:
-    """Emit the sum that the neutral account receives from transmission rights during the `with` block."""
+    """Emit an event that says how much transmission rights changed the neutral account inside the `with` statement."""
     books = RegionIntervals(context)
     before = accounts.balance(context.view, RENT, books.parameters.asset)
     yield
@@ -472,7 +483,10 @@ def _end_of_block(context: Context) -> None:
 
 
 def _pay_due(context: Context, rules: Rules) -> int | None:
-    """Pay the contracts that are due. Return how many more the block could pay, or None if some must wait."""
+    """Pay the contracts that are due.
+
+    Return how many more payments fit into this block, or None if some contracts must wait for the next block.
+    """
     left, books = rules.payments_per_block, RegionIntervals(context)
     for key, value in islice(context.records.items(_DUE), _INTERVALS_PER_BLOCK):
         interval, due = Interval.decode(key[len(_DUE) + 1 :]), Due.decode(value)
@@ -506,13 +520,13 @@ def _repeat(context: Context, left: int, rules: Rules) -> None:
 
 
 def _effort(terms: Terms) -> int:
-    """Return the work of paying this contract, as a multiple of the work for a simple contract."""
+    """Estimate how much work it takes to pay this contract. A simple contract counts as 1."""
     reads_others = terms.baseline_days or terms.needs_volumes
     return (_PAYMENTS_WITH_HISTORY if reads_others else 1) + len(terms.resources) // _METERS_PER_PAYMENT
 
 
 def _after(context: Context, last: bytes) -> Iterator[tuple[bytes, Contract]]:
-    """Yield the contracts after an id, in the order of their ids."""
+    """Yield the contracts whose id is greater than `last`, sorted by id."""
     for key, value in context.records.items(_CONTRACT, _CONTRACT + last):
         yield key[len(_CONTRACT) :], Contract.decode(value)
 
@@ -551,7 +565,7 @@ def _pay(context: Context, interval: Interval, contract: bytes, found: Contract,
 
 
 def _defaulted(context: Context, found: Contract) -> Contract:
-    """Record a default against the side that owes money, at most once per contract."""
+    """Record that the debtor has failed to pay. Each contract counts against the debtor at most once."""
     if found.problem != "unpaid":
         debtor = found.terms.payer if found.owed > 0 else found.terms.payee
         count(context.view, present_name(context.view, debtor), DEFAULTS)
@@ -589,7 +603,7 @@ def _move(context: Context, contract: bytes, found: Contract, amount: int) -> Co
     debtor, creditor = (terms.payer, terms.payee) if due > 0 else (terms.payee, terms.payer)
     missing = _transfer(context.view, asset, debtor, creditor, abs(due), _collateral(contract, debtor))
     owed = missing if due > 0 else -missing
-    # An unpaid debt is no gain for the creditor, because that money cannot be sent to its home region.
+    # Count only the money that the creditor really received: an unpaid debt cannot be sent on to its home region.
     payer_gain, payee_gain = min(0, owed) - min(0, found.owed) - amount, amount - max(0, owed) + max(0, found.owed)
     remittances.count(context.records, terms.payer_region, terms.payer, payer_gain)
     remittances.count(context.records, terms.payee_region, terms.payee, payee_gain)
@@ -673,7 +687,11 @@ def _forget(context: Context, contract: bytes) -> None:
 
 
 def _check(view: View) -> None:
-    """Raise BooksBroken if contracts cover more than a whole meter, pay outside their period, or overdraw the rent."""
+    """Raise BooksBroken if the contracts violate an invariant.
+
+    Together, contracts may cover at most 100 % of a meter's energy. No contract may pay outside its period.
+    Transmission rights may not receive more than the congestion rent.
+    """
     books = RegionContracts.of(view)
     known = books.all()
     for resource in {one.terms.resources[0] for one in known.values()}:
@@ -722,7 +740,7 @@ def _agreed(agreed: object) -> list[Terms]:
 
 
 def _begin_at_genesis(context: Context, agreed: object) -> None:
-    """Begin the contracts of the genesis document. By accepting that document, all organizations accept them."""
+    """Begin the contracts of the genesis document. They need no signatures: everyone has accepted the genesis."""
     for terms in _agreed(agreed):
         for name in (terms.payer, terms.payee):
             if participant_of(context.view, name) is None:

@@ -53,7 +53,7 @@ def evaluate(formula: str, values: Mapping[str, int]) -> int:
     try:
         result = eval(_compiled(formula, frozenset(values)), _FUNCTIONS, {"values": values})
     except ZeroDivisionError:
-        raise FormulaError("division by zero; compare the divisor with 0 first") from None
+        raise FormulaError("division by zero; make the formula check that the divisor is not 0") from None
     if not INT64_MIN <= result <= INT64_MAX:
         raise FormulaError("the result does not fit 64 bits")
     return int(result)

@@ -23,29 +23,35 @@ _MONTHS_KEPT, _FORGOTTEN_MAX = 24, 1000
 
 @dataclass(frozen=True, slots=True)
 class Matched(Record):
-    """The energy that an owner withdrew, and the certificates claimed for that energy. Stores are left out."""
+    """The energy that an owner withdrew, and the certificates claimed for that energy.
+
+    Batteries and other storage do not count as consumers.
+    """
 
     used_wh: Int128 = 0
     claimed_wh: Int128 = 0
 
     @property
     def matched_wh(self) -> int:
-        """The claimed energy, capped at the consumption. Claims can exceed consumption after a reading is corrected."""
+        """The smaller of `claimed_wh` and `used_wh`. A corrected reading can push `used_wh` below `claimed_wh`."""
         return min(self.used_wh, self.claimed_wh)
 
 
 def in_interval(records: Records, owner: str, interval: Interval) -> Matched:
-    """Return an owner's energy in an interval."""
+    """Return an owner's consumed and claimed energy in an interval."""
     return records.find(MATCHED + interval.encode() + owner.encode(), Matched) or Matched()
 
 
 def in_month(records: Records, owner: str, at_s: int) -> Matched:
-    """Return an owner's energy in the month that contains a time."""
+    """Return an owner's consumed and claimed energy in the month that contains `at_s`."""
     return records.find(_month(at_s) + owner.encode(), Matched) or Matched()
 
 
 def count(records: Records, owner: str, interval: Interval, *, used_wh: int | None = None, more_wh: int = 0) -> None:
-    """Update an owner's totals for an interval: `used_wh` replaces the consumption; `more_wh` adds to the claims."""
+    """Update an owner's totals for an interval and its month.
+
+    If `used_wh` is given, it replaces the interval's consumption. `more_wh` is added to the claimed energy.
+    """
     before = in_interval(records, owner, interval)
     after = Matched(before.used_wh if used_wh is None else used_wh, before.claimed_wh + more_wh)
     if after == before:

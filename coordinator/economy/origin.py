@@ -6,7 +6,7 @@ certificates to show that its consumption in the same interval was renewable. A 
 
 Transactions  transfer_origin  gives certificates to somebody else
               claim_origin     claims certificates for a meter, which may be in another region
-              reissue_origin   gives a store new certificates when it discharges, if it claimed some while charging
+              reissue_origin   gives a store new certificates when it discharges renewable energy
 
 Key                                       entry
 rules                                     Rules
@@ -21,13 +21,13 @@ imported/<interval><carrier>              the claims from other regions for that
 site/<name>                               see `sites`
 matched/, month/                          see `matching`
 
-A claim for a meter in another region puts the certificates into escrow. The meter's region accepts such claims until
-they add up to its scheduled import for the interval. The certificates stay in escrow until that region replies, so they
-cannot be used in both regions.
+If a holder claims certificates for a meter in another region, they go into escrow. The meter's region accepts such
+claims until they add up to its scheduled import for the interval. The certificates stay in escrow until that region
+replies, so they cannot be used in both regions.
 
 Late readings can show that a unit produced less than its first bill said. A part of each lot is therefore held back
-from the owner as a reserve. Excess certificates are taken from the reserve first, and then from the unit's owner. At
-the deadline for late readings, all unclaimed certificates expire, including the reserve.
+from the owner as a reserve. If the unit got too many certificates, the chain takes them back: first from the reserve,
+then from the owner. At the deadline for late readings, all unclaimed certificates expire, including the reserve.
 """
 
 from __future__ import annotations
@@ -65,7 +65,7 @@ _SPENT, _ESCROW = b"spent/", b"escrow/"
 _IMPORT, _IMPORTED = b"import/", b"imported/"
 _DAY_S = 86_400
 _WAITING_MAX = 1024
-"""While this many outgoing shipments are queued, the region refuses claims for meters in other regions.
+"""If this many shipments are queued for the hub, the region refuses new claims for meters in other regions.
 
 The limit keeps claims from holding up contract payments, which use the same queue.
 """
@@ -106,8 +106,8 @@ class Totals(Record):
 class Lot(Record):
     """The certificates of a unit for an interval.
 
-    `short_wh` counts excess certificates that a correction could not take back, because the owner had already sold or
-    claimed them.
+    A corrected bill can show that the unit got too many certificates. `short_wh` is the part of this excess that could
+    not be taken back, because the owner had already sold or claimed it.
     """
 
     owner: str
@@ -167,7 +167,7 @@ class Certificates:
 
     @property
     def rules(self) -> Rules:
-        """The rules from genesis. A chain without this module has no renewable kinds."""
+        """The rules from genesis. On a chain without this module, no unit counts as renewable."""
         return self.records.find(_RULES, Rules) or Rules((), 0, 0)
 
     def totals(self, interval: Interval) -> Totals:
@@ -243,7 +243,7 @@ def _site(context: Context, resource: str) -> Site:
 
 
 def _measured_wh(position: Position) -> int:
-    """Return the measured injection, or 0 for an estimate. Certificates apply only to measured energy."""
+    """Return the measured injection, or 0 if it was only estimated. Certificates apply only to measured energy."""
     return 0 if position.substituted else position.metered_wh
 
 
@@ -291,7 +291,7 @@ def _set_import(records: Records, interval: Interval, import_w: Mapping[str, int
 
 
 def _correct(records: Records, key: bytes, lot: Lot, energy_wh: int, rules: Rules) -> None:
-    """Issue or withdraw certificates so that the lot matches `energy_wh`."""
+    """Issue more certificates, or take some back, so that the lot matches `energy_wh`."""
     more = energy_wh - lot.issued_wh
     holder = _held(lot.owner, key)
     held_wh = _number(records.get(holder))
@@ -374,7 +374,7 @@ def _cover(context: Context, owner: str, interval: Interval, meter: str, energy_
     withdrawn_wh = max(0, -site.injected(_measured_wh(position)))
     left_wh = withdrawn_wh - Certificates(context.records).used_wh(interval, meter)
     if not 0 < energy_wh <= left_wh:
-        raise Rejected("claimed", f"the readings of {meter} leave {max(0, left_wh)} Wh to claim, not {energy_wh} Wh")
+        raise Rejected("claimed", f"cannot claim {energy_wh} Wh: {meter} has {max(0, left_wh)} Wh left to cover")
     _add(context.records, _USED + interval.encode() + meter.encode(), energy_wh)
     if _kind(RegionIntervals(context), meter) not in STORAGE:
         matching.count(context.records, owner, interval, more_wh=energy_wh)
@@ -394,7 +394,7 @@ def _on_reissue(context: Context, content: bytes) -> None:
     stored_wh = min(books.used_wh(wanted.charged, name), -_measured_wh(then)) - _number(records.get(spent))
     most_wh = min(stored_wh * kept_ppm // PPM, _measured_wh(now) - lot.issued_wh)
     if not 0 < wanted.energy_wh <= most_wh:
-        reason = "a store cannot reissue more than it injected, or more than it claimed minus losses"
+        reason = "the limit is the energy that it injected, or its claimed energy after losses if that is less"
         raise Rejected("not_stored", f"{name} can reissue {max(0, most_wh)} Wh at most; {reason}")
     _add(records, spent, -(-wanted.energy_wh * PPM // kept_ppm))
     _correct(records, key, lot, lot.issued_wh + wanted.energy_wh, rules)
@@ -423,7 +423,7 @@ def _escrow(shipment: Shipment) -> bytes:
 
 
 def _on_delivered(context: Context, payload: bytes) -> None:
-    """Answer claims from other regions, and close the escrow of each outgoing claim that has been answered."""
+    """Reply to the claims of other regions, and process their replies to this region's claims."""
     records = context.records
     for one in Batch.decode(payload).shipments:
         if one.cargo is Cargo.CLAIM:
@@ -437,7 +437,11 @@ def _on_delivered(context: Context, payload: bytes) -> None:
 
 
 def _import(context: Context, claim: Shipment) -> Cargo:
-    """Accept another region's claim if it fits within the import and the meter's consumption. Return the reply."""
+    """Accept or refuse a claim from another region, and return the reply.
+
+    All such claims together may not exceed this region's scheduled import. The claims for one meter may not exceed its
+    consumption.
+    """
     records, key = context.records, claim.interval.encode() + _site(context, claim.meter).carrier.encode()
     if _number(records.get(_IMPORTED + key)) + claim.amount > _number(records.get(_IMPORT + key)):
         return Cargo.REFUSED

@@ -1,4 +1,7 @@
-"""The prices and the congestion rent of an interval. They follow from its schedule, so no bill corrects them."""
+"""The prices and the congestion rent of an interval.
+
+Both depend only on the schedule, so a corrected bill does not change them.
+"""
 
 from __future__ import annotations
 
@@ -39,7 +42,10 @@ class Mark(Record):
 
 @dataclass(frozen=True, slots=True)
 class Prices(Record):
-    """The region's mean price in micro-units per MWh, and the marks of this interval and of the one before.
+    """The prices and the congestion rent of one interval.
+
+    `mean` is the region's mean price, and `mark` is the price for valuing forward contracts. Both are in micro-units
+    per MWh. `earlier` is the previous interval's `Mark`.
 
     `rent` is the congestion rent, and `wanted` the sum that transmission rights would get if paid in full. Both are in
     micro-units.

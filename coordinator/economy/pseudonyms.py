@@ -1,7 +1,7 @@
-"""Changes a participant's pseudonym. Money, credit, debts, defaults and score move to the new pseudonym.
+"""Changes a participant's pseudonym. Its money, credit, debts, score and record of missed payments carry over.
 
-The old and the new pseudonym must both accept the agreement `new_pseudonym`. Bills and contracts that name the old
-pseudonym then use the account of the new one. Only those who read the region's chain can link the two pseudonyms.
+The old and the new pseudonym must both accept the agreement `new_pseudonym`. From then on, bills and contracts under
+the old pseudonym use the new one's account. Only those who read the region's chain can link the two pseudonyms.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from coordinator.ledger.machine.view import Context, View
 
 NEW_PSEUDONYM = "new_pseudonym"
 DEFAULTS = "defaults"
-"""The counter of the contracts that a participant has not paid in time."""
+"""The name of a counter: how many contracts a participant has failed to pay on time."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,7 +33,7 @@ def change_pseudonym(context: Context, content: bytes) -> None:
     for name in (wanted.old, wanted.new):
         found = registry.participant_of(view, name) if name in context.parties else None
         if found is None or found.frozen:
-            raise Rejected("not_party", f"{name[:60]!r} must be a party of the agreement, and must not be frozen")
+            raise Rejected("not_party", f"{name[:60]!r} must be a party to the agreement, and must not be frozen")
     owed = release_owed(books, wanted.old)
     books.scores.hand_over(wanted.old, wanted.new)
     registry.set_successor(view, wanted.old, wanted.new)

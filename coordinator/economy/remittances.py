@@ -5,12 +5,12 @@ chain adds up what each party from another region gains and loses in an interval
 sends the money to the home region. If the party has lost, the chain asks the home region to debit the party's account.
 The party must have allowed such debits beforehand.
 
-A message between regions is called a shipment. Shipped money passes through the regions' neutral accounts, which the
-hub nets once per interval. A shipment always uses the party's name from the contract. The party may have a new
-pseudonym by now, but the other region would not know it.
+A message between regions is called a shipment. Shipped money passes through the regions' neutral accounts, and the hub
+settles the totals once per interval. A shipment identifies the party by the name in the contract, because the other
+region would not recognize a newer pseudonym.
 
-Transaction   allow_debits   lets another region take money from the signer's account, up to a sum
-Event         remitted       the sum that the neutral account received for shipments
+Transaction   allow_debits   lets another region take money from the signer's account, up to a limit
+Event         remitted       the net amount that shipments added to the neutral account
 
 Key                            entry
 abroad/<region> 0x00 <party>   the gain of a party since its last shipment, in micro-units
@@ -71,7 +71,10 @@ def count(records: Records, region: str, party: str, gain: int) -> None:
 
 
 def ship(context: Context, most: int) -> None:
-    """Send gains to the parties' home regions and request debits for losses, for up to `most` parties."""
+    """Send shipments to the home regions of up to `most` parties.
+
+    If a party has gained money, send it home. If it has lost money, ask its home region to debit its account.
+    """
     books, received = RegionIntervals(context), 0
     for key, _ in islice(context.records.items(_ABROAD), most):
         region, _, party = key[len(_ABROAD) :].decode().rpartition("\0")

@@ -35,7 +35,10 @@ class Share(Record):
 
 @dataclass(frozen=True, slots=True)
 class Site(Record):
-    """A bus or a converter. For a converter, `carrier` is the input, and `converts` has the share of each carrier."""
+    """A bus or a converter.
+
+    For a converter, `carrier` is its input, and `converts` says how much it injects into each carrier.
+    """
 
     carrier: str = ELECTRICITY
     converts: Annotated[tuple[Share, ...], Size(0, 64)] = ()

@@ -14,7 +14,7 @@ from coordinator.economy.terms import RENT, RIGHT
 
 @dataclass(frozen=True, slots=True)
 class Template:
-    """A common contract: what it is for, who pays, its formula, and the values with examples.
+    """A common contract: what it is for, who pays, its formula, and sample values for the formula's constants.
 
     `keys` are examples of further terms, as written in a contract file.
     """
@@ -66,7 +66,7 @@ TEMPLATES: Mapping[str, Template] = {
         {"fee": 15_000_000},
     ),
     "purchase_as_produced": Template(
-        "A buyer takes what a unit produces at a fixed price: power purchase agreement, as produced.",
+        "A power purchase agreement: the buyer pays a fixed price for whatever a unit produces.",
         "the buyer",
         "the producer",
         "injected_wh * (strike - bus_price) / 1000000",
@@ -74,7 +74,7 @@ TEMPLATES: Mapping[str, Template] = {
         covers_ppm=1_000_000,
     ),
     "purchase_baseload": Template(
-        "A buyer takes constant power in every interval at a fixed price: power purchase agreement, baseload.",
+        "A baseload power purchase agreement: the buyer pays a fixed price for the same power in every interval.",
         "the buyer",
         "the seller",
         "power_w * duration_s / 3600 * (strike - bus_price) / 1000000",

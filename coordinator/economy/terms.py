@@ -25,8 +25,8 @@ duration_s                    the length of the interval
 year, month, day, weekday, hour, minute   local time at the start of the interval; Monday is 1
 
 A contract can set the price for a share of the resource's energy. `covers_ppm` is that share, in parts per million.
-With 250000, for example, the formula sees a quarter of the resource's energies and a quarter of `billed`. With 0,
-nothing is scaled. The `group_` energies are never scaled.
+With 250000, for example, the formula sees a quarter of the resource's energies and a quarter of `billed`. The default,
+0, is special: the formula then sees the full amounts. The `group_` energies are never scaled.
 
 The `month_` energies are 0 when the contract begins, and return to 0 at the start of each month (local time).
 
@@ -91,9 +91,9 @@ class Offset(Record):
 class Terms(Record):
     """A contract between two participants, for the intervals that start between `from_s` and `until_s`.
 
-    In each of these intervals, the `payer` pays the result of the formula to the `payee`, in micro-units. A negative
-    result goes the other way. Either side can end the contract with `notice_s` seconds of notice. Either side can post
-    collateral.
+    In each of these intervals, the `payer` pays the result of the formula to the `payee`, in micro-units. If the result
+    is negative, the payee pays the payer. Either side can end the contract with `notice_s` seconds of notice. Either
+    side can post collateral.
 
     A demand response event is announced at `noticed_s`. Its baseline is the mean withdrawal on `baseline_days` days
     before the announcement.
@@ -168,7 +168,7 @@ class Terms(Record):
                 raise DecodeError("baseline_days: give the number of earlier days to average for `baseline_wh`")
             return
         if self.baseline_days > BASELINE_DAYS_MAX:
-            raise DecodeError(f"baseline_days: {self.baseline_days} are too many; use at most {BASELINE_DAYS_MAX}")
+            raise DecodeError(f"baseline_days: {self.baseline_days} is too many; use at most {BASELINE_DAYS_MAX}")
         if self.until_s - self.from_s > _DAY_S:
             raise DecodeError("until_s: an event lasts at most a day; make a separate contract for each day")
         if self.noticed_s > self.from_s:
@@ -199,7 +199,7 @@ def _check_formula(formula: str, names: tuple[str, ...]) -> None:
 
 @dataclass(frozen=True, slots=True)
 class Contracts(Record):
-    """The content of an agreement: contracts that begin together, such as those of an energy community."""
+    """Contracts that their parties accept as one package, such as those of an energy community."""
 
     contracts: Annotated[tuple[Terms, ...], Size(1, CONTRACTS_MAX)]
 
@@ -265,7 +265,7 @@ def facts(
 
 
 def _share(amount: int, part: int) -> int:
-    """Return a part of an amount, rounded towards zero, so that its magnitude does not depend on the sign."""
+    """Return `part` ppm of an amount, rounded towards zero: half of 5 is 2, and half of -5 is -2."""
     return amount * part // PPM if amount >= 0 else -(-amount * part // PPM)
 
 

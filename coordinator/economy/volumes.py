@@ -1,7 +1,7 @@
 """The month-to-date energy of a meter, for volume-dependent prices such as those of a block tariff.
 
-The chain stores running totals for each interval, and keeps them until no bill can change the month. If a bill corrects
-an interval, the chain recomputes the payments of all later intervals of the month, one after another.
+The chain stores running totals for each interval, and keeps them until all bills of the month are final. If a bill
+corrects an interval, the chain recomputes the payments of all later intervals of the month, one after another.
 
 Key                            entry
 volume/<month><id><interval>   Volume, for the contract with this id. Later intervals sort first

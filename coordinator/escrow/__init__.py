@@ -59,11 +59,11 @@ Reasons for some of the rules:
   * Each decision includes the list of participants. Otherwise anyone could relay the decision to a region that does not
     take part. By P2, a COMMIT would halt this region, and ABORTs would fill its state with tombstones.
   * When a netting aborts, the hub opens a replacement without the regions at fault, and their collateral pays what they
-    owe. If a NO causes the abort before D, some regions may not have voted yet. They stay in the replacement, because
-    they have missed no deadline.
+    owe. One region's NO can abort a netting before D, while others have yet to vote. These other regions have missed no
+    deadline, so they are part of the replacement.
   * A region may receive the OPEN of a replacement before the ABORT of the old netting. The new OPEN therefore refers to
-    the old netting in its field `replaces`. The hub replaces only aborted nettings, so this reference proves the ABORT.
-    The region refunds the old escrow before it checks its funds.
+    the old netting in its field `replaces`. Only aborted nettings are replaced, so the region knows that the old one
+    has aborted. It refunds the old escrow first, and then checks whether it can pay the new debits.
   * The hub also records a vote that arrives after the decision. If that vote conflicts with the region's earlier vote,
     the hub still freezes the region.
   * A COMMIT must not fail. For this reason, owners cannot spend money in escrow, and a region votes NO if a credit

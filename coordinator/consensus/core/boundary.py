@@ -49,9 +49,9 @@ def check_version(state: State, known: EpochConfig) -> None:
 def try_begin_epoch(state: State) -> None:
     """R12: begin the next epoch once the last block of this one is delivered.
 
-    Nothing is built on that block until it is final, so a later block cannot finalize it. It therefore always has its
-    own finalization certificate. Sources: commonware marshal ("Re-proposals are only valid for the last block of the
-    epoch"); Ava msm README.
+    The last block always has its own finalization certificate. Other blocks can become final through a descendant, but
+    nobody builds on this one until it is final. Sources: commonware marshal ("Re-proposals are only valid for the last
+    block of the epoch"); Ava msm README.
     """
     if not state.is_over:
         return
@@ -60,7 +60,7 @@ def try_begin_epoch(state: State) -> None:
         return
     if coming.validators.root != state.delivered.next_validators_root:
         raise LocalMisuse(
-            f"the validators given for epoch {coming.epoch} differ from those that epoch {state.epoch} announced"
+            f"the validators given for epoch {coming.epoch} differ from those announced in epoch {state.epoch}"
         )
     remember_boundary(state)
     must_ask = state.rejoin is not None or rejoin.has_other_members(state.validators, coming.validators)
@@ -74,7 +74,7 @@ def try_begin_epoch(state: State) -> None:
 
 
 def remember_boundary(state: State) -> None:
-    """Keep the certificate that ends this epoch, for peers that are still in the epoch."""
+    """Keep the certificate that ends this epoch. Lagging peers will need it to reach the next epoch."""
     if state.final_certificate is not None and state.final_digest == state.delivered.digest:
         state.boundaries[state.epoch] = state.final_certificate
     if len(state.boundaries) > REMEMBERED_EPOCHS:

@@ -18,7 +18,7 @@ PAYLOADS_AHEAD = 16
 """Number of payloads requested at once while catching up."""
 _RANGE_ATTEMPTS = 8
 _WALKED_BLOCKS = 8
-"""If more headers than this are missing, they are fetched by range, because single requests could be too slow."""
+"""If more headers than this are missing, request them as one range. Requesting them one by one could be too slow."""
 _WAITING_BLOCKS = 2 * MAX_HEADERS
 
 
@@ -59,7 +59,7 @@ def tail(state: State) -> Header:
 def extend_chain(state: State) -> None:
     """R6: queue for delivery all final headers that have not been queued or delivered yet.
 
-    Missing headers are requested: one by one if few are missing, else by range.
+    If a few headers are missing, request them one by one. If many are missing, request a range.
     """
     digest, last = state.final_digest, tail(state)
     if digest is None or digest == last.digest or len(state.to_deliver) >= _WAITING_BLOCKS:
@@ -96,9 +96,9 @@ def adopt_final_proposal(state: State, digest: bytes) -> None:
 
 
 def is_range_needed(state: State, gap: int) -> bool:
-    """Return True if headers should be fetched forwards, by range, because many are missing.
+    """Return True if so many headers are missing that this node should request a whole range.
 
-    If nobody can serve a range, the headers are fetched backwards, one by one.
+    Return False once that request has failed too often. The node then fetches the headers one by one, newest first.
     """
     request = state.requests.get(("range", tail(state).height + 1))
     return gap > _WALKED_BLOCKS and (request is None or request.attempts < _RANGE_ATTEMPTS)
@@ -141,7 +141,7 @@ def forget_blocks(state: State) -> None:
 
 
 def on_blocks(state: State, sender: bytes, blocks: Blocks) -> None:
-    """Accept requested headers: either a single header requested by digest, or a range.
+    """Accept the headers in a peer's reply: either a single header or a range.
 
     A range comes with a certificate that finalizes its last header. This proves that all its headers are final.
     """

@@ -92,7 +92,7 @@ def fault_of_proposal(state: State, proposal: Proposal) -> str | None:
 
 
 def is_ancestry_proved(state: State, proposal: Proposal) -> bool:
-    """R3: return True if this node has the parent, and a nullification of each view between parent and proposal.
+    """R3: return True if this node has the parent block, and a nullification for each view that the proposal skips.
 
     Missing certificates are requested from the proposer.
     """
@@ -134,8 +134,8 @@ def is_timely(state: State, header: Header, parent_view: int) -> bool:
 
     If the header's time is too far ahead, this node checks it again later in the view. The application cannot check the
     time: its verdict must be the same on all nodes, but their clocks differ. A wrong time therefore does not make the
-    block invalid; this node just withholds its notarize vote. If the last block of an epoch is proposed again, it keeps
-    its old time and is always accepted.
+    block invalid; this node just withholds its notarize vote. The last block of an epoch keeps its old time when it is
+    proposed again, so this check then does not apply.
     """
     if propose.digest_at(state, parent_view) == header.digest:
         return True

@@ -49,7 +49,7 @@ def on_timeout(state: State, timer: Timer) -> None:
 
 
 def follow_leader(state: State) -> None:
-    """R7: vote to nullify the view if its leader has done so, because the leader has then abandoned the view."""
+    """R7: if the leader has voted to nullify its own view, do the same at once. There is no point in waiting."""
     if state.view == 0:
         return
     tally = state.round(state.view).tallies.get(VoteKind.NULLIFY)

@@ -20,7 +20,7 @@ _NS_PER_MS = 1_000_000
 
 
 def try_propose(state: State) -> None:
-    """R2: as the leader, build on the best parent, if it is time for a new block.
+    """R2: if this node is the leader and a new block is due, start building it on the best parent.
 
     Source: Simplex (Chan, Pass 2023); commonware voter `should_propose`.
     """

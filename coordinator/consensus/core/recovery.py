@@ -14,7 +14,7 @@ from coordinator.consensus.signing import VoteKind
 
 
 def replay(state: State, records: tuple[Record, ...]) -> None:
-    """Restore votes first, then certificates and blocks. Write and send nothing.
+    """Restore votes first, then certificates and blocks. The replay writes no records and sends no messages.
 
     Blocks that were found valid before the restart are checked again, because the application may have lost the results
     of executing them (P8). An invalid block stays invalid. Votes and certificates up to the last final view are

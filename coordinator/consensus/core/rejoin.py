@@ -35,8 +35,8 @@ def begin(state: State, nonce: int) -> None:
 def resume(state: State) -> None:
     """Ask the peers for their views.
 
-    If the node restarts while rejoining, the nonce stays the same. A reply from before that restart still counts,
-    because the peer sent it after the records were lost.
+    If the node restarts while rejoining, the nonce stays the same. Replies from before the restart are still safe to
+    use: any reply with this nonce was sent after the records were lost.
     """
     assert state.rejoin_nonce is not None, "only a node that lost records asks"
     state.rejoin = Rejoin(state.rejoin_nonce, {}, state.now_ns)
@@ -53,7 +53,8 @@ def begin_next_epoch(state: State, must_ask: bool) -> None:
 
     Before the loss, this node may have been ahead of its peers, and may have voted in view 1 of the new epoch. It could
     have reached view 2 only after a quorum had entered the new epoch. But when it asked its peers after the loss, a
-    quorum was still in the old epoch. The floor in the new epoch is therefore 1, and later epochs need no floor.
+    quorum was still in the old epoch. So this node cannot have reached view 2. The floor in the new epoch is 1, and
+    later epochs need no floor.
 
     This argument holds only if both epochs have the same validators. If the validators differ, or if a quorum has not
     answered yet, this node asks the peers for their views again.
@@ -120,10 +121,10 @@ def provable_view(state: State) -> tuple[int, Certificate | None]:
 def on_view_reply(state: State, sender: bytes, reply: ViewReply) -> None:
     """Record a peer's view. Once a quorum of peers has replied, the floor is one above their highest view.
 
-    Suppose that this node voted in view w before the loss. Then a quorum had already voted in view w - 1. At least one
-    honest member of that quorum is among the peers that replied, and it reports view w - 1 or a later one. So w is at
-    most one above the highest view in the replies. Each reported view needs a proof, so faulty peers cannot raise the
-    floor.
+    Suppose that this node voted in view w before the loss. To get there, it needed the votes of a whole quorum in the
+    previous view, w - 1. The peers that replied are also a quorum, so the two groups share an honest validator. That
+    validator reports view w - 1 or a later one. So w is at most one above the highest view in the replies. Each
+    reported view needs a proof, so faulty peers cannot raise the floor.
 
     A reply from an earlier epoch is treated as view 0. A reply from a later epoch is ignored: this node must first
     catch up to that epoch, and then ask again.

@@ -93,7 +93,7 @@ def ask_block(state: State, digest: bytes, candidates: Sequence[bytes]) -> None:
 
 
 def ask_payload(state: State, digest: bytes, candidates: Sequence[bytes], delay_ns: int) -> None:
-    """Request a payload after a delay. Usually the leader's own copy arrives during the delay."""
+    """Request a payload, but wait `delay_ns` first: usually the payload is already on its way from the leader."""
     ask(state, ("payload", digest), GetPayload(digest), candidates, delay_ns)
 
 
@@ -109,7 +109,7 @@ def may_answer(state: State, peer: bytes) -> bool:
 
 
 def may_answer_stale(state: State, peer: bytes) -> bool:
-    """Return True if a peer may get unsolicited help, which is allowed once per network delay."""
+    """Return True if this node may send a peer a certificate unasked. It does so at most once per network delay."""
     last = state.stale_answers.get(peer)
     if last is not None and state.now_ns - last < state.config.delta_ns:
         return False
@@ -256,7 +256,7 @@ def on_get_payload(state: State, sender: bytes, request: GetPayload) -> None:
 
 
 def on_get_range(state: State, sender: bytes, request: GetRange) -> None:
-    """Let the host answer from its store, up to the end of the epoch in which the range begins."""
+    """Let the host send the requested headers from its store. One reply never spans two epochs."""
     start, length = request.from_height, state.config.epoch_length
     if 1 <= start <= state.delivered.height and may_answer(state, sender):
         end = min(state.delivered.height, boundary_height((start - 1) // length, length))

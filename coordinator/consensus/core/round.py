@@ -28,7 +28,7 @@ class Ballot:
 
 
 class Tally:
-    """The votes of one kind in one view. Signatures are verified only once there are enough for a quorum.
+    """The votes of one kind in one view. Signatures are not verified until there are enough votes for a quorum.
 
     Only the first vote of each validator counts. A later, different vote is evidence against the validator.
     """

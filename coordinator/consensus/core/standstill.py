@@ -25,8 +25,8 @@ def arm(state: State) -> None:
 def on_standstill_timer(state: State) -> None:
     """R10: if nothing became final in this period, send everything again.
 
-    The number of messages is limited and the period grows, because repeated messages could overload the network and
-    cause more standstills. Source: TON rule 8.
+    Too much resending could overload the network and cause more standstills. This node therefore limits the number of
+    messages, and waits longer each time. Source: TON rule 8.
     """
     if state.is_over:
         return

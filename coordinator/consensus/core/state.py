@@ -56,7 +56,7 @@ class Request:
 
 @dataclass(slots=True)
 class Rejoin:
-    """A request for the views of all peers. It comes from a validator that may have lost records of its votes.
+    """This node's pending request for its peers' views. The node asks when it may have lost records of its votes.
 
     Requests and replies contain `nonce`, so that old replies do not count. `views` has the replies by peer.
     """
@@ -98,7 +98,10 @@ class State:
         self.stored_payloads: dict[bytes, None] = {}
         self.rejoin: Rejoin | None = None
         self.rejoin_nonce: int | None = None
-        """The nonce of `rejoin`, kept for reuse in the next epoch. None if no lost vote can affect this epoch."""
+        """The nonce with which this node began to rejoin. The node may need it again in the next epoch.
+
+        It is None unless the node may have lost votes of the current epoch.
+        """
         self.rejoin_next_epoch_too = False
         self.later_votes: list[VoteRecord] = []
         """Votes that this node cast in later epochs before a crash. They are restored when it reaches those epochs."""

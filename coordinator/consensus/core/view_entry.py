@@ -48,7 +48,7 @@ def arm(state: State) -> None:
 def deadlines_ns(state: State) -> tuple[int, int]:
     """Return the deadline for the leader's proposal, and the deadline for the whole view.
 
-    A leader without transactions may wait (R13), so both times include this pause.
+    A leader without transactions may pause before it proposes (R13). Both deadlines allow for this pause.
     """
     leader_at = state.entered_at_ns + state.config.pause_ns + 2 * state.delta_ns
     return leader_at, leader_at + state.delta_ns

@@ -17,13 +17,13 @@ Region                                    entry
 name                                      the region's name, and the hub's chain id
 record/<sid>                              RegionRecord
 expected/<nonce><account> 0x00 <asset>    the amount that the region expects in a netting, int64 micro-units
-pending/<account> 0x00 <asset>            the most that undecided settlements can add to the balance, in 16 bytes
+pending/<account> 0x00 <asset>            the credits and refunds that undecided settlements may bring, in 16 bytes
 suspense/<account> 0x00 <asset>           money set aside because the balance would overflow, in 16 bytes
 watermark                                 the latest watermark received from the hub
 
-A region's balances and escrows are in its ledger (`coordinator.ledger.machine.accounts`). After a COMMIT, the region
-that pays burns the money in escrow, and the receiving region mints the same amount. Account names are the
-owners' names in ASCII.
+A region's balances and escrows are in its ledger (`coordinator.ledger.machine.accounts`). After a COMMIT, the paying
+region deletes ("burns") the money in escrow, and the receiving region creates ("mints") the same amount. Account names
+are the owners' names in ASCII.
 """
 
 from __future__ import annotations
@@ -171,7 +171,7 @@ class HubLedger:
         set_money(self.records, money_key(b"limit/", region.encode(), asset), amount)
 
     def held(self, asset: str) -> int:
-        """Return the sum of the hub's own accounts: collateral, rounding and link owners."""
+        """Return the total balance of the hub's own accounts: those for collateral, rounding and link owners."""
         entries = self.records.items(b"account/")
         suffix = b"\0" + asset.encode()
         return sum(int.from_bytes(value, "big", signed=True) for key, value in entries if key.endswith(suffix))
@@ -288,7 +288,7 @@ class RegionLedger:
         return _sids(self.records)
 
     def accepts(self, account: bytes, asset: str) -> bool:
-        """Return whether the asset exists here and the account belongs to a participant."""
+        """Return whether the asset exists here and the account's owner is registered on this chain."""
         if not account.isascii() or participant_of(self.context.view, account.decode()) is None:
             return False
         return self.context.view.get(Asset.key(asset)) is not None
@@ -334,7 +334,7 @@ class RegionLedger:
         set_money(self.records, money_key(b"expected/" + nonce, account, asset), amount)
 
     def authorises(self, account: bytes, message: bytes, signature: bytes) -> bool:
-        """Return whether the account's owner signed the message. A frozen owner cannot sign."""
+        """Return whether the account's owner signed the message. The result is False if the owner is frozen."""
         owner = participant_of(self.context.view, account.decode())
         if owner is None or owner.frozen:
             return False

@@ -10,9 +10,9 @@ escrow_region    a validator's request to register a region
 An epoch boundary proves the validators of the next epoch. Money in suspense was set aside during a settlement, because
 it would have overflowed an account's balance.
 
-Regions are registered after genesis, by a quorum of the hub's validators. The hub's genesis cannot list their chain
-ids, because a chain id is the hash of a genesis document. Each region's genesis already contains the hub's chain id, so
-the two hashes would depend on each other.
+Regions are registered after genesis, by a quorum of the hub's validators. They cannot be listed in the hub's genesis,
+because that would be circular. A chain id is the hash of a genesis document, and each region's genesis already contains
+the hub's chain id.
 """
 
 from __future__ import annotations
@@ -48,7 +48,7 @@ _NEUTRAL_KEY_DOMAIN = b"gridaccord/v1/escrow/neutral account\x00"
 class NewRegion(Record):
     """The content of `escrow_region`: a region, its first validators, and how much it may owe in micro-units.
 
-    `openers` are participants of the hub that may submit payments which debit the region.
+    `openers` lists the submitters that the region trusts. Only they may submit a payment that debits the region.
     """
 
     name: RegionName
@@ -122,7 +122,10 @@ def _subject(content: bytes) -> bytes:
 
 
 def has_signalled(books: HubLedger, content: bytes, validator: str) -> bool:
-    """Return whether the validator's signal for this registration is stored. Reaching a quorum deletes the signals."""
+    """Return whether the hub holds this validator's request (signal) to register a region.
+
+    The hub deletes the requests once the region is registered, so the result is then False.
+    """
     return books.records.get(_subject(content) + validator.encode()) is not None
 
 

@@ -35,14 +35,14 @@ _CONTRADICTING = {
     Outcome.COMMIT: (RegionState.NO, RegionState.ABORTED),
     Outcome.ABORT: (RegionState.COMMITTED,),
 }
-"""States of a region that contradict a decision of the hub."""
+"""For each decision of the hub, the states of a region's record that would contradict it."""
 
 
 @dataclass(frozen=True, slots=True)
 class Item:
     """An event that one of the two chains must still receive.
 
-    For a BOUNDARY, `epoch` is the epoch that ends there. For CLOSED, `sid` is the hub's watermark. For all other kinds,
+    For a BOUNDARY, `epoch` is the epoch that is ending. For CLOSED, `sid` is the hub's watermark. For all other kinds,
     `sid` identifies the settlement.
     """
 
@@ -54,7 +54,10 @@ class Item:
 
     @property
     def subject(self) -> str:
-        """A label that selects the item's relay. Consecutive boundaries share one, so that they arrive in order."""
+        """A label that determines which relay carries the item.
+
+        Consecutive boundaries have the same label, so that one relay delivers them in order.
+        """
         return str(self) if self.epoch is None else f"{self.region} {self.to_hub} {self.epoch // BOUNDARIES_MAX}"
 
     def __str__(self) -> str:
@@ -74,7 +77,10 @@ def missing(hub: HubLedger, region: RegionLedger) -> tuple[Item, ...]:
 
 
 def check_agreement(hub: HubLedger, region: RegionLedger) -> None:
-    """Raise RegionHalted if the final states of the two chains contradict each other. Lagging is not an error."""
+    """Raise RegionHalted if the final states of the two chains contradict each other.
+
+    It is no contradiction if one chain has not yet received the other's latest events.
+    """
     for sid in hub.index.unclosed_of(region.region):
         settled, here = hub.record(sid), region.record(sid)
         if settled is None or here is None or settled.outcome is None:

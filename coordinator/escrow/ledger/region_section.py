@@ -4,7 +4,7 @@
      "limits": {"EUR": 5000000}, "openers": ["utility"]}
 
 `limits` say how much the region may owe the others, in micro-units of each asset. They also limit how far its neutral
-account may fall below zero. `openers` are the participants of the hub that may submit payments which debit the region.
+account may fall below zero. `openers` lists who may send the hub a payment that debits the region.
 The hub's validators register the limits and openers (`registration.py`).
 """
 

@@ -38,9 +38,9 @@ def check_payment(books: HubBooks, opening: Opening, height: int, signer: str = 
     """Raise InvalidSettlement unless H1 allows this payment."""
     content = opening.open
     if content.kind is not Kind.PAYMENT or content.replaces is not None or content.legs_of(HUB):
-        raise InvalidSettlement("H1", "only the hub opens nettings or uses the hub's accounts; submit a payment")
+        raise InvalidSettlement("H1", "only the hub may open nettings or use hub accounts; submit a payment instead")
     if len(content.participants) < 2:
-        raise InvalidSettlement("H1", "a payment within one region needs no hub; transfer on the region's chain")
+        raise InvalidSettlement("H1", "a payment within one region needs no hub; make it on the region's chain")
     debited = tuple(sorted({(leg.region, leg.account) for leg in content.legs if leg.amount < 0}))
     if debited != tuple((item.region, item.account) for item in content.authorisations):
         raise InvalidSettlement("H1", "include one authorisation for each debited account, and none for others")
@@ -106,7 +106,7 @@ def check_netting(books: HubBooks, opening: Opening, height: int) -> None:
 def _check_legs(books: HubBooks, content: Open) -> None:
     """Check the rules that do not depend on other settlements."""
     if content.hub_chain_id != books.chain_id:
-        raise InvalidSettlement("H1", "the OPEN is for another hub; sign for this one")
+        raise InvalidSettlement("H1", "the OPEN is for another hub; sign it again with this hub's chain id")
     if any(leg.amount == 0 for leg in content.legs):
         raise InvalidSettlement("H1", "a leg has an amount of 0; leave it out")
     if len(content.assets) > ASSETS_MAX:
@@ -138,7 +138,10 @@ def _check_collateral(books: HubBooks, content: Open, region: str, asset: str, u
 
 
 def exposure(books: HubBooks, region: str, asset: str) -> int:
-    """Return a region's worst-case debt in micro-units: all pending debits commit, and all pending credits abort."""
+    """Return a region's worst-case debt in micro-units.
+
+    In the worst case, the region must pay all its pending debits and receives none of its pending credits.
+    """
     return _exposure(books, region, asset, [record for record in _records(books) if record.outcome is None])
 
 

@@ -23,8 +23,8 @@ class HubParameters(Record):
     `payments_max` and `nettings_max` limit the number of unclosed payments and nettings. `signer_max` limits the
     unclosed payments of each submitter, so that no submitter can crowd out the others.
 
-    The hub always replaces an aborted netting, even if `nettings_max` is reached. A replacement does not increase the
-    number of undecided nettings.
+    The hub always replaces an aborted netting, even if `nettings_max` is reached. This is safe, because the number of
+    undecided nettings stays the same.
     """
 
     window_min_blocks: Height
@@ -45,7 +45,10 @@ class HubParameters(Record):
 
 
 def shortest_window_blocks(max_faulty: int, round_trip_blocks: int) -> int:
-    """Return how many blocks a vote needs to reach the hub if `max_faulty` leaders in a row leave it out."""
+    """Return the shortest window, in blocks, that gives a region's vote enough time to reach the hub.
+
+    The window allows for `max_faulty` faulty leaders in a row, who all leave the vote out of their blocks.
+    """
     return max_faulty + 2 + round_trip_blocks
 
 
@@ -95,10 +98,10 @@ class HubBooks(Protocol):
         """Return the ids of the settlements that are not closed, ascending."""
 
     def due(self, height: int) -> Iterable[SettlementId]:
-        """Return the settlements to abort at the end of this block. Other undecided ones may be included."""
+        """Return the settlements to abort at the end of this block. The result may list other undecided ones too."""
 
     def closing(self, height: int) -> Iterable[SettlementId]:
-        """Return the settlements to close at the end of this block. Other decided ones may be included."""
+        """Return the settlements to close at the end of this block. The result may list other decided ones too."""
 
     def position(self, region: str, asset: str) -> int:
         """Return the net amount that a region has received by committed settlements."""

@@ -28,7 +28,7 @@ def covered(exposure: int, limit: int) -> bool:
 
 
 def is_new(known_bodies: Sequence[bytes], body_digest: bytes) -> bool:
-    """H1: no known settlement has the same content. Signatures are not compared."""
+    """H1: no known settlement has the same content. The comparison ignores the signatures."""
     return body_digest not in known_bodies
 
 
@@ -73,8 +73,8 @@ def contradicts(earlier: Verdict, later: Verdict) -> bool:
 def closable(record: HubRecord, height: int, frozen: Sequence[str] = (), grace_blocks: int = HEIGHT_MAX) -> bool:
     """H5: the settlement is decided, and its deadline has passed, so the same OPEN cannot be opened again.
 
-    After a COMMIT, all participants except frozen ones must also have applied the decision. This condition is dropped
-    `grace_blocks` after the deadline.
+    After a COMMIT, all participants except frozen ones must also have applied the decision. The hub waits for them
+    until `grace_blocks` blocks after the deadline.
     """
     if record.outcome is None or not expired(height, record.deadline_height):
         return False
@@ -84,7 +84,10 @@ def closable(record: HubRecord, height: int, frozen: Sequence[str] = (), grace_b
 
 
 def may_open(signer: str, openers: Sequence[str]) -> bool:
-    """H1: the debited region has named the submitter as trustworthy. Only the submitter checks the payers' consent."""
+    """H1: the submitter is on the debited region's list of trusted submitters.
+
+    The hub cannot check the payers' signatures, so it relies on the submitter to do that.
+    """
     return signer in openers
 
 

@@ -79,7 +79,7 @@ def accept_receipt(books: HubBooks, proven: ProvenEvent, height: int) -> HubTran
     """H2: record a region's vote, or its confirmation that it applied the decision."""
     receipt = decode_event(proven.event)
     if not isinstance(receipt, Receipt):
-        raise InvalidSettlement("H2", "the proven event is not a receipt; relay a region's receipt")
+        raise InvalidSettlement("H2", "the proven event is not a receipt; relay only receipts to the hub")
     _check_origin(books, proven, receipt)
     if guards.below(receipt.sid, books.watermark):
         return NOTHING
@@ -154,7 +154,7 @@ def freeze(books: HubBooks, fork: ProvenFork, region: str) -> HubTransition:
 
 
 def end_of_block(books: HubBooks, height: int) -> HubTransition | None:
-    """Return the next change that H4 and H5 require at the end of this block, or None if nothing is left to do."""
+    """H4, H5: abort or close the next settlements that are due at the end of this block. Return None if none are."""
     for record in _records(books, books.due(height)):
         if guards.expired(height, record.deadline_height):
             return _abort(books, record, Reason.DEADLINE, height)

@@ -34,7 +34,7 @@ _NETTING_DOMAIN = b"gridaccord/v1/escrow/netting\x00"
 
 @dataclass(frozen=True, slots=True)
 class Contribution:
-    """An amount that a region receives for one reason, in micro-units of the asset; negative if it pays."""
+    """One item of a region's total, in micro-units. It is positive if the region is paid, and negative if it pays."""
 
     region: str
     amount: int
@@ -51,7 +51,7 @@ def interval_nonce(start_s: int, duration_s: int, market_run: int, topology_id: 
 
 
 def net(asset: str, contributions: Sequence[Contribution]) -> tuple[Leg, ...]:
-    """Return a credit or debit (leg) for each region's neutral account. The hub's rounding account balances them."""
+    """Return a credit or debit (leg) for each region's neutral account. A leg on the hub brings the sum to zero."""
     sums: dict[str, int] = {}
     for item in contributions:
         sums[item.region] = sums.get(item.region, 0) + item.amount
@@ -90,7 +90,10 @@ class MeterRules(Record):
 
 @dataclass(frozen=True, slots=True)
 class TieReading:
-    """Energy over a tie-line in an interval, positive from `exporter` to `importer`; None if a reading is missing."""
+    """The scheduled and the metered energy of a tie-line in one interval.
+
+    Energy is positive if it flows from `exporter` to `importer`. A missing reading is None.
+    """
 
     exporter: str
     importer: str
@@ -122,7 +125,9 @@ def metered_watt_seconds(reading: TieReading, rules: MeterRules) -> int:
 
 
 def exchange_settlement(reading: TieReading, rules: MeterRules, price: int) -> tuple[Contribution, Contribution]:
-    """Return the payments of both regions for the deviation (metered - scheduled). The payments sum to zero.
+    """Return the contributions of the exporter and the importer for a deviation from the schedule.
+
+    If more energy flowed than was scheduled, the importer buys the extra energy from the exporter.
 
     `price` is in 2**-20 micro-units per MWh.
     """

@@ -24,7 +24,7 @@ from coordinator.ledger.formats.codec import Hash, Height, Record, Size
 
 @dataclass(frozen=True, slots=True)
 class Vote(Record):
-    """A region's verdict, and the height of the hub block that includes its receipt."""
+    """A region's YES or NO, and the height of the hub block that recorded it."""
 
     verdict: Verdict
     height: Height
@@ -45,7 +45,7 @@ class HubRecord(Record):
     reason: Reason | None = None
     decided_height: Height | None = None
     signer: str = ""
-    """The hub's participant that submitted a payment; empty if the hub opened the settlement itself."""
+    """The submitter of a payment. It is empty for a netting, which the hub opens itself."""
 
     def check(self) -> None:
         """Raise DecodeError if the decision is incomplete, or if votes and participants differ in number."""
@@ -80,9 +80,9 @@ class RegionState(IntEnum):
 class RegionRecord(Record):
     """A settlement in a region. The region can rebuild its receipts from this record at any time.
 
-    The region voted (`verdict`) in `epoch` and applied the decision in `applied_epoch`. While the state is YES, `legs`
-    holds the credits and debits of the region's own accounts. In other states, `legs` is empty. `in_doubt_since` is the
-    height of the block in which the region voted YES.
+    `verdict` is the region's vote. The region cast it in `epoch`, and applied the hub's decision in `applied_epoch`.
+    While the state is YES, `legs` holds the credits and debits of the region's own accounts. In other states, `legs` is
+    empty. `in_doubt_since` is the height of the block in which the region voted YES.
     """
 
     sid: SettlementId
@@ -100,8 +100,8 @@ class RegionRecord(Record):
 class MovementKind(Enum):
     """How a settlement moves money in a region.
 
-    LOCK moves money from an account into escrow and REFUND moves it back. BURN removes money in escrow from the
-    region's chain, and CREDIT adds money to an account.
+    LOCK moves money from an account into escrow and REFUND moves it back. After a COMMIT, BURN deletes the money in
+    escrow, and CREDIT adds money to a payee's account.
     """
 
     LOCK = 1

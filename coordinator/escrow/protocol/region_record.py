@@ -66,17 +66,17 @@ def on_hub_event(books: RegionBooks, proven: ProvenEvent, moment: Moment) -> Reg
         case Closed(watermark):
             return advance_watermark(books, watermark)
         case Receipt():
-            raise InvalidSettlement("P2", "the hub's event is a receipt; relay openings, decisions and watermarks")
+            raise InvalidSettlement("P2", "the event is a receipt; regions accept only OPENs, decisions and watermarks")
 
 
 def prepare(books: RegionBooks, sid: SettlementId, opening: Opening, moment: Moment) -> RegionTransition:
     """P1: vote YES and lock the debits, or vote NO.
 
-    The region never waits for funds, because two settlements could then wait for each other.
+    If funds are short, the region votes NO at once. If it waited, two settlements could block each other.
     """
     content = opening.open
     if not guards.comes_from(content.hub_chain_id, books.hub_chain_id):
-        raise InvalidSettlement("P1", "the OPEN names another hub")
+        raise InvalidSettlement("P1", "the OPEN is meant for another hub")
     if not guards.takes_part(books.region, content.participants):
         raise InvalidSettlement("P1", f"{books.region} has no leg in {sid}; relay the OPEN to its participants")
     if guards.below(sid, books.watermark) or guards.is_known(books.record(sid)):
@@ -108,7 +108,11 @@ def prepare(books: RegionBooks, sid: SettlementId, opening: Opening, moment: Mom
 
 
 def _agrees(books: RegionBooks, opening: Opening, legs: tuple[Leg, ...], refunds: tuple[Movement, ...]) -> bool:
-    """Return whether each leg of this region has an account, is authorised, and fits the balance of the account."""
+    """Return whether the region can vote YES.
+
+    Each of its legs must be authorised and refer to a valid account. No leg may exceed the account's funds and credit,
+    or overflow its balance.
+    """
     return all(
         books.accepts(leg.account, leg.asset) and _authorised(books, opening, leg) and _fits(books, leg, refunds)
         for leg in legs
@@ -222,7 +226,7 @@ def advance_watermark(books: RegionBooks, watermark: SettlementId) -> RegionTran
 
 @dataclass(frozen=True, slots=True)
 class InDoubt:
-    """Escrowed money that awaits the hub's decision. Operators can relay the decision, but only the hub decides."""
+    """Money in escrow that awaits the hub's decision. Operators can release it only by relaying that decision."""
 
     sid: SettlementId
     since_height: int

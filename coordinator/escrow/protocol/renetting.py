@@ -1,4 +1,6 @@
-"""Repeats a netting without the regions that voted NO or did not answer, so that no region can block all payments.
+"""Replaces an aborted netting, so that a single region cannot block all payments.
+
+The new netting excludes the regions that voted NO or did not answer.
 
 A netting consists of legs, each of which credits or debits one account. The leg of an excluded region moves to that
 region's collateral account at the hub. All other legs stay as they are. If the region should have paid, its collateral
@@ -45,6 +47,6 @@ def without(legs: Sequence[Leg], excluded: Sequence[str]) -> tuple[Leg, ...]:
 
 
 def claims(legs: Sequence[Leg]) -> tuple[Claim, ...]:
-    """Return the debts between regions and the hub that follow from legs on collateral accounts."""
+    """Return a claim for each leg on a collateral account: a debt between that account's region and the hub."""
     owners = [(collateral_owner(leg.account), leg) for leg in legs if leg.region == HUB]
     return tuple(Claim(owner, leg.asset, -leg.amount) for owner, leg in owners if owner is not None)

@@ -82,7 +82,7 @@ class Reason(IntEnum):
 class SettlementId(Record):
     """The height of the hub block that opened a settlement, and the settlement's index in that block.
 
-    Ids sort in the same order as their encoded bytes.
+    Sorting the ids gives the same order as sorting their encoded bytes.
     """
 
     height: Height
@@ -102,7 +102,7 @@ SID_SIZE = len(SettlementId(0, 0).encode())
 
 @dataclass(frozen=True, slots=True, order=True)
 class Leg(Record):
-    """A change of one account by `amount` micro-units; positive is a credit."""
+    """A credit (positive `amount`) or a debit (negative `amount`) to one account, in micro-units."""
 
     region: RegionName
     account: AccountName

@@ -104,7 +104,7 @@ def test_h1_only_debits_have_an_authorisation() -> None:
 
 def test_h1_a_netting_cannot_be_submitted() -> None:
     opening = seal(replace(payment().open, kind=Kind.NETTING))
-    with pytest.raises(InvalidSettlement, match="only the hub opens nettings"):
+    with pytest.raises(InvalidSettlement, match="only the hub may open nettings"):
         open_payment(hub_books(), opening.encoded, 1)
 
 

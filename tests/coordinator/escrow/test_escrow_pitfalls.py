@@ -369,7 +369,7 @@ def test_pitfall_14_zero_and_unbalanced_and_lonely_settlements_are_refused() -> 
         "do not sum to zero": (leg("A", -5), leg("B", 4)),
         "needs no hub": (leg("A", -5), leg("A", 5, b"other")),
         "not an active region": (leg("A", -5), leg("Z", 5)),
-        "only the hub opens": (leg("A", -5), leg("hub", 5)),
+        "only the hub may open": (leg("A", -5), leg("hub", 5)),
     }
     for word, legs in cases.items():
         with pytest.raises(InvalidSettlement, match=word):
