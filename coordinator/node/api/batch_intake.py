@@ -36,7 +36,7 @@ class BatchIntake:
         self._own = own
         self._coming: dict[str, int] = {}
         self._under_way: dict[bytes, tuple[Wanted, asyncio.Task[Outcome]]] = {}
-        """Batches whose commitments are not final yet, by the hash of their bytes."""
+        """The batches whose commitments are not final yet. The key is the hash of the encoded batch."""
         self._one = asyncio.Lock()
 
     async def submit(self, caller: Identity, first: pb.ReadingsPart, rest: AsyncIterable[pb.ReadingsPart]) -> Outcome:

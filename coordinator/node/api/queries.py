@@ -42,7 +42,7 @@ class Queries(StoreThread[TransactionIndex]):
             height = header.height
         block = store.block(height) if height <= store.state.header.height else None
         if block is None:
-            raise NotFound(f"no final block of height {height}; the last is {store.state.header.height}")
+            raise NotFound(f"no final block at height {height}; the chain is at height {store.state.header.height}")
         certificate = store.certificate(height)
         return pb.BlockReply(block=block.encode(), certificate=b"" if certificate is None else certificate.encode())
 
@@ -86,7 +86,7 @@ class Queries(StoreThread[TransactionIndex]):
         )
 
     def history(self, size: int, height: int, inclusion: bool) -> pb.HistoryReply:
-        """Return a proof that the first `size` headers of the history have not changed.
+        """Return a proof that the chain's first `size` block headers have not changed.
 
         With `inclusion`, prove instead that the history contains the block at `height`. Raises NotFound.
         """

@@ -51,7 +51,7 @@ class LedgerService:
         alerts: Callable[[], list[str]],
         identify: Callable[[Mapping[str, Any]], Identity],
     ) -> None:
-        """Only chains with settlements have `escrow_readers`. `identify` reads a caller's certificate."""
+        """`escrow_readers` covers only the chains that have settlements. `identify` reads a caller's certificate."""
         self._settings = settings
         self._key = key
         self._hosts = hosts
@@ -220,7 +220,7 @@ class LedgerService:
         return await self._read(request.chain_id, context, "checkpoint")
 
     async def stream(self, request: pb.StreamRequest, context: Any) -> None:
-        """Send final blocks starting at a given height, then each new final block, as fast as the caller reads.
+        """Send the final blocks from a given height on, including future ones, as fast as the caller reads them.
 
         Access is checked again for each block, because a stream can outlast the caller's certificate.
         """
@@ -248,7 +248,10 @@ def _has_key(host: ChainHost, caller: Identity) -> bool:
 
 
 def _check_client_transaction(host: ChainHost, transaction: Transaction) -> None:
-    """Raise InvalidTransaction if a transaction would stop this node, or wait forever. Also raises DecodeError."""
+    """Raise InvalidTransaction if a transaction would halt this node or could never enter a block.
+
+    Raises DecodeError if its content is malformed.
+    """
     if transaction.kind == READINGS:
         raise InvalidTransaction("use SubmitReadings to submit readings, as a batch")
     change = Change.decode(transaction.content) if transaction.kind == SIGNAL else None

@@ -5,7 +5,7 @@ Each chain verifies the proofs that it receives, so a faulty relay can delay eve
 escrow_index        finds the escrow events of a chain
 settlements         describes settlements in the replies to clients
 escrow_reader       reads proofs and settlements from the ledger of a chain
-followed_ledger     the ledger of a chain that this node does not validate
+followed_ledger     the ledger of a chain that this node reads but does not vote on
 following           fetches and verifies the blocks of such a chain
 own_transactions    transactions that the node signs itself
 registering         registers regions on the hub

@@ -40,11 +40,11 @@ class EscrowReader(StoreThread[EscrowIndex]):
         return None if found is None else found.encode()
 
     def event(self, kind: Kind, sid: SettlementId, known_epoch: int) -> bytes | None:
-        """Return the proof of an event for another chain's light client.
+        """Return a proof of an event that another chain can verify.
 
-        The client knows only the validators of `known_epoch` and of the epoch before, so the proof must use a
-        certificate from one of those epochs. Return None if there is no such certificate yet, or if this chain does not
-        have the event.
+        The other chain knows this chain's validators only for `known_epoch` and the epoch before it. The proof must
+        therefore use a certificate from one of these two epochs. Return None if there is no such certificate yet, or if
+        the event does not exist.
         """
         store, found = self._now(), self._index.find(kind, sid)
         if found is None or found.height > store.state.header.height:

@@ -46,9 +46,9 @@ _FIRST_PAUSE_S, _LAST_PAUSE_S = 1.0, 60.0
 _LAG_BLOCKS = 256
 _AHEAD_BLOCKS = 16
 _RUN_BLOCKS, _RUN_BYTES = 4096, 16 * PAYLOAD_MAX
-"""Maximum number and total size of the blocks that a source may send before it sends a certificate for them."""
+"""Limits on the number and total size of blocks that a source may send in a row without a certificate."""
 _IN_VAIN = 10
-"""If no block arrives for this many times `Pace.stalled_after_s`, the node tries all peers, not just validators.
+"""After `_IN_VAIN * Pace.stalled_after_s` seconds without a block, the node tries all peers, not just validators.
 
 The chain may have new validators that this node does not know yet. Any source is safe, because the node verifies every
 block."""
@@ -159,7 +159,7 @@ class FollowedChain:
         self._changed = asyncio.Event()
 
     def add_peers(self, peers: Sequence[PeerSettings]) -> None:
-        """Add nodes that joined the consortium, and use the new addresses of the others."""
+        """Add the nodes that have joined the consortium, and update the addresses of known nodes."""
         for peer in peers:
             self._peers.setdefault(bytes.fromhex(peer.public_key), _Peer(peer)).settings = peer
 
@@ -207,7 +207,7 @@ class FollowedChain:
                 await first_of([self._changed], _LOOK_S)
 
     def _start_sources(self, tasks: asyncio.TaskGroup) -> None:
-        """Start to read from more peers until there are f + 1, beginning with the least recently used one."""
+        """Add sources until the node reads from f + 1 peers. Prefer the peers that it tried longest ago."""
         now, seated = time.monotonic(), self._seated()
         in_vain = now - self.final_at > _IN_VAIN * self.pace.stalled_after_s
         candidates = self._peers.values() if in_vain or not seated else seated
@@ -226,7 +226,7 @@ class FollowedChain:
         return [peer for key, peer in self._peers.items() if key in keys]
 
     def _check_seat(self, peer: _Peer) -> None:
-        """Raise CallFailed if the peer is no longer a validator and this node is already reading from a validator.
+        """Raise CallFailed if the peer is no longer a validator, provided that another source still is one.
 
         The error closes the connection to the peer. Call this method only after the peer's blocks have been written.
         """
@@ -234,7 +234,7 @@ class FollowedChain:
         if peer not in seated and any(one.source is not None for one in seated):
             raise CallFailed("it is no longer a validator of the chain")
 
-    # One source.
+    # Reading from one source.
 
     async def _follow(self, peer: _Peer) -> None:
         lied = False
@@ -255,7 +255,7 @@ class FollowedChain:
             self._changed.set()
 
     async def _read(self, peer: _Peer, source: Source) -> None:
-        """Read blocks from a source until it fails. Blocks that arrive during a write are written together.
+        """Read and store a source's blocks until it fails. Blocks that arrive while the disk is busy form one batch.
 
         Raises PeerRefused, DecodeError or InvalidCertificate if the source lies, and ServiceError if it stops or lags.
         """

@@ -42,7 +42,7 @@ class Interregional:
         post: Post,
         log: Log,
     ) -> None:
-        """`hosts` are the chains that this node validates, `followed` those that it only follows.
+        """The node validates the chains in `hosts`. It only follows the chains in `followed`.
 
         Raises ConfigurationError.
         """
@@ -92,13 +92,13 @@ class Interregional:
 
     @property
     def seats(self) -> dict[str, RegionSeat]:
-        """The regions whose intervals this node validates, by name."""
+        """The regions that this node validates and that have market intervals, by name."""
         seats = () if self._engine is None else self._engine.seats
         return {seat.side.host.genesis.name: seat for seat in seats}
 
     @property
     def mailboxes(self) -> dict[bytes, Chain]:
-        """The receiver of signature messages, keyed by channel. Empty before `open`, or if there are no intervals."""
+        """Maps SIGNATURE_CHANNEL to the engine's mailbox. Empty before `open`, or if the hub runs no market."""
         return {} if self._engine is None else {SIGNATURE_CHANNEL: self._engine.mailbox}
 
     async def run(self) -> None:

@@ -43,13 +43,13 @@ from coordinator.node.setup.errors import ServiceError
 from coordinator.node.setup.log import Log
 
 SIGNATURE_CHANNEL = hashlib.sha256(b"gridaccord/v1/letters").digest()
-"""Signature messages use the same connections as the messages of chains, under this reserved chain id."""
+"""A reserved chain id for signature messages. It lets them share the connections that the chains use."""
 _IDLE_S = 0.5
 _PATIENCE_DELAYS = 2
 _MESSAGES_MAX, _MESSAGES_BYTES_MAX = 1_024, 16 * 2**20
 """Maximum number and total size of the queued messages from one peer."""
 _TOO_LATE = ("unexpected", "gate_closed", "again", "other_epoch", "bad_version", "no_such_interval")
-"""The chain rejects a statement with one of these codes if another validator has already submitted it."""
+"""The rejection codes that are to be expected if another validator submitted the same statement first."""
 Post = Callable[[bytes, bytes, bytes], None]
 """Sends a message to a peer. The arguments are the chain id, the peer's key and the data."""
 
@@ -180,7 +180,7 @@ class IntervalEngine:
             self._log.warning("bills do not fit", region=one.region, start_s=start_s, missing_wh=one.missing_wh)
 
     async def _read_earlier_blocks(self) -> None:
-        """Read the hub's blocks of the current interval that became final before this node started."""
+        """Catch up on the current interval: read the hub blocks that became final before this node started."""
         state, reader = self._hub_state, self._hub.reader
         heights = HubIntervals.of(state.view).recall_height, state.header.height
         earlier = await asyncio.wrap_future(reader.submit(reader.blocks, *heights))
@@ -193,7 +193,7 @@ class IntervalEngine:
     # These methods run in the thread.
 
     def _round(self, received: _Messages) -> tuple[_Messages, list[_Submission]]:
-        """Process new blocks and messages. Return messages to send and statements to submit."""
+        """Process new blocks and messages. Return the messages to send and the statements to submit."""
         is_new = bool(self._hub_blocks)
         while self._hub_blocks:
             blocks, self._hub_state = self._hub_blocks.popleft()
@@ -265,7 +265,7 @@ class IntervalEngine:
         self._follow_for_hub(seat)
 
     def _follow_for_hub(self, seat: RegionSeat) -> None:
-        """Update the region's statements for the hub.
+        """Update the statements that the region must send to the hub.
 
         The hub learns of a region's new validators with a delay. It accepts signatures only from the validators that it
         already knows.

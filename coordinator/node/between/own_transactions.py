@@ -80,7 +80,7 @@ class Transactions(ABC):
         """Submit a transaction to the chain. Raises InvalidTransaction or ServiceError."""
 
     async def _attempt(self, signed: SignedTransaction) -> Outcome | None:
-        """Submit a transaction and wait for its outcome, or None if no block will ever contain it."""
+        """Submit a transaction and return its outcome. Return None if no block will ever contain it."""
         chain = self._chain
         final = chain.outcomes.wait_for(signed.digest(chain.genesis.chain_id))
         try:
@@ -113,7 +113,7 @@ class OwnTransactions(Transactions):
 
 
 class ForwardedTransactions(Transactions):
-    """The node's transactions on a chain that it only follows. Each waits for the outcome of the previous one."""
+    """The node's transactions on a chain that it only follows. They are submitted one at a time."""
 
     def __init__(self, chain: FollowedChain, signer: Signer, participant: str) -> None:
         super().__init__(chain, participant)

@@ -74,8 +74,8 @@ def payment(owner: str, source: str, target: str, asset: str, amount: int) -> Pa
 def sign_payment(wanted: Payment, hub: Genesis, height: int, signer: Signer, window_blocks: int = 0) -> Opening:
     """Return the signed OPEN of a payment. `height` is the hub's present height. Raises DecodeError.
 
-    The regions have `window_blocks` hub blocks to vote on the payment. If `window_blocks` is 0, they get as much time
-    as they do for a netting.
+    The regions must vote on the payment before the hub has added `window_blocks` more blocks. If `window_blocks` is 0,
+    they get the same time as for an interval's netting.
     """
     legs = (
         Leg(wanted.source, wanted.owner.encode(), wanted.asset, -wanted.amount),
@@ -93,7 +93,10 @@ def _parameters(hub: Genesis) -> HubParameters:
 
 
 def _window_blocks(parameters: HubParameters) -> int:
-    """Return the voting window of a netting, extended if necessary to give the OPEN time to reach a block."""
+    """Return the default number of hub blocks within which the regions must vote.
+
+    It is the same as for a netting, unless that would leave too little time for the OPEN to enter a block.
+    """
     wanted = max(parameters.netting_window_blocks, parameters.window_min_blocks + _INCLUSION_BLOCKS)
     return min(wanted, parameters.window_max_blocks)
 

@@ -39,7 +39,7 @@ _PATIENCE_DELAYS, _PATIENCE_HEARTBEATS = 10, 3
 
 @dataclass(slots=True)
 class Side:
-    """A chain that this node validates or follows. `under_way` has the items that relays are submitting to it."""
+    """A chain that this node validates or follows. `under_way` holds the items now being submitted to it."""
 
     host: FinalChain
     reader: EscrowReader
@@ -159,7 +159,7 @@ def _compare(hub: LedgerState, region: LedgerState) -> tuple[Item, ...]:
 
 
 def _patience_s(host: FinalChain) -> float:
-    """Return the minimum time that a node waits for the previous node to take its turn."""
+    """Return the minimum time that a node gets to submit an item before the next node steps in."""
     pace = host.pace
     each_ms = max(pace.heartbeat_ms, pace.minimum_interval_ms)
     return (_PATIENCE_DELAYS * pace.delay_ms + _PATIENCE_HEARTBEATS * each_ms) / 1000

@@ -1,8 +1,7 @@
 """Collects validators' signatures on statements by exchanging messages between nodes. It does no I/O itself.
 
-Validators take turns. One of them drafts a message and asks the others to sign it. Each of them replies with a
-signature if it agrees with the message. A statement with the signatures of a quorum is complete. The validator that
-asked then submits it.
+Validators take turns. One of them drafts a statement and asks the others to sign it. Each of them replies with a
+signature if it finds the draft correct. Once a quorum has signed, the validator that asked submits the statement.
 """
 
 from __future__ import annotations
@@ -24,7 +23,7 @@ _REQUESTS, _REQUESTS_BYTES = 16, 2 * MESSAGE_MAX
 
 
 class Author(Protocol):
-    """Computes this validator's own messages, and checks those of others."""
+    """Computes the content (`message`) of this validator's statements, and checks the drafts of other validators."""
 
     def message(self, topic: Topic) -> bytes | None:
         """Return this validator's message on a topic, or None if it has none."""
@@ -79,7 +78,7 @@ class _Collection:
 
 
 class SignatureExchange:
-    """Collects signatures on one validator's statements for the chain `target`, and signs those of its peers."""
+    """Collects signatures on one validator's statements for the chain `target`. It also signs the peers' drafts."""
 
     def __init__(self, signer: Signer, scheme: Scheme, target: bytes) -> None:
         self._signer = signer
@@ -113,7 +112,7 @@ class SignatureExchange:
             found.signatures[index] = reply.signature
 
     def follow(self, author: Author, due: Collection[Topic], validators: ValidatorSet) -> None:
-        """Stop collecting signatures for a statement if it is no longer needed, now wrong, or from another epoch."""
+        """Drop the drafts that are no longer due, are no longer correct, or belong to another epoch."""
         self._validators = validators
         for topic, found in tuple(self._collections.items()):
             is_current = topic in due and found.statement.epoch == validators.epoch
@@ -121,7 +120,7 @@ class SignatureExchange:
                 del self._collections[topic]
 
     def replies(self, author: Author, due: Collection[Topic]) -> Iterator[tuple[bytes, SignatureReply]]:
-        """Sign the requested messages that are due and correct. Yield each reply with the key of its recipient."""
+        """Sign the peers' drafts that are due and correct. Yield each reply with the key of its recipient."""
         validators = self._validators
         if validators is None or validators.index_of(self._signer.public_key) is None:
             return
@@ -152,7 +151,7 @@ class SignatureExchange:
             self._collections[topic] = _Collection(statement, {own: signature})
 
     def requests(self, now_s: float) -> Iterator[tuple[bytes, SignatureRequest]]:
-        """Ask validators whose signatures are missing. Repeat this every second, because messages can be lost."""
+        """Yield a request for each missing signature. Requests are repeated every second, because they can be lost."""
         if self._validators is None:
             return
         for found in self._collections.values():

@@ -65,7 +65,7 @@ class StatementSigner:
         return self._exchange.fault
 
     def follow(self, agenda: Agenda, now: Moment) -> None:
-        """After new blocks, replace the topics that are due."""
+        """Update the topics that need a statement. Call this after new blocks have arrived."""
         self._agenda = agenda
         self._exchange.follow(agenda.author, agenda.due, agenda.validators)
         deliveries = [_Delivery(topic, agenda.validators.chain_id, self._to_hub) for topic in agenda.due]
@@ -76,7 +76,7 @@ class StatementSigner:
         self._exchange.receive(peer, message)
 
     def work(self, now: Moment) -> Output:
-        """Sign messages of others, and ask for signatures if it is this validator's turn. Return what must be sent."""
+        """Sign the peers' drafts. If it is this validator's turn, ask for signatures too. Return what must be sent."""
         agenda, exchange, output = self._agenda, self._exchange, Output()
         if agenda is None or not agenda.due:
             return output

@@ -1,15 +1,15 @@
 """One chain of a node: runs the consensus core, and writes state to disk before sending messages that depend on it.
 
 writer        writes to disk in separate threads
-commits       holds messages back until the data they depend on is durable
+commits       delays each message until the data that it depends on is safely on disk
 deliveries    final blocks that wait for their readings
 execution     executes new blocks and caches the results
 application   proposes blocks and checks those of others
 alarms        the timers of the core
-intake        limited queues of messages from peers
+intake        bounded queues for messages from peers
 accusations   faults of peers, and the evidence for them
 serve_store   sends stored headers to peers that are catching up
-host          the core, combined with all of the above
+host          connects the consensus core to all of the above
 final_chain   the interface through which relays and other services read final blocks
 store_thread  reads the durable ledger in a separate thread
 """

@@ -31,7 +31,7 @@ _PROPOSED_MAX = 256
 class Application:
     """Builds and checks the blocks of one chain.
 
-    `answer` passes an input to consensus. `changed` is called when the waiting transactions may have changed.
+    `answer` passes a result to the consensus core. `changed` is called whenever the mempool may have changed.
     """
 
     def __init__(
@@ -57,7 +57,7 @@ class Application:
         self._thread = ThreadPoolExecutor(1, "execute")
 
     def close(self) -> None:
-        """Finish running work and stop the thread."""
+        """Finish the work in progress, and stop the thread."""
         self._thread.shutdown()
 
     def take_build_start(self, digest: bytes) -> float | None:

@@ -36,7 +36,7 @@ class Commits:
         self._held: list[Finalized] = []
         self._is_committing = False
         self.is_expecting = False
-        """True while delivered blocks wait for their readings. Meanwhile no checkpoint is written."""
+        """True while final blocks wait for their readings. During that time, the journal must not be compacted."""
         self._checkpoint: Callable[[], tuple[Record, ...]] = tuple
 
     def start(self, checkpoint: Callable[[], tuple[Record, ...]]) -> None:
@@ -57,7 +57,7 @@ class Commits:
         return self._batch.payloads.get(digest)
 
     def drop(self, digests: Sequence[bytes]) -> None:
-        """Drop payloads that consensus no longer uses. If one of them is stored again later, it is kept."""
+        """Delete the payloads that consensus no longer uses. A later `store` of a payload cancels its deletion."""
         for digest in digests:
             self._batch.payloads.pop(digest, None)
         self._batch.drop_payloads += tuple(digests)

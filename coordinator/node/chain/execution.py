@@ -45,7 +45,7 @@ class Payloads:
 
 
 class Execution:
-    """The state after the last delivered block, and the results of later blocks that are already executed."""
+    """Keeps the state after the last final block, and the results of executing blocks that are not final yet."""
 
     def __init__(self, machine: Machine, state: LedgerState, payloads: Payloads) -> None:
         self.machine = machine
@@ -54,7 +54,7 @@ class Execution:
         self._applied: dict[bytes, Applied] = {}
 
     def state_after(self, digest: bytes) -> LedgerState | None:
-        """Return the state after a block, or None if the block is neither executed nor the last delivered one."""
+        """Return the state after the last final block or a later executed block. Return None for any other digest."""
         if digest == self.delivered.header.digest:
             return self.delivered
         applied = self._applied.get(digest)
@@ -67,7 +67,7 @@ class Execution:
         return parent
 
     def candidate(self, header: Header) -> tuple[LedgerState, Block] | None:
-        """Return the parent state and the block to check, or None if another block was delivered in its place."""
+        """Return the parent's state and the block to check, or None if a competing block has become final."""
         parent = self.state_after(header.parent_digest)
         return None if parent is None else (parent, Block(header, self.payloads.get(header.payload_digest)))
 

@@ -1,4 +1,4 @@
-"""Runs one chain: passes input from peers, disk, application and clock to consensus, and carries out the effects.
+"""Runs one chain: feeds the consensus core with input, and carries out the actions (effects) that it asks for.
 
 Everything here runs on the event loop. In each "step", the consensus core processes one input, which takes well under a
 millisecond. Steps collect their writes and messages in a `writer.Batch` (not to be confused with a batch of readings).
@@ -86,7 +86,7 @@ _TRANSACTIONS_PER_TURN = 16
 _FORGET_BLOCKS = 256
 
 Post = Callable[[bytes, bytes], None]
-"""Sends bytes to a peer by its key."""
+"""Sends bytes to the peer with the given public key."""
 
 
 class ChainHost:
@@ -144,7 +144,7 @@ class ChainHost:
         self._tasks: set[asyncio.Task[None]] = set()
         self._seated: frozenset[bytes] = frozenset()
         self._clocks_ahead_s: dict[bytes, tuple[float, float]] = {}
-        """For each peer: the monotonic time of its last proposal, and how far this node's clock was ahead then."""
+        """For each peer's last proposal: (monotonic arrival time, this node's clock minus the proposal's timestamp)."""
         self.followers: list[Callable[[Sequence[Finalized]], None]] = []
         """Called with final blocks once they are durable, in order."""
         self.durable_state: LedgerState
@@ -216,7 +216,7 @@ class ChainHost:
             await asyncio.sleep(0)
 
     async def close(self) -> None:
-        """Stop, but finish running disk writes."""
+        """Stop, but first finish any disk writes in progress."""
         self._alarms.stop()
         for task in tuple(self._tasks):
             task.cancel()
@@ -232,7 +232,7 @@ class ChainHost:
 
     @property
     def clock_ahead_s(self) -> float:
-        """Seconds by which this node's clock is ahead of the validators, judging by their recent proposals."""
+        """The seconds by which this node's clock is ahead of the timestamps in its peers' recent proposals."""
         since_s = time.monotonic() - len(self._seated) * self.pace.stalled_after_s
         clocks = self._clocks_ahead_s.items()
         return median([ahead_s for peer, (at_s, ahead_s) in clocks if self.serves(peer) and at_s >= since_s] or [0.0])

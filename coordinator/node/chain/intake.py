@@ -68,7 +68,7 @@ class Intake:
                 yield inbox.transactions.popleft()
 
     def resume_streams(self) -> bool:
-        """Resume the streams whose queues have room again. Return whether anything waits here."""
+        """Resume the streams whose queues have room again. Return True if any queue still holds something."""
         waits = False
         for inbox in self._inboxes.values():
             if not inbox.is_full:

@@ -46,7 +46,7 @@ _T = TypeVar("_T")
 
 @dataclass(slots=True)
 class Batch:
-    """The writes of one commit. Once they are durable, `releases` are called in order and send the messages."""
+    """Data that is written to disk together. Afterwards, the callbacks in `releases` send the messages, in order."""
 
     check: DurabilityCheck = field(default_factory=DurabilityCheck)
     records: list[Record] = field(default_factory=list)
@@ -121,7 +121,7 @@ class Writer:
         return self.journal.needs_rewrite
 
     def close(self) -> None:
-        """Finish running writes and release the files."""
+        """Finish any writes in progress, and close the files."""
         self._journaling.submit(self._close).result()
         self._journaling.shutdown()
         self._disk.shutdown()
@@ -166,7 +166,7 @@ class Writer:
         )
 
     def _payloads(self, records: Sequence[Record]) -> dict[bytes, bytes]:
-        """Return the payloads of certified blocks. Drop all other payloads: after a restart, consensus ignores them."""
+        """Return the payloads of blocks that this node has checked. Drop the rest: a restart makes them useless."""
         digests = {record.header.payload_digest for record in records if isinstance(record, CertifiedRecord)}
         found = {digest: self._payload(digest) for digest in digests}
         self.journal.retain(digests)
@@ -208,7 +208,7 @@ class Writer:
         self.index.catch_up(self.store)
 
     def _write_ledger(self, finalized: Sequence[Finalized]) -> None:
-        # Write the index first, so that a reader that sees a used sequence number can also find the transaction.
+        # Write the index first. A client that finds its sequence number used can then always look up the transaction.
         for entry in finalized:
             self.index.add(entry.block.header.height, entry.applied.receipts)
         self.store.commit(finalized)
@@ -224,7 +224,7 @@ def _guarded(record: VoteRecord) -> Vote:
 
 
 def _has_payload(record: Record, payloads: Mapping[bytes, bytes]) -> bool:
-    """Return False if a record certifies a block whose payload is missing."""
+    """Return False if the record says that this node approved a block, but the block's payload is missing."""
     return not (isinstance(record, CertifiedRecord) and record.ok) or record.header.payload_digest in payloads
 
 

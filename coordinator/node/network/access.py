@@ -59,7 +59,7 @@ class Trust:
     def refresh(self) -> bool:
         """Reload changed files and return whether there were any.
 
-        Raises ConfigurationError or PeerRefused if new files are not usable, and keeps the old credentials.
+        If the new files are unusable, keep the old credentials and raise ConfigurationError or PeerRefused.
         """
         stamp = self._files()
         if stamp == self._stamp:
@@ -142,7 +142,7 @@ class Bucket:
 
 
 class _Caller:
-    """The call rate and the running calls of one identity."""
+    """Tracks how often one caller calls, and how many of its calls are in progress."""
 
     def __init__(self) -> None:
         self.bucket = Bucket(_CALLS_PER_S, _CALLS_BURST)
@@ -236,7 +236,7 @@ class Gate(grpc.aio.ServerInterceptor):
         caller = self._callers.setdefault(identity.public_key, _Caller())
         if caller.bucket.take() > 0 or caller.calls >= _CONCURRENT_CALLS:
             caller.bucket.give_back()
-            reason = f"{identity.name} made more than {_CALLS_PER_S:.0f} calls a second or too many at once"
+            reason = f"{identity.name} exceeded {_CALLS_PER_S:.0f} calls per second, or has too many calls in progress"
             await self.refuse(context, grpc.StatusCode.RESOURCE_EXHAUSTED, method, peer, reason)
         caller.calls += 1
         return caller

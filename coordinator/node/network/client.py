@@ -1,4 +1,4 @@
-"""Calls the gRPC service of a node. Commands, gateways and nodes that follow a chain use it."""
+"""The client for a node's gRPC API. It is used by commands, by gateways, and by nodes that follow a chain."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ _METHODS = pb.DESCRIPTOR.services_by_name["Ledger"].methods_by_name
 
 
 class Client:
-    """A connection to one node. `credentials` identify the caller, `name` is the node's name in its certificate."""
+    """A connection to one node. `credentials` identify the caller. The node's certificate must contain `name`."""
 
     def __init__(self, address: str, credentials: Credentials, name: str = ANY_NODE) -> None:
         mine = grpc.ssl_channel_credentials(credentials.authority, credentials.key, credentials.certificate)

@@ -129,7 +129,7 @@ class Assembly:
         self._received = 0
 
     def add(self, chunk: pb.Chunk) -> tuple[bytes, bytes] | None:
-        """Add a part. Return the chain ID and the message once it is complete. Raises PeerRefused."""
+        """Add a part. If it completes a message, return the chain ID and the message. Raises PeerRefused."""
         key = (chunk.chain_id, chunk.digest, chunk.size)
         if chunk.offset == 0:
             if chunk.size > MAX_MESSAGE_BYTES:

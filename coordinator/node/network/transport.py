@@ -88,7 +88,7 @@ class Link:
 
     @property
     def barred_s(self) -> float:
-        """Seconds that the peer must still wait for a new stream because it broke the protocol."""
+        """The seconds left until the peer may reconnect after a protocol violation."""
         return max(0.0, self._barred_until - time.monotonic())
 
     def bar(self) -> None:
@@ -130,7 +130,7 @@ class Transport:
         self._dialing: dict[bytes, asyncio.Task[None]] = {}
 
     def start(self, chains: Mapping[bytes, Chain]) -> None:
-        """Start to dial the peers with higher keys."""
+        """Start to dial the peers whose public keys sort after this node's key."""
         self.chains = chains
         for link in self.links.values():
             self._start_dialing(link)
@@ -184,7 +184,7 @@ class Transport:
         return True
 
     def check_sessions(self) -> None:
-        """End streams whose peer's certificate has expired or was revoked."""
+        """Close the stream to any peer whose certificate has expired or been revoked."""
         for link in self.links.values():
             if link.session is not None and link.identity is not None:
                 try:
@@ -295,7 +295,7 @@ class Transport:
         link.reason = reason
         self._log.warning("refused", peer=link.peer.name, reason=reason)
 
-    # Both.
+    # Used by both ends of a stream.
 
     async def _converse(self, link: Link, identity: Identity, read: Read, write: Write) -> None:
         """Send and receive messages until the stream ends. A new stream replaces an old one."""

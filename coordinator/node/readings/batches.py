@@ -101,7 +101,7 @@ class Batches:
         self._above: dict[bytes, _Above] = {}
         self._proposers: FIFOCache[bytes, bytes] = FIFOCache(_PROPOSERS_MAX)
         self._held: dict[bytes, bytes] = {}
-        """Maps the digest of each held transaction to the root of the batch that it waits for."""
+        """The transactions that wait for their batch. Maps the transaction's digest to the batch's root."""
         self._ahead: dict[bytes | None, _Ahead] = {}
         self._ready = asyncio.Event()
 
@@ -156,7 +156,7 @@ class Batches:
             self._spawn(self._fetch_ahead(wanted, source, ahead))
 
     async def accept(self, encoded: bytes, under_way: Iterable[bytes]) -> Wanted:
-        """Check and store a client's batch. The check assumes that the batches in `under_way` come first.
+        """Check and store a client's batch, assuming that the batches in `under_way` will reach the chain before it.
 
         Raises DecodeError, InvalidReadings.
         """
@@ -179,7 +179,7 @@ class Batches:
     async def select(
         self, parent: LedgerState, candidates: Sequence[SignedTransaction], time_ms: int
     ) -> list[SignedTransaction]:
-        """Return the candidates that a block may include.
+        """Return the candidate transactions that the next block may include.
 
         If a batch is left out, its transaction stays in the queue. The node tries it again after more readings have
         become final.
@@ -305,7 +305,8 @@ class Batches:
         ahead.roots.discard(wanted.root)
         if is_here:
             with suppress(InvalidReadings):
-                # An early check saves time during the vote. A batch that is not valid yet may be valid in its block.
+                # Checking now saves time during the vote. Errors are ignored, because the batch may become valid once
+                # earlier readings have arrived.
                 await self.check_again(wanted)
             self._release(lambda root: root == wanted.root)
 
@@ -317,7 +318,10 @@ class Batches:
     async def _obtain(
         self, wanted: Wanted, state: Callable[[], LedgerState], first: bytes | None, is_needed: Callable[[], bool]
     ) -> bool:
-        """Fetch a batch that the devices in `state` have signed. Return False once it is no longer needed."""
+        """Fetch a batch and verify its signatures with the device keys in `state`.
+
+        Keep trying while `is_needed` is true. Return whether this node got the batch.
+        """
         delay_s = _FIRST_DELAY_S
         while is_needed():
             if wanted.root in self._sizes and await self._in_thread(self._checks.copy, wanted, state()) is not None:

@@ -1,4 +1,4 @@
-"""The slow work on batches of readings: decoding, signatures, order and disk access. It runs in one thread.
+"""Decodes and stores batches of readings, and checks their signatures and order. This slow work has its own thread.
 
 The root of a batch covers its readings, but not their signatures. A peer can therefore send a copy that matches the
 root but has wrong signatures. This does not make the block invalid. The node drops the copy and fetches a new one from
@@ -66,8 +66,8 @@ class Above:
 class _Copy:
     """A decoded batch, with the results of slow computations and checks.
 
-    The validity of a batch depends on the readings before it. `holds_after` identifies those readings for each of the
-    last few checks that the batch passed.
+    Whether a batch is valid depends on the readings that precede it. After each successful check, `holds_after` records
+    which readings those were, so that the same check need not run again.
     """
 
     def __init__(self, batch: MeterBatch) -> None:
@@ -159,7 +159,7 @@ class BatchChecks:
             copy = self._decoded[root] = _Copy(decode_batch(encoded))
         return copy
 
-    # Checks at a position in the chain.
+    # Checks against the readings that precede a batch.
 
     def accept(self, encoded: bytes, state: LedgerState, above: Sequence[Above], now_s: int) -> Wanted:
         """Check a client's batch against final and pending readings, and store it.
@@ -262,5 +262,5 @@ class BatchChecks:
         """Return an earlier batch that a check needs. Raises InvalidReadings if it is gone."""
         copy = self._load(root)
         if copy is None:
-            raise InvalidReadings(f"the check needs the earlier batch {root.hex()}, which is deleted; try again later")
+            raise InvalidReadings(f"cannot check this batch: the earlier batch {root.hex()} is gone; try again later")
         return copy

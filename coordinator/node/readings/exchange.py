@@ -28,12 +28,12 @@ _COMMITMENT_MAX = 256
 _ROOT_SIZE = 32
 
 PostFrame = Callable[[bytes, pb.Frame], bool]
-"""Sends a frame to a peer by its key. Returns False if that is not possible now."""
+"""Sends a frame to the peer with the given public key. Returns False if that is not possible now."""
 
 
 @dataclass(frozen=True, slots=True)
 class Wanted:
-    """A batch to fetch. If its transaction is in a block, `height` and `place` give the block and the index in it."""
+    """A batch to fetch. If its transaction is in a block, it is at index `place` of the block at `height`."""
 
     commitment: ledger_pb2.ReadingsCommitment
     height: int = 0

@@ -31,7 +31,7 @@ class BatchFile:
                 self._connection.execute(statement)
 
     def put(self, root: bytes, encoded: bytes, height: int) -> None:
-        """Store a batch that arrived at this height. It is durable on return."""
+        """Store a batch, with the chain's height at the time of its arrival. Return once it is safely on disk."""
         with translate_errors(self._path), transaction(self._connection):
             self._connection.execute("INSERT OR REPLACE INTO batches VALUES (?, ?, ?)", (root, height, encoded))
 

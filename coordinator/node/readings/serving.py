@@ -31,7 +31,7 @@ class Serving:
         self._thread = ThreadPoolExecutor(1, "serve-readings")
         self._open_requests: dict[bytes, int] = {}
         self._last: tuple[bytes, bytes] = b"", b""
-        """Root and bytes of the last batch, because the next request is probably for the same one."""
+        """The root and bytes of the batch sent last. They are cached because the next request probably needs them."""
 
     def open(self, store: Store, batches: Path) -> None:
         """Open the ledger and the file of batches. Raises StoreError."""
@@ -108,7 +108,7 @@ class Serving:
 
 
 def _root_at(payload: bytes, place: int) -> bytes | None:
-    """Return the root in the readings transaction at this place of a block, or None if there is no such transaction."""
+    """Return the batch root in the block's transaction number `place`, or None if it has no such root."""
     transactions = decode_payload(payload)
     if place >= len(transactions) or transactions[place].transaction.kind != READINGS:
         return None

@@ -100,7 +100,7 @@ class ParticipantSettings(Strict):
 
 
 class DeviceSettings(Strict):
-    """A device that is registered at genesis. Transactions register further devices."""
+    """A device that is registered at genesis. More devices can be registered later."""
 
     name: str
     owner: str
@@ -201,7 +201,7 @@ def _check(consortium: Consortium) -> None:
 
 
 def _cut_grid(consortium: Consortium, base: Path) -> CutGrid | None:
-    """Return the grid, cut into the regions, or None if the consortium has no intervals."""
+    """Return the grid, divided into regions, or None if the consortium file has no `intervals` section."""
     if consortium.intervals is None:
         return None
     regions = [chain.name for chain in consortium.chains if chain.role is ChainRole.REGION]

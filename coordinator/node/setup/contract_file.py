@@ -50,9 +50,9 @@ class ContractTerms(Strict):
     formula: str
     """Computes the payment for each interval, in micro-units. See the page about formulas."""
     values: dict[str, int] = Field(default_factory=dict)
-    """Numbers that the formula uses by name."""
+    """Named constants for the formula, such as `price_per_mwh`."""
     covers_percent: Annotated[float, Field(ge=0, le=100)] = 0.0
-    """The share of the meter's energy that the contract covers. The shares of all its contracts cannot exceed 100%."""
+    """The share of the meter's energy that the contract covers. A meter's contracts may cover at most 100% in total."""
     payer_collateral: Annotated[int, Field(ge=0)] = 0
     """Micro-units that the payer locks up during the contract. They cover payments if the payer's account is empty."""
     payee_collateral: Annotated[int, Field(ge=0)] = 0
@@ -62,7 +62,7 @@ class ContractTerms(Strict):
     baseline_days: Annotated[int, Field(ge=0, le=BASELINE_DAYS_MAX)] = 0
     """For demand response events: the number of earlier days that are averaged to get `baseline_wh`."""
     noticed: AwareDatetime | None = None
-    """For events: the time at which the customer is notified. Later days do not count for the baseline."""
+    """For demand response events: when the customer is notified. The baseline ignores days after this time."""
     bus: str = ""
     """The bus whose price the formula uses as `bus_price`. Default: the bus of the first resource."""
     from_bus: str = ""

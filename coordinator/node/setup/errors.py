@@ -16,10 +16,10 @@ class PeerRefused(ServiceError):
 
 
 class CallFailed(ServiceError):
-    """A node refused a call or did not reply. `is_transient`: a retry, or another node, may succeed.
+    """A node refused a call or did not reply.
 
-    `is_missing`: the node replied that it does not have what the call asks for.
-    `is_invalid`: the node found the request invalid, and did not act on it.
+    `is_transient` means that the call may succeed later or on another node. `is_missing` means that the node does not
+    have the requested object. `is_invalid` means that the node rejected the request as invalid.
     """
 
     def __init__(

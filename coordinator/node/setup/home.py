@@ -46,7 +46,7 @@ _Settings = TypeVar("_Settings", bound=BaseModel)
 
 
 class Strict(BaseModel):
-    """Settings that refuse unknown keys, and accept a number as a name: `bus: 309`."""
+    """Base class for settings. It refuses unknown keys, and reads a number as text where needed, as in `bus: 309`."""
 
     model_config = ConfigDict(extra="forbid", frozen=True, coerce_numbers_to_str=True, allow_inf_nan=False)
 
@@ -167,12 +167,12 @@ class Home:
         return Credentials(*parts)
 
     def revoked(self, authority: bytes) -> frozenset[int]:
-        """Return the serial numbers of revoked certificates, or none if there is no list."""
+        """Return the serial numbers of revoked certificates. The set is empty if there is no revocation list."""
         return self.read_revoked(self.path / "tls" / "revoked.pem", authority)
 
     @staticmethod
     def read_revoked(path: Path, authority: bytes) -> frozenset[int]:
-        """Return the serial numbers in a list that the authority has signed, or none if there is no file."""
+        """Return the serial numbers in a signed revocation list. The set is empty if the file does not exist."""
         return read_revocations(path.read_bytes(), authority) if path.is_file() else frozenset()
 
 
@@ -189,7 +189,7 @@ _Loader.add_implicit_resolver("tag:yaml.org,2002:bool", re.compile(r"([Tt]rue|[F
 
 
 def _values(node: yaml.Node, known: dict[int, int]) -> int:
-    """Return the number of values under a YAML node if aliases are expanded.
+    """Count the values under a YAML node, with all aliases expanded.
 
     With aliases, a few lines can expand to billions of values.
     """
@@ -202,7 +202,7 @@ def _values(node: yaml.Node, known: dict[int, int]) -> int:
 
 
 def read_settings(path: Path, kind: type[_Settings]) -> _Settings:
-    """Read and check a YAML file. Raises ConfigurationError, which names the key."""
+    """Read and check a YAML file. Raises ConfigurationError with the name of the faulty setting."""
     try:
         document = yaml.compose(path.read_text(encoding="utf-8"), _Loader)
         if document is not None and _values(document, {}) > _VALUES_MAX:

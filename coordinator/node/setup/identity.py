@@ -119,7 +119,7 @@ def issue(
 def request_certificate(
     signer: Signer, name: str, organization: str, roles: Sequence[Role]
 ) -> tuple[bytes, x509.CertificateSigningRequest]:
-    """Create a TLS key in PEM, and a request for a certificate that binds it to the Ed25519 key of `signer`."""
+    """Return a new TLS key in PEM and a certificate request. The request binds the key to `signer`'s Ed25519 key."""
     key = ec.generate_private_key(ec.SECP256R1())
     spki = key.public_key().public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo)
     uris = [

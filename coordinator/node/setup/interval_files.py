@@ -3,7 +3,7 @@
 chains/<hub>/interconnection.json      tie-lines, links and boundary buses: public, the same for all
 chains/<hub>/equivalents/<number>.bin  each region's boundary equivalent: public, as the regions publish it
 chains/<region>/grid.json              the region's own grid: only for its validators
-chains/<region>/region.secret          the secret that hides its buses and offers in messages: only for its validators
+chains/<region>/region.secret          disguises the region's buses and offers in messages: only for its validators
 """
 
 from __future__ import annotations

@@ -14,12 +14,12 @@ intervals:
   stepper: alpha                     # a participant that closes the gates by hand, or one per region: {"1": alpha}
   owners: {"1": alpha, "2": beta}    # owner of each region's resources; default: the first organization
   grace_s: 1209600                   # a contract ends if one side does not pay for this many seconds
-  collateral: 1000000000000          # reserved for each region before it is coupled, in micro-units
+  collateral: 1000000000000          # each region must set this aside to trade with others, in micro-units
   resources:                         # additional resources, such as storage
     - {name: battery-101, bus: "101", kind: battery}
   renewable_kinds: [wind, solar]     # kinds of units that get certificates of origin; default: `RENEWABLE_KINDS`
   contracts: []                      # initial contracts, in the file format of `gridaccord contract propose`
-  fallback: zero_exchange            # an excluded region exchanges nothing; with `held`, its last exchange continues
+  fallback: zero_exchange            # an excluded region stops importing and exporting; `held` keeps its last exchange
   price_seed: 1f3a...                # for simulations: a fixed seed of 32 bytes for choosing among equally good prices;
                                      # the default seed is a block's digest, which nobody can predict
   tie_meters:                        # settle differences between metered and scheduled exchange; off by default
@@ -29,7 +29,7 @@ intervals:
     collateral: 100000000000         # additional collateral of each region until the differences are settled
   suspects:                          # rules for meters that seem to under-report, judging by the feeder meter
     substitute: feeder               # suspects pay for the unaccounted energy; alternatives: schedule, reading
-    unaccounted: everyone            # with no suspect, the feeder's customers share that energy; alternative: operator
+    unaccounted: everyone            # who pays if there is no suspect: the feeder's customers; alternative: operator
     accredited: [delta]              # participants whose check meters override suspected meters
   least_score: 200                   # owners with a lower score cannot sell energy
 
@@ -109,7 +109,7 @@ class TieMeters(Strict):
 
 
 class SuspectSettings(Strict):
-    """Rules for finding and billing meters that show too little. The operator's feeder meters reveal them."""
+    """Rules for meters that under-report. They are found by comparison with the grid operator's feeder meters."""
 
     period_s: Seconds = 86_400
     """The time between two searches for such meters."""
@@ -166,7 +166,7 @@ class IntervalSettings(Strict):
     grace_s: Annotated[int, Field(ge=0, le=31_536_000)] = 14 * 86_400
     """Seconds after which a contract ends if one side does not pay."""
     recovery_threshold: Micro = 10**6
-    """If the deficit of a region's neutral account exceeds this amount, the region's resources share the deficit."""
+    """If a region's neutral account is short by more than this amount, the region's resources share the deficit."""
     suspects: SuspectSettings | None = SuspectSettings()
     least_score: Annotated[int, Field(ge=0, le=1000)] = 200
     """Owners with a lower score cannot sell energy."""
@@ -185,7 +185,7 @@ class CutGrid:
     region_secrets: tuple[bytes, ...]
     equivalents: tuple[bytes, ...]
     first: str
-    """The organization that owns everything without a named owner."""
+    """The default owner: the first organization in the consortium file."""
 
     @property
     def names(self) -> tuple[str, ...]:
@@ -252,7 +252,7 @@ class CutGrid:
         return {**section, "agreed": [Contracts(part).encode().hex() for part in parts], "debits": self._debits(name)}
 
     def _debits(self, name: str) -> list[dict[str, object]]:
-        """Return a debit permission for each contract party that keeps its money in this region.
+        """Return a debit permission for each party whose money is in this region, but whose contract is elsewhere.
 
         The contract is billed in the region of its meter. The permission lets that region take up to `collateral` from
         the party's account here.
@@ -266,7 +266,7 @@ class CutGrid:
         ]
 
     def _ends(self, name: str) -> dict[str, list[dict[str, str]]]:
-        """Return the tie-lines and links that join a region to others, with the owner of its ends."""
+        """Return the tie-lines and links that join a region to others, each with the owner of this region's end."""
         links = self.cut.interconnection.joining_links
         ends = zip(self.cut.interconnection.tie_names, *self._tie_ends(), strict=True)
         owner = self.settings.owners.get(name, self.first)
@@ -300,7 +300,7 @@ class CutGrid:
 
 
 def cut_grid(settings: IntervalSettings, base: Path, regions: Sequence[str], first: str) -> CutGrid:
-    """Read the grid and cut it into regions. The organization `first` owns everything without a named owner.
+    """Read the grid and divide it into regions. The organization `first` is the default owner of resources.
 
     Raises ConfigurationError.
     """

@@ -51,7 +51,7 @@ class Log:
 
 
 class _Records(logging.Handler):
-    """Passes on the records of Python's own logging, which libraries use."""
+    """Forwards to our log the messages that libraries write with Python's `logging` module."""
 
     def __init__(self, log: Log) -> None:
         super().__init__(logging.WARNING)
@@ -69,7 +69,7 @@ class _Records(logging.Handler):
 
 
 def log_all(log: Log) -> None:
-    """Log warnings, and exceptions that nothing catches. Python would print them as plain text."""
+    """Send warnings and uncaught exceptions to the log. Otherwise Python would print them as plain text."""
     logging.basicConfig(handlers=[_Records(log)], force=True)
     logging.captureWarnings(True)
     threading.excepthook = lambda failure: log.crashed("a thread failed", failure.exc_value)

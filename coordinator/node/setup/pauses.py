@@ -13,7 +13,7 @@ _LONG_S = 0.1
 
 
 class _Freezer:
-    """Excludes all existing objects from later collections if a full collection took long."""
+    """After a slow full collection, tells the garbage collector to skip all existing objects from then on."""
 
     def __init__(self) -> None:
         self._began_s = 0.0
@@ -31,7 +31,7 @@ _FREEZER = _Freezer()
 
 
 def shorten_pauses() -> None:
-    """Shorten the pauses of this process from now on."""
+    """Keep this process's garbage collection pauses short from now on."""
     if _FREEZER not in gc.callbacks:
         gc.callbacks.append(_FREEZER)
         # Imported modules are never freed, and scanning their objects takes as long as making several blocks.

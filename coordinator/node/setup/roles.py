@@ -7,7 +7,7 @@ chains:
   - name: north
     role: region
     limits: {EUR: 5000000}            # how much the region may owe the others, in micro-units
-    openers: [alpha, beta]            # may submit payments out of the region; default: its organizations
+    openers: [alpha, beta]            # who may submit payments out of the region; default: its organizations
 """
 
 from __future__ import annotations
@@ -99,7 +99,7 @@ def hub_sections(chosen: Windows) -> Sections:
 
 
 def region_sections(name: str, role: ChainSettlement, hub: Genesis, organizations: Sequence[str]) -> Sections:
-    """Return the sections of a region's genesis document: the hub that it follows, its limits and its openers."""
+    """Return the sections of a region's genesis document: its hub, its debt limits, and who may submit payments."""
     return {
         ESCROW_REGION.name: {
             "region": name,

@@ -2,7 +2,7 @@
 
 signatures         verifies each signature once
 mempool            transactions that wait for a block
-lingering          decides when waiting transactions need a block
+lingering          briefly delays some transactions, so that they can share a block
 outcomes           callers that wait for a transaction to become final
 transaction_index  finds a final transaction by its digest
 """

@@ -34,7 +34,7 @@ _PROOFS = ("escrow_event", "escrow_receipt")
 
 
 class Lingering:
-    """The rule for one chain. `is_hub` is true for the hub of a market. Times are UTC seconds."""
+    """Decides how long one chain's transactions linger. `is_hub` is true for a market's hub. Times are UTC seconds."""
 
     def __init__(self, *, is_hub: bool) -> None:
         self._is_hub = is_hub
@@ -46,7 +46,8 @@ class Lingering:
         steps: list[Step | None] = []
         for signed in waiting:
             self._since_s = min(self._since_s, now_s)
-            # A node without a seat submits its transactions one by one, so each wait would delay all later ones.
+            # Never delay a signer that is not a validator here: it submits one transaction at a time, so the delays
+            # would add up.
             if len(steps) == _LINGERING_MAX or signed.transaction.signer not in committee(view, CURRENT).names:
                 return 0.0
             topic = _topic_of(signed.transaction)
@@ -67,7 +68,7 @@ class Lingering:
         if topic is None:
             return kind in _PROOFS
         if topic.step is Step.METERED:
-            # Late readings can cause hundreds of corrected bills, and each must be final before the next is made.
+            # Corrected bills never linger: there can be hundreds, and each must be final before the next is made.
             return topic.round == 1
         return topic.step in SETTLEMENT_STEPS or (self._is_hub and topic.step in REGION_STEPS)
 
@@ -81,7 +82,10 @@ def _topic_of(transaction: Transaction) -> Topic | None:
 
 
 def _expected(hub: HubIntervals, now_s: float) -> int:
-    """Return how many regions have yet to send a statement in the hub's current step, or 0 if it should not wait."""
+    """Return how many regions have yet to send a statement in the hub's current step.
+
+    Return 0 if the next block should not wait for them, for example because the step's deadline is near.
+    """
     running = hub.running
     if hub.absent and (running is None or running.waiting_for is Step.COMMIT):
         return 0

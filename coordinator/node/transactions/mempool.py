@@ -51,11 +51,11 @@ class Mempool:
         self._on_release = on_release
         self._by_signer: dict[str, dict[int, tuple[bytes, SignedTransaction]]] = {}
         self._digests: dict[bytes, tuple[str, int]] = {}
-        """The signer of each transaction and the height at which it arrived, the oldest first."""
+        """Each transaction's signer, and the chain's height when the transaction arrived. The oldest comes first."""
         self._in_blocks: dict[bytes, int] = {}
         self._held: set[bytes] = set()
         self._used_by: Counter[str] = Counter()
-        """The room that each signer uses."""
+        """The bytes of the queue that each signer uses."""
         self._missing: dict[str, int] = {}
         """The sequence number at which `next_sequence` starts to search, by signer. All lower ones are in use."""
 
@@ -67,7 +67,7 @@ class Mempool:
 
     @property
     def oldest(self) -> tuple[str, int] | None:
-        """The signer of the oldest transaction and the height at which it arrived, or None if the queue is empty."""
+        """The oldest transaction's signer and arrival height, or None if the queue is empty."""
         return next(iter(self._digests.values()), None)
 
     def waiting(self, state: LedgerState) -> Iterator[SignedTransaction]:
@@ -82,7 +82,7 @@ class Mempool:
             yield from (signed for digest, signed in self._possible(state, signer) if digest not in self._in_blocks)
 
     def _possible(self, state: LedgerState, signer: str) -> Iterator[tuple[bytes, SignedTransaction]]:
-        """Yield the signer's transactions that blocks after this state could include now, in sequence."""
+        """Yield the signer's transactions that are ready for the block after `state`, in sequence order."""
         participant, waiting = participant_of(state.view, signer), self._by_signer[signer]
         if participant is None:
             return
@@ -145,7 +145,10 @@ class Mempool:
             )
 
     def _make_room(self, signer: str, room: int) -> None:
-        """Drop the last transactions of signers that use more room than `signer`. Raises InvalidTransaction."""
+        """If the queue is full, drop the last transactions of the signer that uses the most space.
+
+        Raises InvalidTransaction if `signer` itself would use the most.
+        """
         while self._used_by.total() + room > BYTES_MAX:
             largest, used = self._used_by.most_common(1)[0]
             if used <= self._used_by[signer] + room:
@@ -162,7 +165,7 @@ class Mempool:
         return sequence
 
     def candidates(self, state: LedgerState, limit: int) -> list[SignedTransaction]:
-        """Return at most `limit` transactions for a block on this state.
+        """Return at most `limit` transactions for the block after `state`.
 
         Every signer first gets an equal share; each signer's transactions stay in sequence.
         """
@@ -196,7 +199,8 @@ class Mempool:
     def finalized(self, state: LedgerState, touched: Iterable[bytes]) -> None:
         """Drop transactions that are final or whose sequence number is used.
 
-        `touched` has the keys that the final block wrote. Transactions from other blocks count as waiting again.
+        `touched` lists the state keys that the final block wrote. If a competing block was discarded, its transactions
+        count as waiting again.
         """
         height = state.header.height
         signers = {key.removeprefix(PARTICIPANT).decode() for key in touched if key.startswith(PARTICIPANT)}
@@ -230,7 +234,7 @@ class Mempool:
             del self._by_signer[signer], self._used_by[signer], self._missing[signer]
 
     def encoded(self) -> list[bytes]:
-        """Return all waiting transactions, each signer's in sequence, for a peer that has just connected."""
+        """Return all waiting transactions for a newly connected peer, grouped by signer and in sequence order."""
         runs = self._by_signer.values()
         return [run[sequence][1].encoded for run in runs for sequence in sorted(run)]
 

@@ -11,7 +11,10 @@ from coordinator.ledger.storage.store import Store
 
 
 class TransactionIndex:
-    """Maps digests to heights and places. Writes are not synced: after a crash the index catches up from the ledger."""
+    """Maps a transaction's digest to its block's height and its index in that block.
+
+    Writes are not synced to disk, because the ledger can restore any rows that a crash loses.
+    """
 
     def __init__(self, path: Path) -> None:
         self._connection = sqlite3.connect(path, isolation_level=None)
