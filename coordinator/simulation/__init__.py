@@ -8,13 +8,13 @@ options      the settings drawn from a seed: sizes, timeouts, fault rates, behav
 trace        one line per event, and a hash to compare two runs
 world        the clock, the event queue, and the only source of randomness
 network      delay, loss, duplication, reordering, partitions, blocked links
-disk         journal, payloads and a second copy of the votes, and the damage that can happen to them
+disk         a node's disk, which can lose or damage data
 application  the state machine of a chain: its validators, its epochs, and its application data
 oracle       checks the safety rules after every event, independently of the production code
-node         the real core and its host, which can crash between any two effects
+node         runs the real consensus core, and can crash between any two actions that the core asks for
 byzantine    Byzantine nodes: the real core with altered messages
 chain        one chain: its nodes, network, disks and random faults
 simulation   runs one chain with faults, then checks that it recovers once the faults end
-twins        short runs that try every network partition (with one validator duplicated) and every crash point
+twins        short, exhaustive runs: every crash point, and every network partition while two nodes share a key
 escrow/      several chains with escrow between them, and a model checker of the protocol
 """

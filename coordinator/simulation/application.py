@@ -1,7 +1,7 @@
 """The state machine of simulated chains: a registry of validators, and the application's data (the books).
 
 Some operations in blocks change the registry. All other operations change the books. In escrow
-simulations, the books hold accounts. Otherwise they just count dummy operations, called notes.
+simulations, the books hold accounts. In other simulations, the books only count dummy operations, called notes.
 
 Execution is a pure function of the parent's state and the block. Each block is therefore executed only once, and all
 nodes share the result. At the end of the run, all blocks are executed again from genesis, and must give the same

@@ -40,9 +40,9 @@ Value = tuple[int, bytes]
 
 
 class Cabal:
-    """The shared memory of a chain's Byzantine nodes: recent messages, and the values of recent views.
+    """The shared memory of a chain's Byzantine nodes: recent messages, and the blocks seen in recent views.
 
-    A value identifies the block in a proposal or vote. It consists of the parent's view and the block's digest.
+    A block is identified by its `Value`: the view of its parent, and its own digest.
     """
 
     def __init__(self) -> None:
@@ -78,7 +78,7 @@ class UnwatchedNode(Node):
         self.disk.append(effect.record)
 
     def _peer_fault(self, effect: PeerFault) -> None:
-        """Ignore the fault: Byzantine nodes accuse nobody."""
+        """Ignore a peer's misbehaviour: Byzantine nodes accuse nobody."""
 
     def _deliver(self, effect: Deliver) -> None:
         header = effect.header
@@ -114,7 +114,7 @@ class ByzantineNode(UnwatchedNode):
         return style in self._styles and self.chain.world.rng.random() < 0.5
 
     def receive(self, sender: bytes, message: Message, label: str) -> None:
-        """Pass a message to the core. The node may attack if the message reveals a new block for its view."""
+        """Pass a message to the core. If the message mentions a block not seen before, the node may attack."""
         seen = self._cabal.see(message)
         super().receive(sender, message, label)
         if seen is None or self.core is None or self.frozen:
@@ -173,7 +173,7 @@ class ByzantineNode(UnwatchedNode):
         return self.signer.sign(vote_bytes(kind, self.chain.application.chain_id, epoch, view, *value))
 
     def _vote_for_everything(self, epoch: int, view: int, value: Value) -> None:
-        """Cast every kind of vote for every value seen in a view. Send each vote to a random subset of the peers."""
+        """Cast every kind of vote for every block seen in a view. Send each vote to a random subset of the peers."""
         rng = self.chain.world.rng
         values = list(self._cabal.values.get((epoch, view), {value: None}))
         votes = [

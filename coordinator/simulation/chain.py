@@ -96,7 +96,7 @@ class Chain:
         return self._numbers.get(key, ())
 
     def seat_of(self, number: int) -> int:
-        """Return the seat whose keys a node uses. Normally the seat equals the node's own number."""
+        """Return the number of the node whose keys this node uses. Only a twin (`twins.py`) uses another's keys."""
         return number
 
     def transmit(self, node: Node, recipients: tuple[bytes, ...], message: Message, extra_ns: int = 0) -> None:
@@ -159,7 +159,7 @@ class Chain:
     # Application.
 
     def application_delay_ns(self) -> int:
-        """Draw how long the disk or the application takes to answer, in ns."""
+        """Return how long the disk or the application takes to answer, in ns. The delay may be random."""
         if not self.options.slow_application:
             return DELTA_NS // 1000
         return int(self.world.rng.random() * DELTA_NS) if not self.healed else DELTA_NS // 20
@@ -175,11 +175,11 @@ class Chain:
     # Faults.
 
     def _steps_until(self, rate: float) -> int:
-        """Draw the number of steps until the next fault of a kind. This is faster than a draw at every step."""
+        """Choose at random how many steps pass until the next fault. This is faster than deciding at every step."""
         return self.world.rng.randint(1, max(1, int(2 / rate))) if rate else _NEVER
 
     def crash_cut(self, node: Node, effects: int) -> int:
-        """Return how many effects of this step a node carries out before it crashes. Negative means no crash."""
+        """Return how many of this step's effects happen before the node crashes, or -1 if it does not crash."""
         if self.crash_at is not None:
             return self._directed_cut(node, effects)
         if self.healed or not node.is_honest:

@@ -21,8 +21,8 @@ These faults can happen, and a node must survive each of them:
 After a lost sync, a bit flip or a lost disk, a node counts as damaged until it may vote again and has caught up.
 Byzantine and damaged nodes together are always fewer than a third of the validators, because no protocol survives more.
 
-The simulator never damages payloads. It also assumes that no operator restores an old copy of the disk without telling
-the node. A node cannot detect such a restore, because the journal and the guard then lack the same votes.
+The simulator never damages payloads. It also assumes that an operator who restores a backup makes the node
+rejoin. A node cannot detect such a restore, because the journal and the guard then lack the same votes.
 """
 
 from __future__ import annotations
@@ -70,7 +70,7 @@ class DiskFull(Exception):
 class Disk:
     """The disk of one node.
 
-    A checkpoint moves blocks from the journal (`entries`) to `blocks`. After that, they can be lost only if the whole
+    `compact` moves blocks from the journal (`entries`) to `blocks`. After that, they can be lost only if the whole
     disk is lost.
     """
 
@@ -133,7 +133,7 @@ class Disk:
 
     @staticmethod
     def _certified_blocks(entries: list[Entry]) -> list[StoredBlock]:
-        """Return the blocks that the ledger has stored. The list ends at the last block that has a certificate."""
+        """Return the blocks that a real ledger would have stored: all up to the last one with a certificate."""
         blocks = [entry for entry in entries if isinstance(entry, StoredBlock)]
         while blocks and blocks[-1].certificate is None:
             blocks.pop()

@@ -1,8 +1,9 @@
 """The network of one chain: delay, loss, duplication, reordering, partitions in one or both directions, blocked links.
 
 Before the network heals, the delay of a message is random, so messages overtake each other. Some messages are lost or
-arrive a second time much later. Links may be cut, or block all messages for some time. Once the network is healed,
-every message arrives within DELTA_NS, except messages to or from frozen nodes, which have stopped for good.
+arrive a second time much later. A cut link loses all messages, and a blocked link holds them back for a while.
+Once the network has healed, every message arrives within DELTA_NS. Frozen nodes are the exception: they have stopped
+for good, and send and receive nothing.
 """
 
 from __future__ import annotations

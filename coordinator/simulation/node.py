@@ -1,8 +1,8 @@
 """A simulated node: the real consensus core, and a host that carries out its effects (`coordinator.consensus.effects`).
 
 A node can crash before any effect of a step. It then loses unsynchronised data, its timers, and any pending answers
-from the disk or the application. The host runs the real DurabilityCheck, synchronises only when it must, and writes
-checkpoints.
+from the disk or the application. The host uses the real DurabilityCheck, and syncs the disk only when it must.
+From time to time, it compacts the journal.
 """
 
 from __future__ import annotations
@@ -194,7 +194,7 @@ class Node:
         return application.signer(self.seat, generations)
 
     def crash(self) -> None:
-        """Stop the process. The chain then damages the disk as the options say."""
+        """Stop the process. The simulator may then damage the disk, depending on the options."""
         assert self.core is not None, "only a running node can crash"
         self.core = None
         self.incarnation += 1
@@ -209,7 +209,7 @@ class Node:
             self.run(Received(sender, message), label)
 
     def answer(self, incarnation: int, event: Input, label: str) -> None:
-        """Pass a timer or the application's answer to the core, unless the process has restarted in the meantime."""
+        """Tell the core that a timer fired or the application answered. Drop the event if it predates a restart."""
         if incarnation == self.incarnation and self.core is not None and not self.frozen:
             self.run(event, label)
 

@@ -37,7 +37,7 @@ class Style(StrEnum):
     SILENT = "silent"  # sends nothing
     EQUIVOCATE = "equivocate"  # sends different proposals to different peers
     AMPLIFY = "amplify"  # votes for every block that it has seen in a view
-    STALE = "stale-parent"  # proposes on a parent that is too old
+    STALE = "stale-parent"  # builds its block on a parent that is too old
     LATE = "late"  # delays its messages
     MINORITY = "to-a-minority"  # sends to at most `max_faulty` peers
     GARBAGE = "garbage"  # also sends damaged messages
@@ -96,7 +96,7 @@ class Options:
     lost_disk: float = 0.0
     full_disk: float = 0.0
     compact: int = 64
-    """Number of journal records after which the host writes a checkpoint."""
+    """Number of journal records after which the node compacts its journal."""
     membership: float = 0.0
     """Probability that a block replaces a validator's key or gives the seat of a validator to a spare node."""
     slow_application: bool = False

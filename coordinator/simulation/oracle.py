@@ -92,14 +92,14 @@ class NodeVotes:
 
 @dataclass(slots=True)
 class Ballots:
-    """The votes of one view. Each vote has a list of the honest nodes that wrote it to their journals."""
+    """The votes of one view. For each kind of vote and each block, a list holds the honest voters."""
 
     notarize: dict[Value, list[int]] = field(default_factory=dict)
     nullify: list[int] = field(default_factory=list)
     finalize: dict[Value, list[int]] = field(default_factory=dict)
 
     def of(self, kind: VoteKind, value: Value) -> list[int]:
-        """Return the numbers of the nodes that wrote this vote."""
+        """Return the nodes that wrote this vote to their journals."""
         if kind is VoteKind.NULLIFY:
             return self.nullify
         table = self.notarize if kind is VoteKind.NOTARIZE else self.finalize
@@ -269,7 +269,7 @@ class Oracle:
         self._headers[header.digest] = header
 
     def see_proposal(self, key: bytes, proposal: Proposal) -> None:
-        """Remember a proposal that any node sent. It counts only if its sender leads the view."""
+        """Remember a proposal that any node sent. Honest nodes may vote for it only if the leader sent it."""
         self.see_header(proposal.header)
         members = self._members.get(proposal.epoch)
         if members is not None and members.leader(proposal.view) == key:
@@ -293,7 +293,10 @@ class Oracle:
         self.on_vote(node, vote)
 
     def on_certificate(self, certificate: Certificate) -> None:
-        """Check a certificate that an honest node keeps or sends: its signatures, and conflicts within its view."""
+        """Check a certificate that an honest node stores or sends.
+
+        Its signatures must be valid, and it must not conflict with another certificate of the same view.
+        """
         kind, epoch, view, value = certificate.kind, certificate.epoch, certificate.view, certificate.value
         key = (kind, epoch, view, *value, certificate.signers)
         if self._checked.get(key) == certificate.signatures:
@@ -307,7 +310,7 @@ class Oracle:
         require(not both, f"{where} is both nullified and finalized")
         if kind is VoteKind.FINALIZE:
             notarized = self._possible(epoch, view, VoteKind.NOTARIZE, value)
-            require(notarized, f"{where} is finalized, but its block cannot have been notarized in it")
+            require(notarized, f"{where} is finalized, but its block had too few notarize votes in that view")
             header = self._headers.get(certificate.digest)
             require(header is not None, f"{where} is finalized for an unknown block")
             assert header is not None, "required above"

@@ -8,12 +8,14 @@ comes first.
 Liveness phase: the network heals, which ends the random faults. Let f be the largest number of faulty nodes that the
 chain tolerates. If the option `core_only` is set, f nodes stop for good. Byzantine nodes and nodes with a damaged disk
 are the first to be chosen. All other nodes keep running, and messages between them arrive within one DELTA_NS. Without
-`core_only`, every honest node runs and Byzantine nodes keep attacking. Let h be the greatest height of any honest node
-when this phase begins. Every running honest validator must reach height h + HEIGHTS_AFTER within `bound_ns`. The run
-then continues until it has lasted RUN_DELTAS time units or RUN_EVENTS events.
+`core_only`, every honest node runs and Byzantine nodes keep attacking.
 
-`bound_ns` is the sum of three parts. Here, `pause` is the longest time that a leader waits before it proposes. The
-assumed network delay starts at `delta` (DELTA_NS) and can grow to `cap` (`delta_cap_ns`).
+Let h be the greatest height of any honest node when the network heals. Every running honest validator must reach height
+h + HEIGHTS_AFTER within `bound_ns`. The run then continues until it has lasted RUN_DELTAS time units or RUN_EVENTS
+events.
+
+`bound_ns` is the sum of three parts. Here, `pause` is the longest time that a leader waits before it proposes. Nodes
+base their timeouts on an assumed network delay. It starts at `delta` (DELTA_NS) and can grow to `cap` (`delta_cap_ns`).
 
 - (f + 3) * (pause + 7 * cap) to recover. When the network heals, the assumed delay may have grown to cap. A failed view
   then takes pause + 3 * cap to time out, and 4 * cap more to repeat a lost vote. Up to f + 1 leaders in a row may be

@@ -15,7 +15,7 @@ LEGEND = """\
 time      virtual time in ns
 chain     name of the chain
 node      number of the node on its chain
-event     a received message (sender first), a timer, an answer of the application, or a note such as a crash
+event     a message that arrived (SENDER>MESSAGE), a timer, an answer from the application, or a note such as "crash"
 epoch     the node's epoch after the event. For a note, this and all later columns are "-"
 view      the node's view after the event
 final     the node's last final view after the event

@@ -111,7 +111,10 @@ class TwinsChain(Chain):
         return self._scenario.seat if number == SECOND else number
 
     def passes(self, node: Node, target: int, message: Message) -> bool:
-        """Keep messages within their group. A message without a view belongs to the current view of its sender."""
+        """Return False if the partition of the message's view separates the sender from the target.
+
+        If the message has no view number, the sender's current view is used.
+        """
         view = message.view if isinstance(message, Vote | Proposal | Certificate) else node.position[1]
         now_ns = self.world.now_ns
         if now_ns - self._entered_ns.setdefault(view, now_ns) >= DIVIDED_DELTAS * DELTA_NS:
@@ -183,7 +186,7 @@ def main(arguments: list[str] | None = None) -> int:
     parser.add_argument("--sample", type=int, help="run only this many scenarios, chosen at random using --seed")
     parser.add_argument("--seed", type=int, default=0)
     parser.add_argument("--start", type=int, default=0, help="index of the first scenario, to split the work")
-    parser.add_argument("--stop", type=int, help="index of the scenario to stop before")
+    parser.add_argument("--stop", type=int, help="stop before the scenario with this index")
     options = parser.parse_args(arguments)
     if options.sample is not None:
         chosen: Iterator[Scenario] = iter(sample_scenarios(options.seed, options.sample, options.views))

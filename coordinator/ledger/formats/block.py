@@ -56,7 +56,7 @@ def decode_payload(payload: bytes) -> tuple[SignedTransaction, ...]:
 
 
 def fits(transactions: Sequence[SignedTransaction]) -> int:
-    """Return how many of these transactions fit into one block, counted from the first."""
+    """Return the largest n such that the first n transactions fit into one block."""
     size = 0
     for number, signed in enumerate(transactions):
         size += len(signed.encoded) + _ENTRY_OVERHEAD

@@ -166,7 +166,7 @@ class Size:
 
 @dataclass(frozen=True, slots=True)
 class Form:
-    """How values of one type are written and read. `number` is the `struct` format if the type is a plain number."""
+    """The functions that write and read one type. For numeric types, `number` holds the `struct` format code."""
 
     write: Callable[[Any], bytes]
     read: Callable[[Reader], Any]
@@ -228,7 +228,7 @@ _FORMS: dict[type[Record], list[tuple[str, Form]]] = {}
 
 
 def _forms(kind: type[Record]) -> list[tuple[str, Form]]:
-    """Return a type's encoded fields, each with its form. The result is cached."""
+    """Return the name and `Form` of each field that is encoded. The result is cached."""
     found = _FORMS.get(kind)
     if found is None:
         hints = get_type_hints(kind, include_extras=True)

@@ -2,7 +2,7 @@
 
     domain (16 bytes) || chain_id (32 bytes) || type (4 bytes, big-endian) || payload
 
-A signature is therefore not valid on another chain, for another type, or for another encoding of the same message.
+The domain is a fixed prefix. A signature is valid only for one chain, one type and one encoding of the message.
 """
 
 from __future__ import annotations

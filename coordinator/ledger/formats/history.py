@@ -170,7 +170,7 @@ def _climb(place: int, last: int, root1: bytes, root2: bytes, path: Sequence[byt
 
 
 def _siblings(place: int, size: int) -> Iterator[tuple[int, int]]:
-    """Walk from the root to a leaf, and yield the range of leaves below each sibling on the way."""
+    """Walk from the root to a leaf. At each node, yield the range of leaves in the branch that is not taken."""
     start, end = 0, size
     while end - start > 1:
         middle = start + _split(end - start)

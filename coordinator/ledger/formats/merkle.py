@@ -116,7 +116,7 @@ class SaltTree:
         return self._levels[-1]
 
     def reveal(self, leaves: Iterable[int]) -> list[bytes]:
-        """Return the seeds that reveal the salts of exactly these leaves, in the order that `revealed_salts` needs."""
+        """Return the seeds from which `revealed_salts` can derive the salts of these leaves, and of no others."""
         chosen = set(leaves)
         size = len(self.salts)
         return [self._levels[level][index] for level, index in _cover(chosen, size, self._depth)]

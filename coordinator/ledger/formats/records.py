@@ -120,8 +120,8 @@ class Participant(Record):
     """A participant, who can sign transactions. `next_sequence` is the sequence number of its next transaction.
 
     Each participant has an allowance of bytes for transactions, which refills with each block. `used_height` is the
-    block height of the participant's last transaction. `used_bytes` says how much of the allowance was used up after
-    that transaction.
+    block height of the participant's last transaction. Right after that transaction, the allowance was `used_bytes`
+    below its maximum.
     """
 
     public_key: Hash
@@ -137,7 +137,7 @@ class Participant(Record):
 
 @dataclass(frozen=True, slots=True)
 class Device(Record):
-    """A meter or a controllable resource. `owner` registered it; payments for it are booked on `account`."""
+    """A meter or a controllable resource. `owner` registered it, and its bills go to `account`."""
 
     owner: str
     account: str

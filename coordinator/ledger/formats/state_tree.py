@@ -62,7 +62,7 @@ _Node = _Leaf | _Inner
 
 @dataclass(frozen=True, slots=True)
 class StateProof(Record):
-    """The path of a key from the root: the bits at which it branches, the sibling hashes, and the leaf at its end.
+    """The path of a key's lookup: the bit position and sibling hash at each inner node, and the leaf where it ends.
 
     `leaf_key` is None in an empty tree. The proof contains only the hash of the leaf's value. A proof of absence ends
     at another key's leaf, and omits the salt to keep that key's value secret.
@@ -198,7 +198,7 @@ def verify_state(root: bytes, key: bytes, value: bytes | None, proof: StateProof
 def _verify_path(root: bytes, key: bytes, proof: StateProof) -> None:
     assert proof.leaf_key is not None
     if list(proof.bits) != sorted(set(proof.bits)) or len(proof.bits) != len(proof.siblings):
-        raise OpeningError("the bits of a state path are not in ascending order")
+        raise OpeningError("the bit positions of a state path are not in ascending order")
     if any(_bit(key, bit) != _bit(proof.leaf_key, bit) for bit in proof.bits):
         raise OpeningError("a state path does not follow the bits of the key")
     current = _leaf_hash(proof.leaf_key, proof.leaf_value_hash)

@@ -1,6 +1,7 @@
 """Transactions: signed requests to the ledger.
 
-A transaction is identified by the digest of its signed bytes, whatever the encoding of its envelope. A transaction
+A transaction's id is the digest of its signed bytes. Re-encoding the envelope does not change the digest. A
+transaction
 cannot be replayed: the signature covers the chain and the type, and the sequence number must be the signer's next
 unused one. No block above `valid_until_height` may contain the transaction.
 """

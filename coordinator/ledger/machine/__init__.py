@@ -8,7 +8,7 @@ registry         participants, devices, keys and validators
 agreements       actions that need the consent of several participants
 invariants       checks after each block that all money adds up
 state            applies blocks
-readings         signed meter readings, in columns
+readings         signed meter readings, and the checks that they must pass
 misconduct       evidence against validators, and the penalty
 handlers         the transactions that every chain has
 block_readings   checks the batches of readings whose hashes are in a block

@@ -16,7 +16,7 @@ from coordinator.ledger.formats.records import Account, Asset, Escrow, checked_a
 from coordinator.ledger.machine.view import View
 
 ROUNDING_OWNER = "rounding"
-"""Owner of the rounding account, which takes the remainders of rounded amounts. Nobody can register this name."""
+"""Owner of the rounding account, which absorbs rounding differences. Nobody can register this name."""
 QUORUM = "quorum"
 """The name that stands in for the signer when a quorum makes a change. No participant can register this name."""
 
@@ -41,7 +41,7 @@ def asset_of(view: View, name: str) -> Asset:
     """Return an asset of this chain. Raises Rejected if there is none with this name."""
     found = view.find(Asset.key(checked_asset(name)), Asset)
     if found is None:
-        raise Rejected("unknown_asset", f"this chain has no asset {name}; use one that its genesis document names")
+        raise Rejected("unknown_asset", f"this chain has no asset {name}; use an asset from the genesis document")
     return found
 
 
@@ -98,7 +98,7 @@ def refund(view: View, escrow_id: bytes) -> Escrow:
 
 
 def release(view: View, escrow_id: bytes, payee: str) -> Escrow:
-    """Pay an escrow to any owner."""
+    """Pay the money in an escrow to `payee`, who need not be its owner."""
     escrow = _existing(view, escrow_id)
     received = _credited(view, payee, escrow.asset, escrow.amount)
     view.delete(Escrow.key(escrow_id))

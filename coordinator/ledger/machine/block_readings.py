@@ -32,7 +32,7 @@ def committed_batches(block: Block, applied: Applied) -> list[tuple[int, pb.Read
 
 
 def device_keys(state: LedgerState) -> Callable[[str], bytes | None]:
-    """Return a function that returns the key of a device, or None if the device is not registered."""
+    """Return a function that looks up a device's public key. The lookup gives None for an unregistered device."""
     view = state.view
 
     def key(name: str) -> bytes | None:

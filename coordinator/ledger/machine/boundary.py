@@ -53,7 +53,7 @@ def checked_boundary(message: pb.Boundary) -> Boundary:
 
 
 def follow(genesis: Genesis, boundaries: Iterable[Boundary], scheme: Scheme) -> LightClient:
-    """Return a light client that has verified these boundaries, one epoch after another from genesis.
+    """Verify these boundaries in order, starting from genesis. Return the resulting light client.
 
     Raises InvalidProof.
     """

@@ -31,7 +31,7 @@ def text_of(section: Mapping[str, object], name: str, module: str) -> str:
 
 
 def choice_of(section: Mapping[str, object], name: str, kind: type[_E], module: str) -> _E:
-    """Return the member of an enumeration with the given lowercase name. Raises GenesisError."""
+    """Read a string from the section, and return the member of `kind` with that name. Raises GenesisError."""
     text = text_of(section, name, module)
     if text.upper() not in kind.__members__:
         known = ", ".join(kind.__members__).lower()

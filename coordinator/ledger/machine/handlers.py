@@ -1,12 +1,12 @@
 """The kinds of transactions and changes that every chain has.
 
-Transactions handle money, participants, devices, keys, misconduct and the hashes of meter readings. A change is an
+The transactions cover money, participants, devices, keys, misconduct and the hashes of meter readings. A change is an
 action that a quorum of the validators must request:
 
 validators   chooses a new set of validators
 version      switches to the next protocol version
 participants registers participants, or replaces lost keys
-frozen       freezes a participant or releases it
+frozen       freezes or unfreezes a participant
 limit        changes a limit for meter readings, such as late_limit_s
 mint, burn, credit_limit    like the transactions with these names, for assets whose issuer is `quorum`. To have such
                             money burned, a participant first transfers it to the account `quorum`.
@@ -85,14 +85,14 @@ def _register_participant(context: Context, content: bytes) -> None:
     if not is_validator and message.participant != registry.pseudonym(message.public_key):
         name = registry.pseudonym(message.public_key)
         raise Rejected("not_validator", f"only validators may choose a name; register this key as {name}")
-    # An unregistered pseudonym may already hold money from other regions, so even a validator must not assign it
-    # to a different key.
+    # A pseudonym is a name derived from a key. Other regions may have sent money to it before it was registered.
+    # Even a validator must therefore not give this name to a different key.
     if registry.is_pseudonym(message.participant) and message.participant != registry.pseudonym(message.public_key):
         raise Rejected("bad_name", f"{message.participant[:60]} is the pseudonym of another key; choose another name")
     _check_participant_key(context, message.participant, message.public_key, message.possession)
     registry.add_participant(context.view, message.participant, message.public_key)
     if not is_validator:
-        # Otherwise somebody could get an unlimited byte allowance by registering many keys.
+        # The byte allowance starts at zero. Otherwise anyone could get unlimited bytes by registering many keys.
         registry.use_up_allowance(context.view, message.participant, context.block.height)
 
 
@@ -113,7 +113,7 @@ def _change_frozen(context: Context, content: bytes) -> None:
 def _change_limit(context: Context, content: bytes) -> None:
     message = _content(pb.Limit, content)
     if message.name not in READING_LIMITS or message.value < 0:
-        remedy = f"the limits are {', '.join(READING_LIMITS)}, and must be 0 or more"
+        remedy = f"choose one of the limits {', '.join(READING_LIMITS)}, and a value of 0 or more"
         raise Rejected("bad_limit", f"cannot set {message.name[:60]!r} to {message.value}; {remedy}")
     if message.name == "late_limit_s" and message.value > reading_rules(context.view).late_limit_s:
         raise Rejected("bad_limit", "late_limit_s cannot be raised, because nodes have deleted older readings")

@@ -28,7 +28,7 @@ def check_books(tree: StateTree) -> None:
 
 
 def check_changes(before: StateTree, after: StateTree, touched: Sequence[bytes]) -> None:
-    """Raise BooksBroken if a block's changes do not add up or exceed a limit.
+    """Raise BooksBroken if a block's changes do not add up, or if an account exceeds its credit limit.
 
     `touched` lists the keys that the block wrote.
     """

@@ -7,7 +7,7 @@ against the participant whose key signed the votes, even if the key has been rep
 or previous epoch are accepted as evidence; the chain does not keep the keys of earlier epochs.
 
 Evidence that is submitted in epoch e removes the validator from the committee of epoch e + 2, because the committee of
-e + 1 is already fixed. Nobody is removed if fewer than `REMAINING_MIN` validators would remain, because so small a
+e + 1 is already fixed. Nobody is removed if fewer than `REMAINING_MIN` validators would remain, because a smaller
 committee could not tolerate any faulty validator. A quorum can still choose another committee, with or without the
 validator.
 

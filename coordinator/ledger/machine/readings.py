@@ -1,7 +1,7 @@
-"""Meter readings. Devices sign them in columns, nodes store them, and the chain stores only their hash.
+"""Meter readings. Devices sign them and nodes store them. The chain stores only their hash.
 
-A column contains the readings of one device for consecutive intervals: the register at the end of each interval, and
-the time on the device's clock. One signature covers the column. A batch contains the columns of many devices. The chain
+A reading gives a meter's register (its energy counter) and clock time at the end of an interval. A column holds
+consecutive readings of one device, under one signature. A batch contains the columns of many devices. The chain
 stores only the root of a Merkle tree over the batch. Each leaf of the tree is a reading with a secret salt. A single
 reading can therefore be shown without the others, and nobody can guess readings from the root.
 
@@ -105,7 +105,7 @@ class Column(Record):
         if not count or count != len(self.registers_wh):
             raise DecodeError("a column needs at least one reading, and one clock time for each register value")
         if self.start_s < 0 or self.duration_s < 1 or self.start_s + self.duration_s * count > INT64_MAX:
-            raise DecodeError("the times of a column must be after 1970 and within int64")
+            raise DecodeError("a column must start in 1970 or later, have a positive duration, and use int64 times")
 
 
 @dataclass(frozen=True, slots=True)

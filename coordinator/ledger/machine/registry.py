@@ -32,7 +32,7 @@ from coordinator.ledger.machine.view import View
 
 PREVIOUS, CURRENT, NEXT, PENDING = "previous", "current", "next", "pending"
 BYTES_AT_ONCE, BYTES_PER_BLOCK = 16 * 2**20, 64 * 2**10
-"""Each participant's allowance of transaction bytes: its maximum, and the amount by which each block refills it."""
+"""A participant may send up to 16 MiB of transactions at once. Each block refills this allowance by 64 KiB."""
 VALIDATORS = "validators"
 """The kind of change that chooses a new set of validators."""
 _SIGNALS = b"signal/"
@@ -66,7 +66,7 @@ def is_pseudonym(name: str) -> bool:
 
 
 def present_name(view: View, name: str) -> str:
-    """Return the name under which a participant pays and is paid: its own name, or its latest pseudonym."""
+    """Return a participant's current name. It differs from `name` only if `name` is a pseudonym that was replaced."""
     found = view.get(_SUCCESSOR + name.encode()) if is_pseudonym(name) else None
     return name if found is None else found.decode()
 
@@ -180,11 +180,11 @@ def check_possession(public_key: bytes, chain_id: bytes, claim: KeyClaim, signat
     checked_name(claim.name)
     if len(public_key) != KEY_SIZE or not possesses(public_key, chain_id, claim, signature, scheme):
         by = f" by {claim.registrar}" if claim.registrar else ""
-        raise Rejected("no_possession", f"the new key has not signed its registration for {claim.name}{by}")
+        raise Rejected("no_possession", f"the registration of {claim.name}{by} must be signed with the new key")
 
 
 def set_frozen(view: View, name: str, frozen: bool) -> None:
-    """Freeze a participant, so that its transactions are refused, or release it."""
+    """Freeze or unfreeze a participant. The chain refuses all transactions of a frozen participant."""
     participant = participant_of(view, name)
     if participant is None:
         raise Rejected("unknown_participant", f"{name[:60]!r} is not registered")
@@ -284,7 +284,11 @@ def signal(view: View, signer: str, kind: str, change: bytes, time_ms: int) -> b
 
 @dataclass(frozen=True, slots=True)
 class _Signal(Record):
-    """A validator's request for a change. `is_made` means that the change was made before this validator signalled."""
+    """A validator's request for a change.
+
+    If `is_made` is set, the record is only a marker: the others made the change without this validator. Its late signal
+    will be ignored.
+    """
 
     change: Hash
     time_ms: Height

@@ -1,8 +1,8 @@
 """The state machine: executes a block as a pure function (state, block) -> (state, receipts).
 
 A `Machine` consists of modules. Each module has a handler for each of its kinds of transactions. A module may also add
-an end-of-block rule, initial records at genesis, and a check of its own entries. These entries are in the common state
-tree, under the module's name. `handlers.py` has the core module; the packages `escrow` and `interval` add others.
+an end-of-block rule, initial records at genesis, and a check of its own entries. All modules share one state tree, and
+each uses its name as a key prefix. `handlers.py` has the core module; the packages `escrow` and `interval` add others.
 
 A transaction can fail in two ways:
 
@@ -10,8 +10,8 @@ A transaction can fail in two ways:
   unknown, is frozen (blocked by a quorum), or has sent too many bytes. The proposer must leave such a transaction out,
   or the whole block is invalid.
 - It is rejected (`Rejected`) if it is valid but cannot be carried out. Its receipt says why. It uses up its sequence
-  number, and normally changes nothing else. The only special case is an agreement that fails when its last party
-  accepts it: that agreement is deleted.
+  number, and normally changes nothing else. There is one exception: if the last party accepts an `Agreement` that
+  cannot be carried out, the agreement is deleted.
 
 Any unexpected exception is a bug and stops the chain.
 """
@@ -56,7 +56,7 @@ EPOCH_LENGTH = "epoch_length"
 
 MALFORMED = "malformed"
 LISTENER_FAILED = "listener_failed"
-"""The kind of event that reports a failed listener. Its payload is the module's name and the reason."""
+"""This event reports that one of the `Module.listeners` failed. Its payload is the module's name and the reason."""
 PROPOSE, ACCEPT = "propose", "accept"
 """The kinds of transactions with which participants make an `Agreement`."""
 SIGNAL = "signal"
@@ -86,12 +86,12 @@ class Change(Record):
 class Module:
     """A part of the state machine.
 
-    Each mapping holds one function for each kind of transaction, event, change or agreement.
+    In each mapping, the key is a kind, such as `transfer`, and the value is the function for that kind.
 
     `handlers` carry out transactions. If a handler raises Rejected or DecodeError, its writes are undone.
     `listeners` react to other modules' events. A listener gets the event's payload as soon as the emitting
     transaction or end-of-block rule has finished. If a listener raises Rejected, only its own writes are undone.
-    `guards` check another module's transaction before its handler runs. They raise Rejected to refuse it.
+    `guards` can veto another module's transaction by raising Rejected. They run before the handler.
     `changes` carry out a `Change` that a quorum has signalled. They run with `QUORUM` as the signer.
     `agreements` carry out an `Agreement` once all its parties have accepted it.
     `end_of_block` runs after the transactions of each block, in the order of the modules. It must not raise.
@@ -277,7 +277,7 @@ class Machine:
     def _execute(
         self, state: LedgerState, time_ms: int, transactions: Sequence[SignedTransaction], leave_out: bool = False
     ) -> _Outcome:
-        """Carry out the transactions and the end of the block.
+        """Carry out the transactions, then run the end-of-block rules.
 
         Transactions that are not valid in this block are left out if `leave_out` is true. Otherwise they raise
         InvalidBlock.
@@ -316,12 +316,12 @@ class Machine:
             raise InvalidTransaction(f"signer {transaction.signer!r} is not registered on this chain")
         if participant.frozen:
             raise InvalidTransaction(
-                f"signer {transaction.signer} is frozen; only a quorum of the validators can release it"
+                f"signer {transaction.signer} is frozen; only a quorum of the validators can unfreeze it"
             )
         if transaction.sequence != participant.next_sequence:
             expected = participant.next_sequence
             raise InvalidTransaction(
-                f"its sequence number is {transaction.sequence}, but the next one of {transaction.signer} is {expected}"
+                f"its sequence number is {transaction.sequence}, but {transaction.signer} must use {expected} next"
             )
         if transaction.valid_until_height < block.height:
             raise InvalidTransaction(

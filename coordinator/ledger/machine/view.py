@@ -18,7 +18,7 @@ _R = TypeVar("_R", bound=Record)
 
 @lru_cache(1024)
 def _decoded(kind: type[_R], data: bytes) -> _R:
-    """Return the record that an entry encodes. The cache helps, because each block reads the same rules again."""
+    """Return the record that an entry encodes. Results are cached, as some entries are read in every block."""
     return kind.decode(data)
 
 
@@ -126,7 +126,7 @@ class Context:
         """Add an event to the receipt. Anyone can prove the event to another chain (`verification/proofs.py`)."""
         if len(self.events) >= EVENTS_MAX or len(payload) > EVENT_PAYLOAD_MAX:
             limits = f"at most {EVENTS_MAX} events of {EVENT_PAYLOAD_MAX} bytes each"
-            raise Rejected("too_long", f"event {kind} does not fit: a receipt has {limits}")
+            raise Rejected("too_long", f"event {kind} does not fit: a receipt can hold {limits}")
         self.events.append(Event(kind, payload))
 
 

@@ -1,6 +1,6 @@
 """The files of a node. They survive a crash at any moment, and any damage is reported when they are read.
 
-files          small files that are replaced whole
+files          creates and replaces small files atomically
 keys           private keys
 sign_guard     remembers the votes of a key, so that the key never signs conflicting ones
 journal_file   the journal: votes and blocks that a validator needs again after a restart

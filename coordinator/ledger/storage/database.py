@@ -41,7 +41,7 @@ _INDICES = {
 }
 _CORRUPT = (sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB)
 _CACHE_KIB = 16_384
-REMEDY = "move the ledger away and start the node, which fetches all blocks again"
+REMEDY = "move the ledger away and start the node; it will fetch all blocks again"
 
 
 def create_database(path: Path) -> sqlite3.Connection:

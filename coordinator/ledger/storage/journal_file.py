@@ -51,7 +51,10 @@ _LONG_BYTES = 64 * 2**20
 
 @dataclass(frozen=True, slots=True)
 class JournalContent:
-    """The records found on opening a journal. `dropped_bytes` is the size of its incomplete last frame, if any."""
+    """The records that a journal held when it was opened.
+
+    If the last frame was incomplete, `dropped_bytes` is its size.
+    """
 
     records: tuple[bytes, ...]
     dropped_bytes: int
@@ -65,7 +68,10 @@ class JournalContent:
 
 
 class JournalFile(ClosableFile):
-    """An open journal of one key on one chain. The sign guard's lock keeps other processes from using it."""
+    """An open journal of one key on one chain.
+
+    It needs no file lock of its own, because the sign guard's lock already keeps other processes out.
+    """
 
     def __init__(self, path: Path, chain_id: bytes, public_key: bytes) -> None:
         """Open a journal and read its records into `found`. Raises JournalCorrupt."""

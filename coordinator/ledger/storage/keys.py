@@ -15,7 +15,7 @@ _SEED_SIZE = 32
 
 
 def create_key(path: Path) -> Ed25519Signer:
-    """Create a key in a new file with mode 0600, durable on return. Raises KeyFileError if the file exists."""
+    """Create a key in a new file with mode 0600, and sync it to disk. Raises KeyFileError if the file exists."""
     seed = secrets.token_bytes(_SEED_SIZE)
     try:
         create_private(path, seed.hex().encode() + b"\n")

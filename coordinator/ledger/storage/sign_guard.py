@@ -1,4 +1,4 @@
-"""The last line of defence against conflicting votes (equivocation): a small file with the votes that a key has signed.
+"""The sign guard: a small file that lists a key's votes, so that the key never signs conflicting ones (equivocation).
 
 The guard does not depend on the journal. Even if the journal is lost, wrong or restored from a backup, the guard
 refuses every vote that conflicts with an earlier one. There are three kinds of votes: notarize (accept a block),
@@ -53,7 +53,7 @@ _RECORD_SIZE = _RECORD.size + CHECKSUM_SIZE
 _COMPACT_RECORDS = 4096
 
 Round = tuple[int, int]
-"""Epoch and view; later rounds are greater."""
+"""An (epoch, view) pair. These pairs sort in the order of time."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -131,7 +131,10 @@ class SignGuard(ClosableFile):
             self._votes.setdefault(vote.round, []).append(vote)
 
     def raise_floor(self, epoch: int, view: int) -> None:
-        """From now on, refuse all votes at or below this round, which is final. The floor never moves back."""
+        """Refuse all further votes for this view and earlier ones.
+
+        Call this when the view has a final block. The floor never moves back.
+        """
         floor = (epoch, view)
         if floor <= self._floor:
             return
@@ -175,7 +178,7 @@ class SignGuard(ClosableFile):
         except BlockingIOError:
             raise GuardCorrupt(f"{self._path}: another process signs with this key; stop it first") from None
         if not os.path.samestat(os.fstat(self._file), self._path.stat()):
-            # Another process has replaced the file between opening and locking.
+            # Another process replaced the file after we opened it and before we locked it.
             raise GuardCorrupt(f"{self._path}: another process signs with this key; stop it first")
 
     def _load(self) -> None:
@@ -208,7 +211,7 @@ class SignGuard(ClosableFile):
 
 
 _KINDS = tuple(int(kind) for kind in VoteKind)
-_REMEDY = "move it and the ledger away, and start the node once with --rejoin"
+_REMEDY = "move this file and the ledger away, and start the node once with --rejoin"
 
 
 def _check(vote: Vote, known: Sequence[Vote], floor: Round) -> None:

@@ -37,7 +37,7 @@ _HEADERS_MAX = 1024
 
 @dataclass(frozen=True, slots=True)
 class Finalized:
-    """A finalized block and its results. `certificate` is None if the block became final through a later block.
+    """A finalized block and its results. `certificate` is None if a later block's certificate made this block final.
 
     `batches` has the block's batches of meter readings, keyed by the index of their transaction in the block.
     """
@@ -182,7 +182,7 @@ class Store(ClosableFile):
         return None if found is None else decode_header(found)
 
     def certificate(self, height: int) -> Certificate | None:
-        """Return a block's own certificate, or None if the block became final through a later block."""
+        """Return a block's own certificate, or None if a later block's certificate made it final."""
         found = self._one("SELECT certificate FROM certificates WHERE height = ?", height)
         return None if found is None else decode_certificate(found)
 
@@ -222,7 +222,7 @@ class Store(ClosableFile):
         return HistoryTree(self.state.history.size, node_reader(self._connection))
 
     def prune_readings(self, late_limit_s: int) -> int:
-        """Delete the readings in blocks older than `late_limit_s`, and return how many were deleted.
+        """Delete the readings of blocks that are over `late_limit_s` seconds old, and return how many were deleted.
 
         Nobody can correct these readings any more.
         """

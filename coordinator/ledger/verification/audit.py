@@ -61,7 +61,10 @@ class Finding:
 
 @dataclass(frozen=True, slots=True)
 class AuditReport:
-    """The result of an audit. `finding` is None if the ledger is valid. The counts stop at the first error."""
+    """The result of an audit. `finding` is None if the ledger is valid.
+
+    The counts include only the blocks before the first error.
+    """
 
     path: str
     chain_id: str = ""
@@ -321,7 +324,7 @@ class _Auditor:
         for number, (epoch, boundary) in enumerate(rows):
             header = decode_boundary(boundary).header
             if epoch != number or header.height != boundary_height(number, epoch_length) or header.height > tip:
-                reason = f"the row for epoch {epoch} is surplus, or does not hold the last block of epoch {number}"
+                reason = f"the row for epoch {epoch} should not exist, or is not about the last block of epoch {number}"
                 raise _Failure("boundaries", header.height, "epoch", reason)
 
     def _rows(self, query: str, *arguments: int) -> Iterator[tuple[Any, ...]]:

@@ -23,7 +23,7 @@ from coordinator.ledger.storage.reading_store import StoredReadings
 
 
 class BatchAuditor:
-    """Checks the batches of one block after another, and keeps only their counts and time limits."""
+    """Checks batches of readings, block by block. It does not keep the batches in memory."""
 
     def __init__(self, connection: sqlite3.Connection, scheme: Scheme) -> None:
         self._connection = connection
@@ -32,7 +32,10 @@ class BatchAuditor:
         self._batches = self._columns = self._readings = 0
         self._last_pruned: tuple[int, int] | None = None
         self.oldest_s: dict[int, int] = {}
-        """Cut-off times by block height. When validators checked a block, they ignored readings before its cut-off."""
+        """For each height: the block's time minus `late_limit_s`.
+
+        Validators ignored older readings when they checked that block, so the audit must ignore them too.
+        """
 
     def check(self, before: LedgerState, block: Block, applied: Applied) -> tuple[int, int]:
         """Verify a block's readings. Return the number of verified readings and the number of pruned ones.
@@ -79,7 +82,7 @@ class BatchAuditor:
                 )
         limit_ms = reading_rules(state.view).late_limit_s * 1000
         if self._last_pruned is not None and self._last_pruned[1] >= state.header.time_ms - limit_ms:
-            raise InvalidReadings(f"a batch of height {self._last_pruned[0]} was pruned before late_limit_s had passed")
+            raise InvalidReadings(f"a batch of block {self._last_pruned[0]} was pruned before late_limit_s had passed")
 
 
 def check_devices(connection: sqlite3.Connection, oldest_s: Mapping[int, int], pruned: bool) -> None:
@@ -100,7 +103,7 @@ def check_devices(connection: sqlite3.Connection, oldest_s: Mapping[int, int], p
             place = f"{reading.device} at {reading.start_s}"
             raise InvalidReadings(f"height {height}: {place} has version {reading.version} instead of {expected}")
         if before is not None and before.end_s < oldest_s[height]:
-            before = None  # `check_column` has ignored this reading too.
+            before = None  # The validators also ignored this reading as too old (see `check_column`).
         current = reading
     _check_pair(before, current)
 

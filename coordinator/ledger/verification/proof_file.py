@@ -1,6 +1,6 @@
 """A file that proves a single fact to anyone who knows a chain's id. Verifying it needs no node or ledger.
 
-    1. The chain id proves who the first validators are.
+    1. The chain id is a hash that covers the keys of the first validators, so it proves who they are.
     2. Each set of validators signs a header that names the next set.
     3. The last set signs a header. The fact is in that block, or in an earlier block of its history.
     4. Merkle paths link that block's header to the evidence: either entries of the state, or a receipt.
@@ -59,9 +59,10 @@ class NewValidators(Record):
 
 @dataclass(frozen=True, slots=True)
 class Finality(Record):
-    """The proof that `header` is final: a certificate for `certified`, which is the same header or a later one.
+    """The proof that `header` is final.
 
-    If they differ, `history` is the Merkle path that links `header` to the history root in `certified`.
+    The certificate finalizes the header `certified`, which is either `header` itself or a later one. If it is a later
+    one, `history` is the Merkle path from `header` to the history root in `certified`.
     """
 
     new_validators: tuple[NewValidators, ...]
@@ -174,7 +175,7 @@ class PartialState(StateTree):
         return value
 
     def items(self, prefix: bytes = b"", after: bytes | None = None) -> Iterator[tuple[bytes, bytes]]:
-        """Raise an error, because a proof of single entries does not show that there are no others."""
+        """Always raise an error. A proof covers individual entries, so it cannot show that a list is complete."""
         raise AssertionError("a proof shows single entries of the state")
 
 
@@ -243,7 +244,7 @@ def _final_header(chain: ChainIdentity, finality: Finality, scheme: Scheme) -> H
         header = decode_header(change.header)
         following = ValidatorSet(chain.chain_id, header.epoch + 1, change.validators)
         if header.epoch < epoch or change.validators == keys:
-            raise InvalidProof(f"new_validators: epoch {header.epoch} is out of order, or changes nothing")
+            raise InvalidProof(f"new_validators: epoch {header.epoch} is out of order, or keeps the same validators")
         client = _client(chain, keys, header.epoch, scheme)
         client.advance(header, decode_certificate(change.certificate), following)
         keys, epoch = change.validators, following.epoch

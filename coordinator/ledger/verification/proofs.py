@@ -1,7 +1,7 @@
 """Proofs that an event happened, for other chains, light clients, and anyone who knows the chain's genesis.
 
     1. A certificate proves that a block is final.
-    2. That block's history contains the header of the event's block.
+    2. That block's history (the Merkle tree of all earlier headers) contains the header of the event's block.
     3. A Merkle path links that header to a receipt.
     4. The receipt contains the event.
 
@@ -153,10 +153,10 @@ def verify_receipt(header: Header, encoded: bytes, count: int, inclusion: Sequen
 
 
 def prove_finality(store: Store, height: int, certified_from: int = 0) -> tuple[Certificate, Header, tuple[bytes, ...]]:
-    """Return a certificate, the header that it finalizes, and the hashes linking that header to the one at `height`.
+    """Prove that the block at `height` is final.
 
-    The certificate belongs to a block at height `certified_from` or above. Raises InvalidProof if there is no such
-    certificate yet.
+    Return a certificate, the header that it finalizes, and the Merkle path from the block to that header. The header is
+    at height `certified_from` or above. Raises InvalidProof if there is no such certificate yet.
     """
     first = max(height, certified_from)
     certified_height = store.certified_from(first)

@@ -118,7 +118,7 @@ class Mempool:
             raise InvalidTransaction(f"this chain does not support transactions of kind {transaction.kind[:60]!r}")
         waiting = self._by_signer.get(transaction.signer, {})
         if participant.frozen:
-            raise InvalidTransaction(f"signer {transaction.signer} is frozen; a quorum of validators can release it")
+            raise InvalidTransaction(f"signer {transaction.signer} is frozen; a quorum of validators can unfreeze it")
         first = participant.next_sequence
         if not first <= transaction.sequence < first + SIGNER_MAX:
             given = f"sequence number {transaction.sequence} is already used or too far ahead"

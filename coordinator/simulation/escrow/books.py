@@ -3,14 +3,14 @@
 `coordinator.escrow` explains the protocol and its terms. There are six operations:
 
     PROOF     prove an event of another chain (`EventProof`)
-    BOUNDARY  move the light client of another chain to that chain's next epoch (`Boundary`)
-    OPEN      open a payment on the hub
-    NETTING   open a netting on the hub
+    BOUNDARY  prove who another chain's next validators are, so that its light client can advance (`Boundary`)
+    OPEN      start a payment on the hub
+    NETTING   start a netting on the hub
     EXPECT    store the amount that a region expects in a netting. The region accepts only a netting with that amount
     SPEND     spend money within a region
 
-A refused operation has no effect, so even a Byzantine leader may include any operation. The light clients are part of
-the chain's state.
+A bad operation is ignored and does not make the block invalid. A Byzantine leader may therefore include any operation.
+The light clients are part of the chain's state.
 """
 
 from __future__ import annotations
@@ -249,7 +249,7 @@ class RegionLedger:
 def try_operation(ledger: HubLedger | RegionLedger, operation: bytes, height: int) -> HubLedger | RegionLedger:
     """Return the books after an operation.
 
-    A node that lags might not yet know what the operation refers to (RegionHalted). Its books then stay the same.
+    If a node lags behind, the operation may raise RegionHalted. The books are then returned unchanged.
     """
     try:
         return ledger.execute_operation(operation, height)[0]

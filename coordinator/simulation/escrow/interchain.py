@@ -69,7 +69,7 @@ _HEARTBEAT_NS = 4 * DELTA_NS
 
 
 def options_of(name: str, seed: int, faults: tuple[Fault, ...], validators: int) -> Options:
-    """Draw the settings of one chain. A leader without transactions waits for `_HEARTBEAT_NS`."""
+    """Draw the settings of one chain. An idle leader proposes an empty block after `_HEARTBEAT_NS`."""
     options = draw(random.Random(f"options {name} {seed}"), faults, validators)
     length = (10, 30, 1000)[options.epoch_length % 3]
     return replace(options, epoch_length=length, heartbeat_ns=_HEARTBEAT_NS, minimum_interval_ns=0, spares=0)
@@ -223,7 +223,7 @@ class Interchain:
     def _delivered(self, node: Node, state: ChainState) -> None:
         """Handle a block that a node delivered.
 
-        Relays and invariants see the block as soon as the first node has delivered it.
+        If no other node has delivered this block yet, tell the relays and check the invariants.
         """
         chain, height = node.chain, state.header.height
         payload = node.disk.payloads[state.header.payload_digest]
@@ -246,7 +246,7 @@ class Interchain:
     # Payments, nettings and local spending.
 
     def _work(self) -> None:
-        """Submit a random payment, netting or local spending, and repeat this until the network heals."""
+        """Submit a random operation: a payment, a netting, or a SPEND. Repeat until the network heals."""
         if self.hub.healed:
             return
         rng = self.world.rng

@@ -1,4 +1,6 @@
-"""The invariants I1 to I10 of the escrow protocol across all chains. The model, the simulator and tests check them.
+"""The invariants I1 to I10 of the escrow protocol across all chains.
+
+The model checker, the simulator and the tests all use this module.
 
 An observation has the present state of each chain (its books) and the chain's history. The hub's history lists the
 opened settlements, the counted votes and the decisions. A region's history lists the stages that each settlement went
@@ -40,7 +42,7 @@ class Decision:
 
 @dataclass(frozen=True, slots=True)
 class CountedVerdict:
-    """A region's verdict that the hub counted. `height` identifies the hub block that included the verdict."""
+    """A region's vote on a settlement, as recorded by the hub in the block at `height`."""
 
     sid: SettlementId
     region: str
@@ -195,7 +197,12 @@ def _check_same_decisions(hub: HubObservation, other: HubObservation) -> None:
 
 
 def _check_decisions(hub: HubObservation, regions: tuple[RegionObservation, ...]) -> None:
-    """I2: one decision per settlement. I3: a COMMIT needs a timely YES from each participant. I8: no early timeout."""
+    """Check three rules about the hub's decisions.
+
+    I2: no settlement is decided twice.
+    I3: a COMMIT needs a YES from each participant by the deadline.
+    I8: no settlement times out before its deadline has passed.
+    """
     openings = dict(hub.opened)
     seen: dict[SettlementId, Outcome] = {}
     for decision in hub.decided:
@@ -253,7 +260,7 @@ def _check_conservation(observation: Observation) -> None:
 
 
 def _check_escrow(region: RegionObservation) -> None:
-    """I5: no overdraft exceeds its credit limit. Escrow holds exactly the debits of all pending settlements.
+    """I5: no account exceeds its credit limit. Escrow holds exactly the debits of all pending settlements.
 
     A settlement is pending if the region has voted YES and has not applied the hub's decision yet.
     """
@@ -289,7 +296,7 @@ def _check_order_of_states(region: RegionObservation) -> None:
 
 
 def _check_positions(hub: HubObservation) -> None:
-    """I9: positions sum to zero in each asset, and no region owes more than its limit."""
+    """I9: positions (money received minus money paid) sum to zero, and no region owes more than its limit."""
     books = hub.books
     for asset in sorted({asset for _, asset in books.positions}):
         total = sum(amount for (_, of), amount in books.positions.items() if of == asset)

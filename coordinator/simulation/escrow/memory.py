@@ -36,7 +36,7 @@ class HubMemory:
     """The books of the hub. Amounts are keyed by (name, asset).
 
     `reservations` is collateral that is reserved for nettings. Its keys are (nonce of the netting, region, asset).
-    `claims` holds the amount that each region must pay back to the hub after its collateral was used to cover a debt.
+    If the hub used a region's collateral to cover a debt, the region must pay it back. `claims` holds that amount.
     The amount is negative if the hub owes the region.
     """
 

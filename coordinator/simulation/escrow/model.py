@@ -44,7 +44,7 @@ Extra = Callable[[World], Iterator[World]]
 
 
 def no_extra(_world: World) -> Iterator[World]:
-    """Add no steps to those of the protocol."""
+    """Yield no extra worlds. This is the default for the `extra` argument of a search."""
     return iter(())
 
 
@@ -53,8 +53,7 @@ class Graph:
     """The result of a search: its worlds, and the steps between them.
 
     `steps[i]` lists the worlds that are one step away from world i. `helpful[i]` is similar, but covers only the steps
-    that an honest relay or hub leader takes. The field `states` counts the combinations of a world and messages in
-    flight.
+    that an honest relay or hub leader takes. `states` is the number of (world, messages in flight) pairs visited.
     """
 
     scenario: Scenario
@@ -205,7 +204,7 @@ def _messages(world: World) -> Iterator[Message]:
 
 
 def _censored(scenario: Scenario, hub: HubChain, proven: ProvenEvent) -> bool:
-    """Return whether the hub's leader at this height leaves out the receipt."""
+    """Return whether the hub ignores this message. At even heights, the leader ignores the censored region."""
     if scenario.censored < 0 or hub.height % 2:
         return False
     return proven.chain_id == chain_id(names(scenario)[scenario.censored])
@@ -214,7 +213,7 @@ def _censored(scenario: Scenario, hub: HubChain, proven: ProvenEvent) -> bool:
 def _helpful_moves(scenario: Scenario, world: World) -> Iterator[World]:
     """Yield each world that the hub can reach in one step without receiving a message.
 
-    The hub either learns of a region's new epoch or ends a block. It ends a block only if that could change something.
+    The hub either learns of a region's new epoch or ends a block. Blocks that could change nothing are skipped.
     """
     if _block_matters(scenario, world.hub):
         yield world.with_final_block()

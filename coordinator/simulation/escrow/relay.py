@@ -33,7 +33,7 @@ _LATEST_DELTAS = 15
 
 
 class Mempools:
-    """Operations that wait at the nodes of one chain."""
+    """The mempool of each node of one chain: the operations that are not in a final block yet."""
 
     def __init__(self, chain: Chain) -> None:
         self._chain = chain

@@ -40,14 +40,16 @@ FUNDS = 12
 class Scenario:
     """One settlement with its faults. `amounts` has the net amount of each region.
 
-    The fields from `spender` to `censored` are indices of regions, or -1 for none. `spender` may spend its money before
-    it learns of the settlement. `mover` may enter its next epoch, once. `equivocator` forks its chain and votes NO on
-    the fork. At even block heights, the hub's leader ignores all receipts from the region `censored`, including its
-    votes.
+    Four fields give a region a special role. Each holds the region's index, or -1 if no region has that role:
+
+    - `spender` may spend its money before it learns of the settlement.
+    - `mover` may enter its next epoch, once.
+    - `equivocator` forks its chain and votes NO on the fork.
+    - `censored` is ignored by the hub's leader at even block heights.
 
     If a netting misses its deadline, the hub reopens the netting without the silent regions. `short` makes the search
-    smaller in two ways. A reopened netting never misses its deadline, and the search does not wait for the hub to close
-    decided settlements.
+    smaller in two ways. First, it assumes that a reopened netting meets its deadline. Second, it does not wait for the
+    hub to close decided settlements.
     """
 
     name: str

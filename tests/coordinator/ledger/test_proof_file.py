@@ -89,7 +89,7 @@ def test_changes_of_validators_are_checked(chain: Chain) -> None:
     same = replace(step, validators=chain.genesis.validators.public_keys)
     wrong = {
         "out of order": (step, replace(step, validators=step.validators[::-1])),
-        "changes nothing": (same,),
+        "keeps the same validators": (same,),
         "different validators for the next epoch": (replace(step, validators=step.validators[::-1]),),
         "a public key is used twice": (replace(step, validators=step.validators[:1] * 2),),
     }

@@ -111,7 +111,7 @@ def test_transactions_are_not_replayed() -> None:
         assert codes(chain.machine.build(chain.state, [signed], chain.state.header.time_ms + 1)[1]) == []
         _refuses_block(chain, signed, reason)
     chain.add(first)
-    with pytest.raises(InvalidTransaction, match="sequence number is 0, but the next one of alice is 1"):
+    with pytest.raises(InvalidTransaction, match="sequence number is 0, but alice must use 1 next"):
         chain.machine.check_admissible(chain.state, first)
 
 

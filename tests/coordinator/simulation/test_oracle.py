@@ -299,7 +299,7 @@ def too_many_blocks(chain: Chain) -> None:
         (vote_never_cast, "a vote that node 0 never cast"),
         (two_notarizations, "two notarize certificates"),
         (nullified_and_finalized, "both nullified and finalized"),
-        (finalized_unnotarized, "cannot have been notarized in it"),
+        (finalized_unnotarized, "had too few notarize votes"),
         (fork, "agreement: two blocks of height 2"),
         (delivered_out_of_order, "node 0 delivered height 2 after 0"),
         (delivered_invalid, "which is invalid"),
