@@ -175,9 +175,9 @@ def _carriers(table: pa.Table, place: Place) -> Json:
 
 
 def _coupling(table: pa.Table, intervals: pa.Table, place: Place) -> list[Json]:
-    """Return the run's cost and unserved demand in four variants.
+    """Return the run's cost and unserved demand for four ways of clearing the market.
 
-    In this order: nothing is coupled, only carriers are coupled, only regions are coupled, and both are coupled.
+    The order is: no coupling, only carriers coupled, only regions coupled, both coupled.
     """
     hours, rows = [seconds / 3600 for seconds in intervals["duration_s"].to_pylist()], table.to_pylist()
 
@@ -205,7 +205,7 @@ def _ties(table: pa.Table, place: Place) -> list[Json]:
 
 
 def _misfits(table: pa.Table) -> list[Json]:
-    """For each place with inconsistent readings, return its first interval, interval count and missing energy."""
+    """Return each place with inconsistent readings: since when, in how many intervals, and the missing energy."""
     sums = [("interval", "min"), ("interval", "count"), ("missing_mwh", "sum")]
     places = table.group_by(["region", "place", "blame"], use_threads=False).aggregate(sums)
     return [_plain(row) for row in places.to_pylist()]
@@ -356,7 +356,7 @@ def _summed(rows: Sequence[Mapping[str, object]], names: Sequence[str], amounts:
 
 
 def _blocks(table: pa.Table) -> list[Json]:
-    """Return block statistics for each chain, including how many certificates each validator signed."""
+    """Return block statistics for each chain, including how many blocks each validator signed."""
     found = []
     for chain in _distinct(table, "chain"):
         rows = table.filter(pc.equal(table["chain"], chain)).sort_by("height").to_pylist()
@@ -388,10 +388,10 @@ def _faults(table: pa.Table, blocks: pa.Table) -> list[Json]:
 
 
 def _absent_s(blocks: pa.Table, fault: Mapping[str, object]) -> float | None:
-    """Return how long a validator stopped signing when a fault hit it: the longest pause on any of its chains.
+    """Return for how many seconds a fault kept a validator from signing.
 
-    Return None if the target is not an organization with a validator, or if the validator has not signed since the
-    fault.
+    The result is the longest pause on any of the validator's chains. It is None if the fault hit no validator, or if
+    the validator never signed again.
     """
     name, when = validator_of(str(fault["target"])), cast(datetime, fault["time"])
     signed: dict[str, list[datetime]] = {}
@@ -409,7 +409,7 @@ def _absent_s(blocks: pa.Table, fault: Mapping[str, object]) -> float | None:
 
 
 def _refused(table: pa.Table) -> list[Json]:
-    """Count the events that report refusals, missing bills or absent validators, by kind and reason."""
+    """Count events such as refusals, missing bills and absent validators. Group them by kind and reason."""
     counts: dict[tuple[str, str], int] = {}
     for row in table.to_pylist():
         if row["kind"] not in ("fault", "recovered"):

@@ -14,7 +14,7 @@ _PARTS = ("style.css", "values.js", "charts.js", "sankey.js", "market.js", "carr
 def page(figures: Json, title: str, facts: Mapping[str, str], places: object = None) -> str:
     """Return the HTML of a report.
 
-    `facts` are shown at its end. `places` has the latitude and longitude of areas by name.
+    The page lists `facts` at the bottom. `places` maps the name of each area to its latitude and longitude.
     """
     here = files("actors.report")
     text = here.joinpath("page.html").read_text(encoding="utf-8")

@@ -31,9 +31,10 @@ SUPPLY, DEMAND, CONVERSION, STORAGE = "supply", "demand", "conversion", "storage
 
 
 def _ends(network: DcNetwork) -> dict[str, list[tuple[int, float]]]:
-    """Return the buses of each site, each with a ratio: the watts that it receives per watt scheduled at the site.
+    """Return a list of (bus, ratio) for each site. A site is either a bus or a converter.
 
-    A site is either a bus or a converter. A converter draws from one bus (a negative ratio) and feeds others.
+    The ratio says how many watts the bus receives for each watt scheduled at the site. A converter draws from one bus,
+    whose ratio is negative, and feeds the others.
     """
     found, conversions = {bus: [(place, 1.0)] for place, bus in enumerate(network.bus_ids)}, network.conversions
     for converter, bus, ratio in zip(conversions.converter, conversions.bus, conversions.ratio, strict=True):
@@ -44,7 +45,10 @@ def _ends(network: DcNetwork) -> dict[str, list[tuple[int, float]]]:
 def _injections(
     region: RegionHistory, network: DcNetwork, outcome: IntervalOutcome
 ) -> Iterator[tuple[int, str, str, float]]:
-    """Yield the bus, role, kind and MW of each injection. Operating points get the kind of their converter."""
+    """Yield the bus, role, kind and MW of each injection.
+
+    A converter's operating points are reported under the converter's own kind.
+    """
     ends = _ends(network)
     fed = ((one.kind, bus) for one in region.resources.values() for bus, ratio in ends.get(one.bus, ()) if ratio > 0)
     kind_inside = {bus: kind for kind, bus in fed if network.carriers[bus] == INSIDE}

@@ -281,7 +281,10 @@ def _tie_rows(record: RunRecord, ended: EndedInterval, outcome: IntervalOutcome,
 def _tie_readings(
     record: RunRecord, ended: EndedInterval, tie: str, regions: tuple[str, str], cleared: set[Row]
 ) -> Row:
-    """Return the energy sent from the first region to the second, as metered at each end, and any dispute about it."""
+    """Return the readings at both ends of a tie-line, and the details of the dispute if they disagree.
+
+    Both readings give the energy that flowed from the first region to the second.
+    """
     stated, rules = record.hub.tie_meters.get(ended.interval, {}), record.hub.tie_rules
     found = [next((row.energy_wh for row in stated.get(name, ()) if row.resource == tie), None) for name in regions]
     sent_wh, received_wh = None if found[0] is None else -found[0], found[1]

@@ -28,7 +28,7 @@ def contract_rows(region: RegionHistory) -> Iterator[Row]:
 
 
 def response_rows(region: RegionHistory) -> Iterator[Row]:
-    """Yield a row for each interval and customer of an event."""
+    """Yield a row for each customer in each interval of a demand response event."""
     books, intervals = RegionContracts.of(region.view), RegionIntervals.of(region.view)
     for number, contract in books.all().items():
         terms = contract.terms

@@ -23,7 +23,7 @@ Event = dict[str, object]
 def read_events(run: Path) -> list[Event]:
     """Return all events in order, or an empty list if the file is missing. A truncated last line is ignored.
 
-    Raises RunError, which names the line, if any other line is not an event.
+    Raises RunError with the line number if any other line is malformed.
     """
     path = run / EVENTS
     if not path.is_file():
@@ -72,7 +72,7 @@ def fault_rows(events: list[Event]) -> Iterator[Row]:
 
 
 def silenced(events: list[Event]) -> dict[int, frozenset[str]]:
-    """Return the regions that the scenario made silent, by the interval's start in ms."""
+    """Map the start of each interval (in ms) to the regions that the scenario silenced in it."""
     found = {}
     for event in events:
         silent = event.get("silent")
@@ -88,7 +88,7 @@ def case_times(events: list[Event]) -> dict[int, str]:
 
 
 def phase_seconds(events: list[Event]) -> dict[int, tuple[float | None, ...]]:
-    """Return the seconds that each of PHASES took, by the interval's start in ms."""
+    """Map the start of each interval (in ms) to the durations of its phases in seconds, in the order of PHASES."""
     found = {}
     for event in events:
         phases = event.get("phases")

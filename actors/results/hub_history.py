@@ -44,7 +44,7 @@ HUB_SENDER = "hub"
 
 @dataclass(frozen=True, slots=True)
 class Message:
-    """A statement of a region or of the hub on the hub's chain. `height` and `time_ms` are those of its block."""
+    """A statement on the hub's chain, from a region or from the hub. `height` and `time_ms` refer to its block."""
 
     topic: Topic
     sender: str
@@ -57,7 +57,7 @@ class Message:
 class Agreement:
     """The final result of a coupling, signed by a quorum of the hub, with its public prices and flows.
 
-    `held_w` has the power that excluded regions are assumed to deliver at their boundary buses, by region number.
+    `held_w` maps the number of each excluded region to its assumed exports at its boundary buses.
     """
 
     topic: Topic

@@ -51,7 +51,7 @@ class IntervalOutcome:
     flow_w: FloatArray
     shadow_price: FloatArray
     alone: Mapping[int, IntArray]
-    """For each region that cleared its own market: the W that it delivers at its boundary buses, by region number."""
+    """The regions that cleared their own markets, by number. Each value is the export in W at each boundary bus."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -194,7 +194,7 @@ class GridStudy:
         return injection
 
     def _flow_w(self, injection_w: IntArray, switched: Switched) -> FloatArray:
-        """Return the flow on every branch, positive from its from-bus. It is zero on branches out of service."""
+        """Return the flow on every branch, positive if it leaves the from-bus. Branches out of service carry 0."""
         network, flow = switched.network, np.zeros(self.grid.network.branch_count)
         angle = switched.transfer.angles_rad(injection_w.astype(np.float64))
         drop = angle[network.from_bus] - angle[network.to_bus]

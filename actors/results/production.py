@@ -1,7 +1,7 @@
-"""The production cost of a run's intervals, coupled or not, from the schedules and offers on the regions' chains.
+"""Computes the production cost of each interval from the schedules and offers on the regions' chains.
 
 Two inputs are not on the chains, and come from the run's folder. `stores.json` has the limits of stores, which are
-needed to value stored energy. `scenario.yaml` leads to the true costs of units, which are needed to compute profits.
+needed to value stored energy. Profits need the true costs of units, which are found through `scenario.yaml`.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ Costs = Mapping[tuple[Interval, str], Curve]
 
 
 def true_costs(run: Path) -> Costs | None:
-    """Return the true costs of units with a strategy. All other units offer at cost.
+    """Return the true costs of the units that follow a bidding strategy. All other units offer at cost.
 
     Return None if the files of the scenario or of its case are missing, or have changed since the run.
     """

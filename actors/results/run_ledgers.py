@@ -88,7 +88,7 @@ class _StoredState(StateTree):
 
 @contextmanager
 def open_view(path: Path) -> Iterator[View]:
-    """Open a ledger's latest state to read a few entries. The time this takes does not grow with the ledger."""
+    """Open a ledger's latest state to read a few entries. This is fast even for a large ledger."""
     with reading(path) as connection:
         yield View(_StoredState(connection))
 
@@ -106,7 +106,7 @@ def region_ledgers(home: Home) -> list[Path]:
 
 
 def scores_of(home: Home, owner: str) -> dict[str, int]:
-    """Return an owner's score in each of the node's regions where the owner has bills."""
+    """Return an owner's score in each region of this node. Regions that never billed the owner are left out."""
     found = {}
     for file in region_ledgers(home):
         with open_view(file) as view:

@@ -1,4 +1,4 @@
-"""The payments of each interval: transfers between regions by reason, the nettings that moved them, and bills."""
+"""The payments of each interval: what regions owe each other and why, how they paid it, and the owners' bills."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ _OUTCOMES = {None: "open", Outcome.COMMIT: "commit", Outcome.ABORT: "abort"}
 
 
 def settled(public: PublicNetwork, ended: EndedInterval) -> InterregionalSettlement | None:
-    """Return the transfers that follow from the agreement of an interval, or None if there is none."""
+    """Return what the regions owe each other for an interval, or None if the interval was not coupled."""
     if ended.agreement is None:
         return None
     return settle(public.without_ties(ended.ties_out), ended.agreement.outcome, ended.interval.duration_s)

@@ -136,7 +136,7 @@ BALANCES = Table(
 )
 COUPLING = Table(
     "coupling",
-    "interval and coupling variant, if the grid has carriers besides electricity; variants ignore stores and faults",
+    "interval and way of coupling, if the grid has carriers besides electricity; stores and faults are left out",
     (
         _INTERVAL,
         Column("regions_coupled", _FLAG, "", "whether lines, pipes and links between regions carry energy"),
@@ -244,7 +244,7 @@ SETTLEMENTS = Table(
             "",
             "the other side: interconnection (all regions), netting, or neutral (the region's neutral account)",
         ),
-        Column("amount_micro", _WHOLE, _MICRO, "amount that the party receives; negative: it pays"),
+        Column("amount_micro", _WHOLE, _MICRO, "amount that the party receives; negative if it pays"),
         Column("amount_eur", _REAL, "EUR", "the same in EUR"),
         Column("settlement", _TEXT, "", "id of the netting on the hub (height/index); only in _leg rows"),
         Column("outcome", _TEXT, "", "commit (paid), abort (cancelled) or open (undecided); only in _leg rows"),
@@ -278,9 +278,9 @@ CONTRACTS = Table(
     (
         _INTERVAL,
         _REGION,
-        Column("contract", _TEXT, "", "name of the contract in its terms"),
-        Column("payer", _TEXT, "", "participant that pays positive amounts"),
-        Column("payee", _TEXT, "", "participant that receives positive amounts"),
+        Column("contract", _TEXT, "", "name of the contract"),
+        Column("payer", _TEXT, "", "participant that pays, unless the amount is negative"),
+        Column("payee", _TEXT, "", "participant that is paid, unless the amount is negative"),
         _RESOURCE,
         Column(
             "paid_micro", _WHOLE, _MICRO, "amount that the payer paid for the interval; negative if it received money"
@@ -290,7 +290,7 @@ CONTRACTS = Table(
 )
 RESPONSES = Table(
     "responses",
-    "interval and customer that is paid to use less energy",
+    "interval and customer of a demand response event",
     (
         _INTERVAL,
         _REGION,
@@ -373,7 +373,7 @@ BLOCKS = Table(
     (
         Column("chain", _TEXT, "", "name of the chain"),
         Column("height", _WHOLE, "", "height of the block"),
-        Column("view", _WHOLE, "", "view that finalized the block; null if a later block finalized it"),
+        Column("view", _WHOLE, "", "consensus view of the block; null if it has no certificate of its own"),
         Column("epoch", _WHOLE, "", "epoch of the block"),
         Column("time", _TIME, "UTC", "time in the block's header"),
         Column("transactions", _WHOLE, "", "transactions in the block"),
@@ -388,7 +388,7 @@ ROUNDS = Table(
     "message about an interval on the hub's chain",
     (
         _INTERVAL,
-        Column("attempt", _WHOLE, "", "number of the attempt, from 0; a new attempt follows an exclusion or a restart"),
+        Column("attempt", _WHOLE, "", "attempt to agree, from 0; a restart or a region's exclusion begins a new one"),
         Column("round", _WHOLE, "", "round of the attempt; 0 before the first round"),
         Column("step", _TEXT, "", "commit, submit, result, inject, state, vote, decision, schedule, ties, ..."),
         Column("sender", _TEXT, "", "region that sent the message, or hub"),
@@ -422,7 +422,7 @@ PRODUCTION = (
     Column(
         "flexed_cost_eur_per_h", _REAL, "EUR/h", "value of the demand that customers gave up because of high prices"
     ),
-    Column("stored_value_eur_per_h", _REAL, "EUR/h", "value of the energy that stores gained; null if unknown"),
+    Column("stored_value_eur_per_h", _REAL, "EUR/h", "change in the value of stored energy; null if unknown"),
     Column("shed_mw", _REAL, "MW", "demand that was not served"),
     Column("curtailed_mw", _REAL, "MW", "power that was offered at no cost and not taken"),
 )

@@ -1,4 +1,4 @@
-"""Runs the intervals of a scenario one after another: opens them in all regions, injects faults, saves the progress."""
+"""Runs the intervals of a scenario one after another, injects its faults, and saves the progress."""
 
 from __future__ import annotations
 
@@ -15,7 +15,10 @@ from actors.scenario.scenario import LASTING, OUTAGES, Fault, FaultKind, Scenari
 from coordinator.interval.statements.topics import Interval
 
 _BILLS_S, _BILLS_WITHOUT_READINGS_S = 120.0, 15.0
-"""Timeouts for the last interval's bills. The short one applies if readings were refused: the bills may never come."""
+"""How long to wait for the last interval's bills.
+
+If a chain has refused readings, the bills may never come. The run then uses the shorter timeout.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -106,7 +109,7 @@ class Driver:
         return [region for region in self._regions if region in named]
 
     async def _announce_outages(self, number: int) -> None:
-        """Announce the outages that begin in interval `number`. Each affects one or all tie-lines of a region."""
+        """Announce the outages that begin in interval `number`. Each cuts one tie-line or isolates a whole region."""
         starts = dict(enumerate(interval.start_s for interval in self._run.intervals))
         for fault in faults_at(self._run.scenario.faults, number):
             if fault.kind in OUTAGES and fault.region is not None and number in starts:

@@ -83,7 +83,7 @@ def _check_faults(scenario: Scenario, market: ScenarioMarket) -> None:
 
 
 def _joining(market: ScenarioMarket, region: str | None, lines: Sequence[Branch | ControllableLink]) -> list[str]:
-    """Return the ids of the branches or links in service between a region and the others."""
+    """Return the ids of those `lines` that are in service and connect this region to another one."""
     region_of = market.region_of_site
     branches = [branch for branch in lines if branch.in_service]
     ends = [(branch.id, (region_of[branch.from_bus], region_of[branch.to_bus])) for branch in branches]
@@ -91,7 +91,7 @@ def _joining(market: ScenarioMarket, region: str | None, lines: Sequence[Branch 
 
 
 def _metered_ties(scenario: Scenario, market: ScenarioMarket, region: str) -> tuple[PlannedTie, ...]:
-    """Return the meters at a region's ends of tie-lines, or none if no fault of the run needs them."""
+    """Return a region's tie-line meters. A run has such meters only if one of its faults needs them."""
     faults = [one for one in scenario.faults if one.kind is FaultKind.SLOW_TIE_METER and one.region == region]
     slow = {one.line: one for one in faults}
     if len(slow) < len(faults):

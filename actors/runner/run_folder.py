@@ -5,7 +5,7 @@ manifest.json    versions, hash of the scenario, seed, times, and the state: run
 stores.json      the limits of each store, so that a report never has to run user-defined classes
 consortium/      each organization's folder with its ledgers. All results are computed from these ledgers
 events.jsonl     the events of the run
-progress.json    the number of the next interval, and the heights of the blocks with the last schedules
+progress.json    where to resume: the next interval, and a block height for each region
 fleets/          snapshots of each region's devices after the last interval
 logs/            the log of each organization's node
 tables/          the tables of results

@@ -1,7 +1,7 @@
-"""The contracts of a scenario: those in its file, and those that follow from its communities and events.
+"""The contracts of a scenario. Some are listed in its file. Others are created for its communities and events.
 
 The payer or payee of a contract can be a group of households. Each household then gets its own copy of the contract. If
-`resources` names the group too, each copy uses that household's load.
+the group also appears in `resources`, each copy applies to the load of its own household.
 """
 
 from __future__ import annotations

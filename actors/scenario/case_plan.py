@@ -54,11 +54,11 @@ WILLINGNESS_MICRO_PER_MWH = (30 * MICRO, 60 * MICRO, 120 * MICRO)
 class FleetParameters:
     """Settings of the fleets that are not part of the case.
 
-    `meters` is the number of meters in all regions. Each unit and store has one or two of them. The remaining meters
-    are spread evenly over the loads. At each load, one is the feeder meter and the others belong to households.
+    `meters` is the total number of meters. Each unit and each store gets one or two. The rest are spread evenly over
+    the loads. Each load has one feeder meter, and its other meters belong to households.
 
-    Customers can give up `flexible_per_mille` thousandths of each load's demand. `willingness_micro_per_mwh` has the
-    prices at which they do so, in ascending order. With three prices, they give up a third at each.
+    `flexible_per_mille` is the share of each load that customers give up at high prices. `willingness_micro_per_mwh`
+    lists these prices in ascending order. With three prices, customers give up a third of that share at each price.
     `forecast_error_per_mille` is the largest error of the stores' price forecasts.
 
     `homes` are additional households, which have their own accounts and are not part of the case's loads. `strategies`

@@ -49,7 +49,7 @@ def market_intervals(case: Case, source: str) -> tuple[MarketInterval, ...]:
     """Return the intervals of a case's series in order of time. A case without series has a single, undated interval.
 
     All intervals have the same length: the shortest gap between two timestamps. With a single timestamp, the length is
-    an hour. Raises GridError, which names `source`, if a series lacks a value for a timestamp.
+    an hour. Raises GridError if a series lacks a value for a timestamp. `source` is the case's name in that message.
     """
     if not case.series:
         return (MarketInterval(),)
@@ -92,9 +92,9 @@ def run_intervals(case: Case, source: str, hours: int | None) -> tuple[MarketInt
 
 
 def with_load_profile(case: Case, start: datetime, step: timedelta, factors: Sequence[float]) -> Case:
-    """Return the case with a series of demand.
+    """Return the case with a time series of demand added.
 
-    In each interval, the demand at every bus is multiplied by one factor.
+    `factors` has one number for each interval. That number scales the demand at every bus.
     """
     loads = [bus for bus in case.grid.buses if bus.demand_mw]
     series = tuple(
@@ -112,7 +112,7 @@ def _of_element(element: str, given: Mapping[tuple[str, str], float]) -> dict[st
 def interval_at(intervals: Sequence[MarketInterval], time: str | None, source: str) -> MarketInterval:
     """Return the interval that starts at an ISO 8601 time, or the first interval if `time` is None.
 
-    Raises GridError, which names `source`.
+    Raises GridError if there is no such interval. `source` is the case's name in that message.
     """
     if time is None:
         return intervals[0]

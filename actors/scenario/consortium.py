@@ -48,7 +48,7 @@ def owner_of(scenario: Scenario, regions: Sequence[str], region: str) -> str:
 def _of_households(
     scenario: Scenario, region_of_bus: Mapping[str, str], owners: Mapping[str, str]
 ) -> list[ExtraResource]:
-    """Return the resources of households. Their agent is the organization that owns the region's units and loads."""
+    """Return the resources of households. The organization that owns the region's units bids on their behalf."""
     found = []
     for group in scenario.households:
         kinds = {LOAD: HOUSEHOLD, **({BATTERY: "battery"} if group.battery_kwh else {})}

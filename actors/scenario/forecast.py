@@ -1,4 +1,4 @@
-"""The prices that stores can expect. They are used for planning, and to value stored energy in the results."""
+"""The prices that stores can expect. Stores plan with them, and the report uses them to value stored energy."""
 
 from __future__ import annotations
 

@@ -80,7 +80,7 @@ def _sun_w(group: HouseholdGroup, draw: Draw, at_s: int) -> int:
 
 
 def _curve(group: HouseholdGroup, withdrawn_w: int, premium_micro: int) -> Curve:
-    """Return the offer of a household that withdraws this power. A negative power is an injection."""
+    """Return the offer of a household. `withdrawn_w` is its demand minus its solar power, and may be negative."""
     if withdrawn_w <= 0:
         return Curve(0, (Step(-withdrawn_w, 0),) if withdrawn_w else ())
     prices = tuple(max(0, price - premium_micro) for price in WILLINGNESS_MICRO_PER_MWH)

@@ -113,7 +113,7 @@ def _intervals(scenario: Scenario, case: Case) -> tuple[MarketInterval, ...]:
     profile, wanted = scenario.load_profile, scenario.intervals
     if profile is not None:
         if case.series:
-            raise ConfigurationError(f"load_profile: {scenario.shown_case} has series.csv; remove it or this key")
+            raise ConfigurationError(f"load_profile: {scenario.shown_case} has series.csv; use only one of the two")
         case = with_load_profile(case, profile.start, timedelta(minutes=profile.minutes), profile.factors)
     intervals = run_intervals(case, scenario.shown_case, None)
     if profile is not None:

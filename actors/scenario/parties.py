@@ -90,4 +90,4 @@ class Event(Strict):
 
 
 MEMBERS_MAX = RESOURCES_MAX
-"""Maximum number of households in a community. Its contracts list all members, and that list is limited."""
+"""Maximum number of households in a community. A contract must list them all, and has room for only this many."""

@@ -127,7 +127,7 @@ class Fault(Strict):
     line: str | None = None
     """The id of the affected tie-line or link. One of its ends must be in `region`."""
     share: Share | None = None
-    """Share of the households' meters that fail."""
+    """Share of household meters that the fault affects."""
     factor: Share | None = None
     """Share of the true energy that appears on slow meters or in false bills. With 0.8, a fifth is missing."""
 
@@ -148,7 +148,7 @@ class Fault(Strict):
         given = tuple(name for name in _TARGET_KEYS if getattr(self, name) is not None)
         if given != wanted:
             needed, found = " and ".join(f"`{name}`" for name in wanted), ", ".join(f"`{name}`" for name in given)
-            raise ValueError(f"{self.kind} needs {needed}, and no other target; it has {found or 'none'}")
+            raise ValueError(f"{self.kind} needs {needed} as its only target, but has {found or 'none'}")
         if self.kind in OUTAGES and not self.interval:
             raise ValueError(f"{self.kind} must be announced an interval ahead; begin it in interval 1 or later")
         return self
@@ -306,7 +306,7 @@ class Scenario(Strict):
 
     @property
     def stores(self) -> dict[str, Store]:
-        """All devices that plan ahead, by their keys, such as `batteries[0]`."""
+        """All stores, keyed by their place in the scenario file, such as `batteries[0]`."""
         return {f"{key}[{number}]": one for key in STORE_KEYS for number, one in enumerate(getattr(self, key))}
 
     @property
@@ -317,7 +317,10 @@ class Scenario(Strict):
 
     @property
     def identity(self) -> dict[str, JsonValue]:
-        """All settings except `cluster.address` and `cluster.spread`, with hashes of files instead of their paths."""
+        """The settings that identify the scenario. Each file appears as a hash of its content, not as a path.
+
+        `cluster.address` and `cluster.spread` are left out.
+        """
         settings = self.model_dump(mode="json", exclude={"cluster": {"address", "spread"}})
         settings["case"] = {path.name: _file_hash(path) for path in case_files(self.case)}
         file = regions_file(self.regions)
@@ -362,7 +365,7 @@ def _content_hash(path: Path, _modified_ns: int, _size: int) -> str:
 
 
 def read_scenario(path: Path) -> Scenario:
-    """Read a scenario. Raises ConfigurationError, which names the wrong key."""
+    """Read a scenario. Raises ConfigurationError, whose message says which key is wrong."""
     return resolved_paths(read_settings(path, Scenario), path.parent, ("case", "regions", *_WITH_CODE))
 
 

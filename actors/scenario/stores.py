@@ -1,11 +1,11 @@
-"""The keys of a scenario for devices that plan ahead: batteries, tanks, vehicles, heat pumps and others.
+"""The YAML keys for devices that plan ahead: batteries, tanks, vehicles, heat pumps and others.
 
 batteries: [{name: hill, bus: lake, power_mw: 50, energy_mwh: 200}]
 vehicles: [{name: depot, bus: mill, power_mw: 6, energy_mwh: 24, used_mwh: 16, arrives: 18, leaves: 7}]
 
 All of them are stores: they can withdraw energy now and use it later. Each class here defines the keys for one kind of
 device. Its method `planned` describes the device as a `PlannedStore`, and all other modules use only this description.
-Users can write such a class too, and name it under `own_stores`.
+Users can write such a class too, and list it under `own_stores`.
 """
 
 from __future__ import annotations
@@ -47,7 +47,7 @@ class Store(Strict):
     kind: ClassVar[str] = "storage"
     """The kind of device in tables and in the report. The names of resources begin with it."""
     careless_price: ClassVar[int] = 0
-    """A device that does not plan ahead uses this constant price instead of a forecast, in micro-units per MWh."""
+    """If `plans_ahead` is false, the device assumes this constant price, in micro-units per MWh."""
 
     name: Name
     """The name of the device. A battery named `hill` becomes the resource `battery-hill`."""
@@ -64,7 +64,7 @@ class Store(Strict):
         return resource_name(f"{self.kind.replace(' ', '-')}-", self.name)
 
     def planned(self, intervals: Sequence[Interval]) -> PlannedStore:
-        """Return the plan of the device. Raises FleetError."""
+        """Return the device's plan: its capacity, its losses, and its limits in each interval. Raises FleetError."""
         raise NotImplementedError
 
     def at_carrier(self, measure: Measure) -> Store:
@@ -209,15 +209,15 @@ class HeatPump(Electric):
     cop: Positive = 3.0
     """Coefficient of performance: heat for each unit of electricity."""
     heat_capacity_mwh_per_k: Positive
-    """Heat that warms the building or the tank by one degree."""
+    """Heat needed to warm the building or the tank by one degree."""
     heat_loss_mw_per_k: NotNegative
     """Heat loss per degree of difference between inside and outside."""
     outside_c: Temperatures
     """Temperature outside, in degrees Celsius."""
     lowest_c: Temperatures = (20.0,)
-    """Lowest temperature inside."""
+    """Lowest temperature allowed inside."""
     highest_c: float = 22.0
-    """Highest temperature inside."""
+    """Highest temperature allowed inside."""
     drawn_mw: Powers = (0.0,)
     """Heat that is drawn in addition to the losses, such as hot water."""
 

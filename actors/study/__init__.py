@@ -2,7 +2,7 @@
 
 area_price  the price of an area: one definition for all commands
 coupled     the outcome of an interval, in MW and money per MWh
-reading     converts the market's integers to that outcome
+reading     builds that outcome from the market's integer results
 summary     sums over all intervals
 output      the outcome as CSV files
 market      the market of all regions in one process; sweeps use it too

@@ -1,4 +1,4 @@
-"""Computes the price of an area, its demand-weighted average LMP. All commands, tables and pages use this price.
+"""Computes the price of an area as a demand-weighted average LMP. All commands, tables and pages use this price.
 
 Each LMP is weighted by the demand that is served at that price. A battery that charges does not count as demand. If an
 area has no demand, its price is the unweighted mean over its units and loads. If the area has no units or loads either,

@@ -58,7 +58,7 @@ Window = Annotated[
     typer.Option(
         min=0.0,
         max=1e6,
-        help="In the first round, regions publish only offers near the last price. This sets how near, per MWh.",
+        help="In the first round, regions publish only the offers within this distance of the last price (per MWh).",
     ),
 ]
 RoundLimit = Annotated[int, typer.Option(min=1, help="Give up after this number of rounds.")]

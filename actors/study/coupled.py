@@ -1,6 +1,6 @@
 """The result of coupling an interval, in MW, money per MWh and the ids of the case.
 
-Money is in units of the asset. An LMP is positive if demand pays. The module `reading` creates these objects.
+Money is in currency units. At a positive LMP, consumers pay. The module `reading` creates these objects.
 """
 
 from __future__ import annotations
@@ -49,7 +49,7 @@ class BusPrice:
 
 @dataclass(frozen=True, slots=True)
 class BranchFlow:
-    """The flow on a branch, positive from its from-bus.
+    """The flow on a branch, positive if it leaves `from_bus`.
 
     A branch has a limit for each direction. If one of them binds, `limit_mw` is that limit. Otherwise it is the limit
     in the direction of the flow. None means unlimited. `shadow_price` is the saving per hour if the limit were 1 MW
@@ -72,7 +72,10 @@ class BranchFlow:
 
 @dataclass(frozen=True, slots=True)
 class LinkFlow:
-    """The flow on a controllable link, positive from its from-bus, or the power that a converter delivers to a bus."""
+    """The flow on a controllable link, positive if it leaves `from_bus`.
+
+    A converter is shown as a link too. Its flow is the power that it delivers to `to_bus`.
+    """
 
     id: str
     from_bus: str
@@ -90,9 +93,8 @@ class LinkFlow:
 class UnitDispatch:
     """The dispatch of a unit. `offered_mw` is the highest power that it offered. A converter's power is what it draws.
 
-    `curtailed_mw` is the part of the unit's fixed injection that the market rejected. A unit with an `available`
-    series, such as a wind farm, may also offer power at a price of zero or less. If that power is rejected, it is
-    included too.
+    `curtailed_mw` is free power that the market rejected. Every unit's fixed injection counts as free. For a unit with
+    an `available` series, such as a wind farm, power offered at a price of zero or less counts too.
     """
 
     unit: str

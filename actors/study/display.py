@@ -279,7 +279,7 @@ def _show_records(console: Console, rows: Sequence[Mapping[str, str | int | floa
 
 
 def interval_heading(regions: Sequence[str], asset: str) -> str:
-    """Return the heading of the lines that `interval_line` returns."""
+    """Return the column headings for the output of `interval_line`."""
     names = "  ".join(f"{name + ' min/avg/max':>24}" for name in (f"region {region}" for region in regions))
     return f"{'time':<{_TIME_WIDTH}} {'rounds':>6} {'KB':>7} {'s':>6}  {names}  congested ties, {asset}/MWh"
 

@@ -18,7 +18,7 @@ DEFAULT_WINDOW_PER_MWH = 3.0
 
 
 class RegionalMarket:
-    """Couples the intervals of all regions one after another. Each reuses work from the previous one.
+    """Couples the intervals of all regions one after another. Each interval reuses work from the previous one.
 
     In the first round, regions publish only the offers within `window_per_mwh` of the last prices. `seed` breaks ties
     between equally good prices.
@@ -55,5 +55,5 @@ class RegionalMarket:
         )
 
     def central(self, steps: Sequence[StepTable]) -> CentralSolution:
-        """Solve one interval centrally, with the data of all regions in one program. Raises SolverError."""
+        """Solve one interval centrally, as one optimization with the data of all regions. Raises SolverError."""
         return solve_central(Problem(self.cut.network, combined_table(self.cut, steps), self.rules))

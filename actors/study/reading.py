@@ -222,7 +222,8 @@ def _dispatch(
     """Return the dispatch of every unit.
 
     The market reports curtailed and shed power only per bus, so this function divides both among the bus's units.
-    Curtailment is proportional to a unit's fixed injection, and shedding to its inflexible demand (`sheddable_w`).
+    It divides curtailed power in proportion to their fixed injections, and shed power in proportion to their inflexible
+    demand (`sheddable_w`).
     """
     position = coupled.cut.network.site_ids.index
     curtailed = {bus: power / int(coupled.book.injection_w[position(bus)]) for bus, power in curtailed_w.items()}
@@ -257,9 +258,9 @@ def _production_cost(offers: Sequence[Offer], dispatch: Sequence[UnitDispatch]) 
 
 
 def _accepted_by_offer(coupled: CoupledInterval) -> tuple[IntArray, IntArray]:
-    """Return the accepted power of each offer, and the power that costs nothing but was not accepted, in W.
+    """Return two arrays with a value in W for each offer: the accepted power, and the rejected free power.
 
-    A step costs nothing if its price is zero or less.
+    Power is free if its price is zero or less.
     """
     taken_w, free_w = np.zeros((2, len(coupled.offers)), dtype=np.int64)
     for table, clearing in zip(coupled.tables, coupled.outcome.clearings, strict=True):

@@ -22,7 +22,7 @@ Audits = dict[str, Future[AuditReport]]
 def audits(chains: Sequence[ChainFile]) -> Iterator[Audits]:
     """Run the audits in parallel, one on each core. On exit, cancel the audits that still wait for a core.
 
-    The audits skip the bills, which `check_energy` checks for all regions.
+    The audits skip the bills, because `check_energy` already verifies them.
     """
     pool = ThreadPoolExecutor(os.cpu_count() or 1, "audit")
     try:

@@ -16,7 +16,7 @@ from math import floor
 from coordinator.interval.conduct.suspects import Bearer, Substitute, SuspectRules
 
 PRICES_PER_MICRO = 2**20
-"""Chains hold prices in 2**-20 micro-units per MWh."""
+"""Chains store prices as integers, in steps of 2**-20 micro-units per MWh."""
 _MOST_W = 2**40
 _REGISTER = re.compile(r"(?P<resource>.+)\.(?P<direction>injected|withdrawn)(\.(?P<point>[^.]+))?")
 
@@ -40,9 +40,9 @@ class Street:
     """The readings of a feeder meter and of the households' meters behind it, in one interval.
 
     `feeder_wh` and `shown_wh` are the energy that these meters show, or None without a reading. `check_wh` has the
-    energy that accredited check meters show. `missing` has the relative shortfall of each suspected meter: 1/4 if the
-    meter shows 80 Wh instead of 100 Wh. `is_short` is true if the validators have found that the households' total is
-    too far below the feeder meter's reading.
+    energy that accredited check meters show. `missing` says how much energy each suspected meter hides, relative to
+    its reading. For example, a meter that shows 80 Wh instead of 100 Wh has 20/80 = 1/4. `is_short` is true if the
+    validators have found that the households' total is too far below the feeder meter's reading.
     """
 
     feeder_wh: int | None

@@ -60,9 +60,10 @@ def check_deliveries(check: Check, region: RegionHistory, shipped: _Shipped) -> 
 
 
 def check_shipped_money(check: Check, shipments: Shipments, netted: Sequence[Leg]) -> None:
-    """Check that nettings pay each region the money shipped to it, less the money that it shipped to others.
+    """Check the money that the hub has paid to each region for shipments.
 
-    `netted` holds the payments of all nettings of shipments.
+    A region must get the money shipped to it, minus the money that it shipped to others. `netted` lists the credits and
+    debits with which the hub has settled shipments.
     """
     for region, incoming in shipments.forwarded.items():
         outgoing = [one for sender, one in shipments.sent if sender == region]
@@ -129,9 +130,10 @@ def _held(region: RegionHistory) -> Iterator[_Miss]:
 def _claimed(region: RegionHistory, imported: Sequence[Shipment]) -> Iterator[_Miss]:
     """Check the certificates that consumers have claimed.
 
-    The claims for a meter must not exceed its consumption. Claims of certificates from other regions must not exceed
-    this region's scheduled import. A store claims certificates while it charges. Later it may reissue at most that
-    amount, minus its losses.
+    A consumer claims a certificate to show that its energy was renewable. It may claim no more than its meter shows.
+    Together, consumers may claim no more from other regions than this region was scheduled to import.
+
+    A store claims certificates while it charges. Later it may reissue at most that amount, minus its losses.
     """
     claimed_wh, reissued_wh, imported_wh = Counter[_Place](), Counter[_Place](), Counter[_Place]()
     for _, use in region.certificate_uses:

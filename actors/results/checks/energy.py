@@ -60,7 +60,7 @@ class _Meters:
         self._points: dict[frozenset[tuple[str, str]], dict[str, list[Point]]] = {}
 
     def points(self, owners: Mapping[str, str]) -> Mapping[str, Sequence[Point]]:
-        """Return the metering points of resources with these owners."""
+        """Return the metering points of each resource. `owners` maps each resource to its owner."""
         key = frozenset(owners.items())
         if key not in self._points:
             self._points[key] = metering_points(self._owners, owners)
@@ -69,10 +69,10 @@ class _Meters:
     def billed(
         self, interval: Interval, points: Mapping[str, Sequence[Point]]
     ) -> tuple[dict[str, int | None], dict[str, Sequence[str]]]:
-        """Return the energy to bill for each meter.
+        """Return two dictionaries: the energy to bill for each meter, and the devices on which that energy depends.
 
-        A suspected meter can change the bills of all meters behind the same feeder meter. For each of these meters, the
-        second result lists the devices whose readings determine its bill.
+        Usually a meter's energy depends on no other device, and the second dictionary omits the meter. But a suspected
+        meter can change the bills of all meters behind the same feeder meter.
         """
         all_meters = [meter for own in points.values() for point in own for meter in point]
         billed = {meter: self.registers.increase_wh(meter, interval) for meter in all_meters}

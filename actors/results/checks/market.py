@@ -40,7 +40,7 @@ _TOLERANCE_W = float(RULES.tolerance_w)
 _LOST_MICRO = RULES.value_of_lost_load_micro_per_mwh
 _VIOLATION_EUR_PER_MWH = RULES.line_violation_micro_per_mwh / MICRO
 _UNKEPT_EUR_PER_MWH = _VIOLATION_EUR_PER_MWH * (1 - _RELATIVE)
-"""A line with at least this shadow price may be overloaded, because paying the penalty is then the cheapest option."""
+"""At this shadow price, the market may overload a line: paying the penalty is cheaper than relieving the line."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -96,10 +96,10 @@ class MarketChecks:
                     self._part(part, outcome)
 
     def _coupled(self, ended: EndedInterval, silent: Collection[str]) -> None:
-        """Check that every region is coupled, unless it was silent in this interval or the previous one.
+        """Check that every region took part in the coupling, unless the scenario silenced it.
 
-        After a silent interval, the hub waits only briefly for the region. It may therefore exclude the region once
-        more.
+        A silenced region is also excused in the next interval. The hub then waits only briefly for it, and may exclude
+        it again.
 
         The check needs the run's event log to know which regions were silent. A node's folder has no such log, so the
         check is skipped there.
@@ -168,7 +168,7 @@ class MarketChecks:
             self.prices.add_deviation(miss, outcome.interval, region.name, row.resource)
 
     def _acceptance(self, part: Part, outcome: IntervalOutcome, optimum: float) -> None:
-        """Check that no resource could earn more with a different injection at its price."""
+        """Check that, at its market price, no resource would earn more with a different schedule."""
         tolerance = (RULES.gap_floor_micro_per_h + abs(optimum) * RULES.gap_parts_per_million) / MICRO
         for region, curve, row in _rows(part, outcome):
             price = per_mwh(row.price)

@@ -155,9 +155,9 @@ class MoneyChecks:
         self.paid.add_deviation(abs(moved - bill.paid_micro), interval, region.name, f"bill, version {bill.version}")
 
     def _neutral(self, view: View, region: RegionHistory) -> None:
-        """Check the neutral account's balance: the money received from other regions, less the net payments to owners.
+        """Check the balance of the region's neutral account, including its money in escrow.
 
-        The balance includes money that the account has in escrow.
+        The balance must equal the money received from other regions, minus the net payments to the owners of resources.
         """
         hub, owner, asset = self._record.hub, NEUTRAL.decode(), region.parameters.asset
         committed = {

@@ -126,7 +126,7 @@ def exchange_micro(
 ) -> Counter[str]:
     """Return the amount that each region receives for the difference between metered and scheduled exchange.
 
-    The tie-lines of regions in `uncovered` do not count.
+    The regions in `uncovered` had too little collateral, so nothing is paid for their tie-lines.
     """
     shown_wh = {(region, row.resource): row.energy_wh for region, rows in stated.items() for row in rows}
     received: Counter[str] = Counter()
@@ -148,7 +148,10 @@ def exchange_micro(
 def _exchanged_wh(
     rules: MeterRules, ends_wh: tuple[int | None, int | None], most_wh: Fraction, scheduled_wh: Fraction
 ) -> Fraction:
-    """Return the energy to pay for, given a tie-line's two readings. It is positive from the first end to the other."""
+    """Return the energy to pay for, given the readings at both ends of a tie-line.
+
+    The energy is positive if it flows from the first end to the second.
+    """
     shown = [Fraction(end_wh) for end_wh in ends_wh if end_wh is not None and abs(end_wh) <= most_wh]
     if len(shown) < 2:
         return shown[0] if shown else scheduled_wh

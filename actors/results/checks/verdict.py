@@ -59,7 +59,11 @@ class Check:
 
 @dataclass(frozen=True, slots=True)
 class ChainProof:
-    """The result of auditing a chain. `agreeing` lists the organizations with the same block at `common_height`."""
+    """The result of auditing one organization's ledger of a chain.
+
+    `common_height` is the last height that all organizations have reached. `agreeing` lists the organizations whose
+    block at that height matches the audited one.
+    """
 
     chain: str
     role: str

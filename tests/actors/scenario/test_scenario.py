@@ -76,7 +76,7 @@ def test_the_resolved_scenario_reads_as_the_same_one(tmp_path: Path) -> None:
         ),
         (
             "faults: [{kind: silent, interval: 1, validators: alpha}]\n",
-            "silent needs `region`, and no other target; it has `validators`",
+            "silent needs `region` as its only target, but has `validators`",
         ),
         ("cluster: {hosts: {alpha: 10.0.0.1}}\n", "with `hosts`, also give `port`"),
         ("cluster: {hosts: {alpha: 10.0.0.1}, port: 7101}\n", "cluster.hosts: give an address for each of alpha"),
