@@ -257,7 +257,7 @@ def main(
     for part, cpu_s in site.cpu_s.items():
         print(f"{part}: {cpu_s:.0f} s of CPU, {site.peak_mb[part]:.0f} MB of memory")
     sums = {key: sum(map(abs, values(found, key))) for key in ("lost", "doubled", "wrong")}
-    sums["refused"] = log.count('"readings refused"') + log.count('"another reading is final"')
+    sums["refused"] = log.count('"readings refused"') + log.count('"the chain already has a different reading"')
     conclude([Criterion(f"no reading is {key}", not count, f"{count:,.0f}") for key, count in sums.items()])
 
 

@@ -45,7 +45,7 @@ class Backend(Protocol):
         """Make an organization's validators sign contradicting votes (equivocate) from now on, on every chain."""
 
     async def collude(self, region: str, factor: float) -> None:
-        """Make all validators of a region bill only a share of the withdrawn energy from now on."""
+        """Make all validators of a region cheat from now on: with `factor` 0.8, they bill 80% of consumption."""
 
     async def kill_fleet(self, region: str) -> None:
         """Kill the process of a region's first fleet. The backend starts it again."""

@@ -87,7 +87,7 @@ def connected(address: str | None) -> Iterator[None]:
     connect(address)
     take_back_signals()
     try:
-        # Ray reports killed processes on standard output, which is reserved for the result. Redirect Ray's messages.
+        # Ray prints a message when a process is killed. Send it to stderr, because stdout is reserved for the result.
         with redirect_stdout(sys.stderr):
             yield
     finally:

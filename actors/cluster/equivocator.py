@@ -3,7 +3,7 @@
 Whenever an equivocating validator votes for a block, it also signs a contradicting vote. As leader, it proposes two
 blocks. The other validators therefore soon have signed evidence against it.
 
-Colluding validators of a region all sign the same false bills, so the region's chain has no evidence against them.
+If the validators of a region collude, they all sign the same false bills. This leaves no evidence on their chain.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ class EquivocatingCore:
         return getattr(self._core, name)
 
     def step(self, now_ns: int, event: Input) -> tuple[Effect, ...]:
-        """Return the effects of the correct core, with a conflicting message for each proposal and vote."""
+        """Return the effects of the honest core, plus a conflicting message for each proposal and vote."""
         effects: list[Effect] = []
         for effect in self._core.step(now_ns, event):
             effects.append(effect)

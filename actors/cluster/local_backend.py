@@ -49,7 +49,7 @@ class LocalBackend:
         self._nodes[organization].equivocate()
 
     async def collude(self, region: str, factor: float) -> None:
-        """Make all validators of a region bill only a share of the withdrawn energy from now on."""
+        """Make all validators of a region cheat from now on: with `factor` 0.8, they bill 80% of consumption."""
         for node in self._nodes.values():
             node.collude(region, factor)
 

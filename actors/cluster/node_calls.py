@@ -110,8 +110,8 @@ class NodeCalls:
             known: pb.ParticipantReply = await client.call(
                 "GetParticipant", pb.ParticipantRequest(chain_id=chain_id, participant=self.organization)
             )
-            # Ask for the outcome only after reading the sequence number. In the opposite order, a transaction that
-            # became final between the two calls would be signed and carried out again.
+            # Ask for the outcome only after reading the sequence number. In the opposite order, the transaction could
+            # become final between the two calls. We would not notice, and would send a duplicate.
             if signed is not None and (done := await client.outcome(chain_id, signed.digest(chain_id))):
                 return done
             if signed is None or signed.transaction.sequence < known.next_sequence:

@@ -42,7 +42,7 @@ class NodeThread:
             host.core = EquivocatingCore(host.core, signer, chain_id)  # type: ignore[assignment]
 
     def collude(self, region: str, factor: float) -> None:
-        """Make this node's validator for a region bill only a share of the withdrawn energy from now on."""
+        """Make this node's validator for a region cheat: with `factor` 0.8, it bills 80% of consumption."""
         self._loop.call_soon_threadsafe(self._falsify, region, factor)
 
     def _falsify(self, region: str, factor: float) -> None:

@@ -138,7 +138,7 @@ class RayBackend:
         await self._validators[organization].equivocate.remote()
 
     async def collude(self, region: str, factor: float) -> None:
-        """Make all validators of a region bill only a share of the withdrawn energy, until their processes restart."""
+        """Make all validators of a region cheat by billing too little consumption, until their processes restart."""
         await asyncio.gather(*(actor.collude.remote(region, factor) for actor in self._validators.values()))
 
     async def kill_fleet(self, region: str) -> None:

@@ -3,7 +3,7 @@
 A batch consists of columns, each with the readings of one device. If a single column is wrong, the node refuses the
 whole batch and reports that column's device. The gateway therefore checks each column against the device's earlier
 readings before it sends the batch. If the node still refuses the batch and names a device, the gateway leaves out that
-device too. The gateway normally skips signature checks, but from then on it checks this device's signatures.
+device too. From then on, the gateway also checks that device's signatures. It normally leaves this check to the node.
 """
 
 from __future__ import annotations
@@ -92,11 +92,12 @@ class ReadingIntake:
             self._latest.add(last)
 
     def blamed(self, columns: Sequence[SignedColumn], refusal: str) -> list[RefusedReading]:
-        """Return the devices to leave out after a node's refusal, or an empty list if the refusal names no device.
+        """Return the devices to leave out after a node has refused a batch.
 
-        A refusal names only one device, even if several are faulty. If that device's signature is wrong, this method
-        checks all other signatures too. Otherwise the gateway would have to resend the batch once for each wrong
-        signature.
+        `refusal` is the node's error message. If it mentions no device, the result is empty.
+
+        The node reports only one device, even if several are faulty. If that device's signature is wrong, this method
+        checks all other signatures too. This saves the gateway from resending the batch once for each wrong signature.
         """
         about = [signed for signed in columns if _names(refusal, signed.column.device)]
         named = max(about, key=lambda signed: len(signed.column.device), default=None)

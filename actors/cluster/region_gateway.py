@@ -1,7 +1,7 @@
 """Runs an interval in one region: submits offers, closes the gate, dispatches the schedule and delivers readings.
 
 The gateway makes no decisions. Fleets make the offers, a quorum of the region's validators signs the schedule, and
-devices verify it. Every step can be repeated, so a gateway that was interrupted begins the interval again.
+devices verify it. Every step is safe to repeat, so an interrupted gateway simply starts the interval again.
 """
 
 from __future__ import annotations
@@ -135,8 +135,8 @@ class TieFlows:
     async def scheduled_w(self, schedule: Topic) -> dict[str, int]:
         """Return the region's import over each tie-line, or an empty dict if no regions were coupled.
 
-        Power can flow over these lines even if this region is excluded. The flows then come from the result that the
-        other regions agreed on.
+        Power can flow over these lines even if this region cleared its market alone. In that case, return the flows
+        that the other regions agreed on.
         """
         is_alone, wanted = schedule.attempt == ALONE, replace(schedule, step=Step.DECISION)
 
@@ -190,7 +190,7 @@ class RegionGateway:
             await self._submit(OUTAGE, outage.encode())
 
     def _ties(self) -> list[str]:
-        """Return the tie-lines and links that this organization owns on this region's side of the border."""
+        """Return the tie-lines and links whose end in this region belongs to this organization."""
         sections: Any = self._calls.genesis.content["modules"]
         ties = [*sections[NAME].get("ties", []), *sections[NAME].get("links", [])]
         return [tie["name"] for tie in ties if tie["owner"] == self._calls.organization]
@@ -296,7 +296,7 @@ class RegionGateway:
     # Readings.
 
     async def _deliver(self, batch: MeterBatch) -> tuple[int, list[RefusedReading]]:
-        """Deliver the readings of a fleet. Return the number of final readings, and the devices that were left out."""
+        """Deliver the readings of a fleet. Return how many the chain accepted, and the devices that were left out."""
         count, (columns, refused) = 0, self._intake.sift(batch.columns)
         for first in range(0, len(columns), COLUMNS_PER_BATCH):
             delivered, left_out = await self._deliver_batch(columns[first : first + COLUMNS_PER_BATCH])

@@ -61,7 +61,7 @@ class RemoteFleet:
         return await persistently(lambda: call(mark_of(self._snapshot)), self._begin)
 
     async def _begin(self) -> None:
-        """Restore the fleet from the last snapshot, and repeat the orders since then."""
+        """Restore the fleet from the last snapshot, and resend all later dispatch orders."""
         await self._actor.begin.remote(self._plan, self._genesis, self._snapshot)
         for order in self._since:
             await self._actor.instruct.remote(mark_of(self._snapshot), order)

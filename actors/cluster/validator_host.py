@@ -36,7 +36,7 @@ class ValidatorHost:
         self._node.equivocate()
 
     def collude(self, region: str, factor: float) -> None:
-        """Make this node's validator for a region bill only a share of the withdrawn energy from now on."""
+        """Make this node's validator for a region cheat: with `factor` 0.8, it bills 80% of consumption."""
         self._node.collude(region, factor)
 
     def stop(self) -> None:

@@ -4,8 +4,8 @@ Bidder     a load, or a unit that offers at cost; its offers are fixed in advanc
 Store      a store, whose offer follows from the value of its stored energy
 Strategic  a unit or store whose offers come from a user-defined class (`strategies`)
 
-`number` is the index of an interval in the plan. Powers are in W, injection positive. A `price` is a fixed-point
-number, as in schedules: its unit is 2**-20 micro-units per MWh.
+`number` is the index of an interval in the plan. Power is in W, and is positive for injection. A `price` is a
+fixed-point number, as in schedules: its unit is 2**-20 micro-units per MWh.
 """
 
 from __future__ import annotations
@@ -76,7 +76,7 @@ class Store(Bidder):
         return self._stored / storage.UNITS_PER_WH
 
     def offer(self, number: int) -> Curve:
-        """Return the offer that follows from the stored energy."""
+        """Return the store's offer, which depends on how full it is."""
         return storage.offer(self._store, number, self._values[number], self._stored, self._duration_s)
 
     def idle_w(self, number: int) -> int:
@@ -99,7 +99,9 @@ class Store(Bidder):
 
 
 class Strategic(Bidder):
-    """A unit or store whose offers come from a user-defined class. `honest` provides its true cost and its limits.
+    """A unit or store whose offers come from a user-defined class.
+
+    `honest` is the bidder that the resource would use without a strategy. It provides the true cost and the limits.
 
     The saved state consists of the power and the price in each past interval. `resume` uses these values to replay all
     calls to the strategy, so the strategy object need not be saved.
@@ -123,7 +125,7 @@ class Strategic(Bidder):
         return self._honest.stored_wh
 
     def offer(self, number: int) -> Curve:
-        """Return the offer of the user's class, which is asked once for each interval. Raises FleetError."""
+        """Return the strategy's offer. The strategy is called only once per interval. Raises FleetError."""
         if self._offered is None:
             cost, start = self._honest.offer(number), self._start(number)
             unit = Unit(
@@ -149,7 +151,7 @@ class Strategic(Bidder):
         return max(cost.fixed_w, min(0, cost.fixed_w + sum(step.width_w for step in cost.steps)))
 
     def operate(self, number: int, power_w: int, price: int) -> None:
-        """Pass the result to the strategy. Raises FleetError."""
+        """Run the interval, and tell the strategy its price, power and profit. Raises FleetError."""
         self.offer(number)
         earned = profit(self._honest.offer(number), power_w, per_mwh(price)) * self._hours
         result = Result(self._start(number), per_mwh(price), power_w / W_PER_MW, earned)

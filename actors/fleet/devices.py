@@ -4,7 +4,7 @@ One meter measures the injection of a resource. A second meter measures its with
 many households, each with its own meter.
 
 Each household has a share of the load, which changes in every interval (see `households`). Its energy is rounded to
-whole watt-hours. The first household gets the rounding remainder, so that the households add up to the load exactly.
+whole watt-hours. The first household gets the rounding remainder, so that the readings add up to the load exactly.
 As a cross-check, the grid's operator measures the whole load with a feeder meter.
 """
 
@@ -99,7 +99,7 @@ def device_keys(plan: FleetPlan) -> list[tuple[str, bytes]]:
 def signer_of(plan: FleetPlan, device: str) -> Ed25519Signer:
     """Return the key of a device.
 
-    The key follows from the plan's seed, so anyone who has the plan can sign for its devices.
+    The key is derived from the plan's seed, so anyone who has the plan can sign for its devices.
     """
     return Ed25519Signer(plan.draw("key", device, 32))
 

@@ -40,7 +40,7 @@ _NEVER_S = -1
 
 
 class Fleet:
-    """The devices of a plan. They verify all instructions, and trust only the genesis of their region's chain."""
+    """The devices of a plan. They verify the proof of every instruction against the genesis of their region's chain."""
 
     def __init__(self, plan: FleetPlan, genesis: Genesis) -> None:
         self._plan = plan
@@ -68,7 +68,7 @@ class Fleet:
 
     @property
     def next_interval(self) -> Interval | None:
-        """The interval that is operated next, or None after the last one."""
+        """The next interval to simulate, or None after the last one."""
         return self._resources.next_interval
 
     @property
@@ -110,18 +110,18 @@ class Fleet:
         if not curve.lowest_w <= power_w <= curve.highest_w:
             raise InstructionRefused(
                 Reason.BEYOND_OFFER,
-                f"the instruction is {power_w} W, but the offer is {curve.lowest_w} to {curve.highest_w} W",
+                f"the instruction is {power_w} W, but the offer covers only {curve.lowest_w} to {curve.highest_w} W",
             )
         self._obeyed_s[place] = dispatch.interval.start_s
         self._instructed_w[place] = power_w
         self._price[place] = setpoint.price
 
     def operate(self, interval: Interval, ties_w: Mapping[str, int] = NO_TIES) -> MeterBatch | None:
-        """Operate the next interval and return the signed readings, or None if all meters are late.
+        """Simulate the next interval and return the signed readings, or None if all meters are late.
 
         `ties_w` has the power that flows into this region over each metered tie-line.
 
-        A device's first delivery includes an extra reading: the initial value of its register. Raises FleetError if
+        The first time a device reports, it also sends the initial value of its register. Raises FleetError if
         `interval` is not the next one.
         """
         self._resources.check_is_next(interval)

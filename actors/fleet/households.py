@@ -2,9 +2,11 @@
 
 The demand is divided in proportion to weights. The weight of a household is its size, times the demand of a typical
 household at this hour, times a random factor for the interval. Some households begin their day earlier than others.
-These differences make it possible to find a meter that shows too little. The unmetered energy at the bus then rises and
-falls with the demand of that one household. All numbers are integers, so that the weights are the same on every
-machine.
+
+These differences help to find a faulty meter. If a meter shows too little, some energy is missing from the readings at
+its bus. The missing amount rises and falls with the demand of that one household, which gives the meter away.
+
+All numbers are integers, so that the weights are the same on every machine.
 """
 
 from __future__ import annotations
@@ -22,7 +24,7 @@ _SHIFTS_H = 5
 _DAY_PERCENT = np.array(
     [60, 45, 40, 38, 38, 45, 75, 105, 115, 115, 115, 125, 135, 120, 105, 100, 105, 130, 165, 180, 165, 140, 120, 90]
 )
-"""Demand of a typical household in each hour of the day (UTC), relative to its mean."""
+"""Demand of a typical household in each hour of the day (UTC), roughly as a percentage of its daily mean."""
 _CHANCE_PERCENT = np.array([33, 45, 55, 63, 70, 79, 87, 95, 105, 115, 127, 142, 159, 183, 220, 306])
 """The values of the random factor, all equally likely. They approximate a lognormal distribution with sigma 0.6."""
 _PERCENT_SQUARED = 10_000

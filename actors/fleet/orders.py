@@ -39,13 +39,13 @@ class Reason(StrEnum):
     EXPIRED = "expired"
     """The interval is over."""
     EARLY = "early"
-    """The instruction is for a later interval than the next one."""
+    """The instruction is too early: the device has another interval to run first."""
     BEYOND_OFFER = "beyond_offer"
     """The power is outside the device's offer."""
     UNKNOWN = "unknown"
     """The fleet has no such resource."""
     NOT_SCHEDULED = "not_scheduled"
-    """The region has no schedule for the resource, because its offer was not opened in time."""
+    """The region has no schedule for the resource, because its sealed offer was not revealed in time."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,7 +74,7 @@ class Instruction:
 class DispatchOrder:
     """Instructions for an interval, and the encoded `EventProof` of their dispatch event.
 
-    Devices know only the chain's first validators, from the genesis. `boundaries` proves to them how the validators
+    Devices know only the chain's first validators, from the genesis. `boundaries` proves how the validators
     have changed since then. It has one entry for each earlier epoch. An entry holds the header and certificate of the
     epoch's last block, and the keys of the next validators.
     """
@@ -141,7 +141,9 @@ def check_due(interval: Interval, next_interval: Interval | None, obeyed_s: int)
     device obeyed.
     """
     if interval.start_s <= obeyed_s:
-        raise InstructionRefused(Reason.REPLAYED, f"the device obeyed an instruction for the interval at {obeyed_s} s")
+        raise InstructionRefused(
+            Reason.REPLAYED, f"the device has already obeyed an instruction for the interval at {obeyed_s} s"
+        )
     if next_interval is None or interval.start_s < next_interval.start_s:
         raise InstructionRefused(Reason.EXPIRED, f"the interval at {interval.start_s} s is over")
     if interval != next_interval:

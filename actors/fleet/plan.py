@@ -4,7 +4,7 @@ Two fleets with the same plan and the same instructions have the same keys, offe
 plan is divided among several fleets (see `shards`), because each random number depends only on the seed and the name of
 a device or resource.
 
-Power is in W with injection positive, energy in Wh, prices in micro-units per MWh.
+Power is in W, and is positive for injection. Energy is in Wh, and prices are in micro-units per MWh.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ STORES = (BATTERY, TANK, CHP, "vehicle-", "heat-pump-", "electrolyser-", "water-
 
 
 class Lie(IntEnum):
-    """Common ways in which a meter is wrong. The ledger detects and refuses all such readings except SLOW."""
+    """Common ways in which a meter is wrong. The ledger detects and refuses all of them except SLOW."""
 
     REPEATED = 1
     """The meter repeats its register value and its timestamp from the previous interval."""
@@ -49,8 +49,8 @@ class Lie(IntEnum):
 class Lying:
     """A fault in which some household meters send false readings, in the intervals that start in [from_s, until_s).
 
-    `share_ppm` is their share of all households' meters, in millionths. Each lying meter always lies in the same way,
-    which is one of `lies`. `shown_per_mille` applies to slow meters: at 500, they show half of the energy.
+    `share_ppm` is the share of household meters that lie, in millionths. Each of them picks one entry of `lies` and
+    sticks to it. `shown_per_mille` applies to slow meters: at 500, they show half of the energy.
     """
 
     share_ppm: int
@@ -71,7 +71,7 @@ class Lying:
 class Late:
     """A fault in which some household meters deliver readings late, in the intervals that start in [from_s, until_s).
 
-    `share_ppm` is their share of all households' meters, in millionths. The late meters are chosen at random for each
+    `share_ppm` is the share of household meters that are late, in millionths. They are chosen at random for each
     interval. A meter delivers its late readings together with the next reading that is on time. No meter is late in the
     last interval of the plan, so no reading is lost.
     """
@@ -127,8 +127,8 @@ class Limits:
     """The limits of a store in one interval.
 
     The store can withdraw up to `charge_w` and inject up to `discharge_w`. `used_wh` is the energy that its owner
-    consumes in the interval, such as a vehicle's trip. A negative value adds energy. At the end the store must hold at
-    least `least_wh`. Solar panels behind the same meter have the power `solar_w`.
+    consumes in the interval, for example by driving. A negative value adds energy. At the end, the store must hold at
+    least `least_wh`. `solar_w` is the output of any solar panels behind the same meter.
     """
 
     charge_w: int
@@ -144,7 +144,7 @@ class PlannedStore:
 
     `limits` has an entry for each interval, and repeats from the start if it is too short. `stored_wh` is the energy at
     the start. `charge_per_mille` and `discharge_per_mille` are the efficiencies of charging and discharging, in
-    thousandths. The store keeps `kept_ppm` millionths of its energy from one interval to the next. If
+    thousandths. `kept_ppm` models self-discharge: at 990,000, the store loses 1% of its energy in each interval. If
     `expected_micro_per_mwh` is set, the store always expects this price, whatever the forecast says.
 
     `fuel_micro_per_mwh` is set for a store that burns fuel, such as a combined heat and power plant with a heat tank.
@@ -171,7 +171,9 @@ class PlannedStore:
         if not 0 <= self.stored_wh <= self.capacity_wh:
             raise FleetError(f"{self.name}: it cannot start with {self.stored_wh} Wh; give 0 to {self.capacity_wh} Wh")
         if self.charge_per_mille <= 0 or not 0 < self.discharge_per_mille <= PER_MILLE:
-            raise FleetError(f"{self.name}: efficiencies must be positive, and at most {PER_MILLE} for discharging")
+            raise FleetError(
+                f"{self.name}: efficiencies must be positive, and discharge_per_mille must not exceed {PER_MILLE}"
+            )
         if self.charge_per_mille > PER_MILLE and any(one.discharge_w for one in self.limits):
             raise FleetError(f"{self.name}: it would inject more than it withdraws; lower the efficiency of charging")
         if not 0 < self.kept_ppm <= MILLION:
@@ -179,7 +181,10 @@ class PlannedStore:
 
     @property
     def direction(self) -> int:
-        """The sign of the power while charging: -1 (withdrawal), or 1 (injection) if the store burns fuel."""
+        """The sign of the power while the store fills up.
+
+        It is normally -1 (withdrawal). For a store that burns fuel it is 1, because its tank fills while it injects.
+        """
         return -1 if self.fuel_micro_per_mwh is None else 1
 
     def charging_price(self, price_micro_per_mwh: int) -> int:
@@ -217,7 +222,8 @@ Planned = PlannedResource | PlannedStore
 class PlannedTie:
     """The meter at this region's end of a tie-line.
 
-    It shows only `shown_per_mille` thousandths of the energy in the intervals that start in [from_s, until_s).
+    The meter can be faulty in the intervals that start in [from_s, until_s). If `shown_per_mille` is 500, it shows only
+    half of the energy in those intervals.
     """
 
     name: str
@@ -227,7 +233,7 @@ class PlannedTie:
 
     @property
     def registers(self) -> tuple[str, str]:
-        """The devices that count the energy flowing into and out of this region's grid."""
+        """The names of the two registers that measure the energy flowing into and out of this region's grid."""
         return self.name + INJECTED, self.name + WITHDRAWN
 
 
@@ -237,7 +243,7 @@ class FleetPlan:
 
     `owner` owns most of the resources, and makes offers for the rest as their agent.
 
-    `forecast_micro_per_mwh` holds the price that each store expects in each interval, by the name of the store.
+    `forecast_micro_per_mwh` maps the name of each store to the prices that it expects, one per interval.
     """
 
     region: str

@@ -1,8 +1,8 @@
 """The production cost of a dispatch, and the value of stored energy.
 
 Production cost is the true cost of the energy that units inject. It differs from the market's objective, which also
-includes the bids of stores, the mark-ups of strategies and the penalties for shed demand. `couple`, `clear`, `run` and
-`sweep` all compute it here, so that a dispatch has the same cost everywhere.
+includes the bids of stores, the mark-ups of strategies and the penalties for shed demand. The commands `couple`,
+`clear`, `run` and `sweep` all use this module, so that a dispatch has the same cost everywhere.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ class Operation:
 def operation(rows: Iterable[tuple[str, Curve, int]]) -> Operation:
     """Add up the resources' costs and power. Each row has the resource's name, its offer and its injection in W.
 
-    A unit with a strategy can offer any price, so pass its true cost from `honest_offers` instead.
+    A unit with a strategy can offer any price, so pass its true cost (from `honest_offers`) instead of its offer.
     """
     given = list(rows)
     stored = [power_w for name, _, power_w in given if name.startswith(_WITHOUT_FUEL)]
@@ -84,7 +84,7 @@ def production_cost(curve: Curve, power_w: int) -> float:
 
 
 def profit(cost: Curve, power_w: int, price_per_mwh: float) -> float:
-    """Return the revenue per hour of an injection, less its cost. `cost` is what the unit would offer honestly.
+    """Return a unit's revenue minus its cost, per hour. `cost` is the unit's true cost curve.
 
     If the unit withdraws power, its profit is what it would be willing to pay, less what it actually pays.
     """
@@ -142,8 +142,8 @@ def stored_price(prices_micro_per_mwh: Sequence[int], store: PlannedStore) -> in
     For a battery, this is the revenue from selling the MWh at the mean price, after losses. Some stores, such as heat
     pumps, cannot sell their energy. For them, it is the cost of storing another MWh at the mean price.
 
-    Stores call this function with their forecasts, to value the energy left at the end of a run. The result tables use
-    the prices from `actors.scenario.forecast`, without the random forecast error.
+    Stores call this function with their forecasts, to value the energy left at the end of a run. The result tables also
+    use it, but pass the prices from `actors.scenario.forecast`, which have no random error.
     """
     mean = store.charging_price(sum(prices_micro_per_mwh) // max(1, len(prices_micro_per_mwh)))
     if any(limits.discharge_w for limits in store.limits):

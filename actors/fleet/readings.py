@@ -101,7 +101,7 @@ class Meters:
         self.held_wh = devices.opening_wh[np.newaxis].copy()
 
     def measure(self, power_w: IntArray, interval: Interval, chain_id: bytes) -> MeterBatch | None:
-        """Measure these powers for an interval and return the signed readings, or None if all devices are late."""
+        """Advance the registers by one interval. Return the signed readings, or None if all devices are late."""
         lies, late, before_wh = self._faults.lies(interval), self._faults.late(interval), self.register_wh
         self._grow(power_w * self._faults.shown_per_mille(interval) // PER_MILLE, interval.duration_s)
         self._store_readings(lies, before_wh, interval)

@@ -29,7 +29,7 @@ class Resources:
 
     @property
     def next_interval(self) -> Interval | None:
-        """The interval that is operated next, or None after the last one."""
+        """The next interval to simulate, or None after the last one."""
         return self._plan.intervals[self._operated] if self._operated < len(self._plan.intervals) else None
 
     @property
@@ -52,9 +52,10 @@ class Resources:
         return np.array([one.idle_w(self._operated) for one in self._bidders.values()], dtype=np.int64)
 
     def operate(self, interval: Interval, power_w: IntArray, price: IntArray) -> None:
-        """Operate the next interval at these powers, which must be within the offers.
+        """Simulate the next interval. Each resource runs at its entry in `power_w`, which must be within its offer.
 
-        `price` has the LMP of each resource in 2**-20 micro-units per MWh. Raises FleetError for any other interval.
+        `price` has the LMP of each resource in 2**-20 micro-units per MWh.
+        Raises FleetError if `interval` is not the next one.
         """
         self.check_is_next(interval)
         for bidder, *result in zip(self._bidders.values(), power_w.tolist(), price.tolist(), strict=True):

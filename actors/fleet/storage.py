@@ -7,8 +7,8 @@ so the function is concave. It is represented as a list of segments, each with a
 The function is computed backwards, from the last interval to the first. Each interval adds two segments: the energy
 that the store could buy at the forecast price, and the energy that it could sell. All segments are then sorted by
 value. (Sorting gives the exact optimum because the functions are concave. The operation is known as supremal
-convolution.) Finally, all levels are raised by the energy that the owner consumes in the interval. Levels outside the
-allowed range are cut off.
+convolution.) Next, the function is shifted by the owner's consumption. If the owner uses 2 MWh in the interval, the
+store must start 2 MWh higher to end at the same level. Finally, levels outside the allowed range are cut off.
 
 A negative forecast price counts as zero. Otherwise a battery could earn money by wasting energy, and the function would
 not be concave.
@@ -47,7 +47,7 @@ class Segment(NamedTuple):
 
 
 class Value(NamedTuple):
-    """The value of the energy above `least`, the lowest allowed level. Values fall from segment to segment."""
+    """The value of the energy above `least`, the lowest allowed level. The most valuable segment comes first."""
 
     least: int
     segments: tuple[Segment, ...]
@@ -132,7 +132,7 @@ def left_after_use(store: PlannedStore, number: int, stored: int) -> int:
 
 
 def stored_after(store: PlannedStore, number: int, stored: int, power_w: int, duration_s: int) -> int:
-    """Return the stored energy after an interval at this power, injection positive."""
+    """Return the stored energy after an interval at `power_w`, which is positive for injection."""
     limits, left = store.limits_in(number), left_after_use(store, number, stored)
     charged_w = min(limits.charge_w, limits.solar_w + store.direction * power_w)
     if charged_w < 0:
@@ -157,7 +157,7 @@ def check_store(store: PlannedStore, intervals: int, duration_s: int) -> None:
 
 
 def needed_w(store: PlannedStore, number: int, value: Value, left: int, duration_s: int) -> int:
-    """Return the lowest power at which the store must charge to meet all later limits."""
+    """Return the lowest power at which the store must charge now to meet its owner's present and later needs."""
     missing = max(0, value.least - left)
     return min(store.limits_in(number).charge_w, -(-missing // (store.charge_per_mille * duration_s)))
 
@@ -189,7 +189,7 @@ The first pair marks the start of the first step, and its price is ignored.
 
 
 def _sold(store: PlannedStore, number: int, value: Value, left: int, duration_s: int) -> Reach:
-    """Return discharging powers, each with the lowest price at which selling is worthwhile."""
+    """Return (power, price) pairs for discharging. Each price is the least that the store would sell for."""
     most_w, reach = store.limits_in(number).discharge_w, [(0, 0)]
     for low, _, value_micro in reversed(list(value.spans)):
         if low < left:
@@ -200,7 +200,7 @@ def _sold(store: PlannedStore, number: int, value: Value, left: int, duration_s:
 
 
 def _bought(store: PlannedStore, number: int, value: Value, left: int, duration_s: int) -> Reach:
-    """Return charging powers, each with the highest price at which buying is worthwhile."""
+    """Return (power, price) pairs for charging. Each price is the most that the store would pay."""
     needed, most_w = needed_w(store, number, value, left, duration_s), store.limits_in(number).charge_w
     reach = [(needed, 0)]
     for _, high, value_micro in value.spans:

@@ -23,7 +23,7 @@ The scenario names the class, the units, and the arguments of `__init__`:
         class: bidding:MarkUp
         parameters: {step: 2}
 
-A store can have a strategy too. Its `cost` is then its usual offer, which is based on the future value of its energy.
+A store can have a strategy too. `unit.cost` then holds the offer that the store would make without a strategy.
 
 Each unit has its own instance of the class, which can keep anything in its attributes. For random choices, use
 `unit.random`: the offers are then the same whether the run uses one process or Ray. When an interrupted run is resumed,
@@ -96,7 +96,7 @@ class Strategy(Protocol):
     """The methods of a strategy. A class needs no base class, and may omit `operate`."""
 
     def offer(self, unit: Unit) -> Steps:
-        """Return the steps to offer in the next interval, in any order. Power that is not offered is withheld."""
+        """Return the steps to offer in the next interval, in any order. To withhold power, leave it out."""
 
     def operate(self, result: Result) -> None:
         """Receive the result of an interval."""
@@ -181,7 +181,7 @@ def _module(given: PlannedStrategy, file: str) -> ModuleType:
     if given.code is None:
         return import_module(given.module)
     module = ModuleType(f"{given.module}:{given.unit}")
-    # Dataclasses look up the module of their class here.
+    # Register the module, because `@dataclass` looks it up in `sys.modules`.
     sys.modules[module.__name__] = module
     exec(compile(given.code, file, "exec"), vars(module))
     return module

@@ -25,7 +25,7 @@ def gateway(
         bool, typer.Option("--new-keys", help="Give all meters new keys. Use it once after a key was lost or stolen.")
     ] = False,
 ) -> None:
-    """Connect meters and devices to a node: deliver readings, submit offers, and obey proven instructions."""
+    """Connect meters and devices to a node: deliver readings, submit offers, and pass on verified instructions."""
     settings, folder = read_settings(config, GatewaySettings), config.parent
     lines = plan(settings, folder)
     if check:

@@ -38,7 +38,7 @@ class CsvFile:
         self._path = path
 
     def read(self) -> int:
-        """Return the register in the last complete line."""
+        """Return the meter reading in Wh from the last complete line."""
         return register_wh(self.message(), self._settings.unit)
 
     def message(self) -> str:

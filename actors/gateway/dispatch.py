@@ -71,7 +71,7 @@ class Dispatching:
         return self._devices.keys()
 
     def accept(self, order: DispatchOrder, log: Log) -> None:
-        """Verify an order, trusting only the genesis, and store its instructions."""
+        """Verify an order's proof against the chain's genesis, and save the order's instructions."""
         try:
             dispatch = verified_dispatch(order, self._genesis, Ed25519Scheme())
             proven = {one.resource: verified_setpoint(one, dispatch).power_w for one in order.instructions}
@@ -93,7 +93,7 @@ class Dispatching:
         }
 
     async def control(self, log: Log) -> None:
-        """Set each device to its instruction for the present interval, or to its safe state."""
+        """Apply each device's instruction for the current interval. A device without one goes to its safe state."""
         interval = interval_at(self._parameters, time.time())
         try:
             instructions = self._within_limits(self._store.instructions(interval))

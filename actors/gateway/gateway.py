@@ -82,7 +82,7 @@ class Gateway:
     async def run(self) -> None:
         """Run until SIGTERM or SIGINT. Then put all devices into their safe states."""
         loop, stopping = asyncio.get_running_loop(), asyncio.Event()
-        loop.set_default_executor(ThreadPoolExecutor(2 * READERS))  # Keeps threads free for set points.
+        loop.set_default_executor(ThreadPoolExecutor(2 * READERS))  # Leaves spare threads to control devices.
         for number in (signal.SIGTERM, signal.SIGINT):
             loop.add_signal_handler(number, stopping.set)
         parts: tuple[_Part, ...] = (

@@ -82,7 +82,7 @@ class SigningMeter:
             raise DeviceError(f"the message is not a signed reading of this meter: {error}") from None
         column = signed.column
         if column.device != self.device:
-            raise DeviceError(f"the message is a reading of {column.device}")
+            raise DeviceError(f"the message is a reading of {column.device}, not of this meter")
         return signed if (column.start_s, column.end_s) == (interval.start_s, interval.end_s) else None
 
 
@@ -159,7 +159,7 @@ class Metering:
         for signed in waiting:
             found = final.get(place(signed))
             if found is not None and found not in signed.column.readings():
-                log.warning("another reading is final", device=found.device, start_s=found.start_s)
+                log.warning("the chain already has a different reading", device=found.device, start_s=found.start_s)
         if final:
             self._store.set_final(final)
         return [signed for signed in waiting if place(signed) not in final]
@@ -176,7 +176,10 @@ class Metering:
             log.warning("readings refused", device=one.device, reason=one.reason)
 
     def _is_wrong(self, signed: SignedColumn, reason: str) -> bool:
-        """Return whether this reading caused the refusal: `reason` names its interval, or an old key signed it."""
+        """Return whether this reading caused the node's refusal.
+
+        It did if `reason` mentions its interval, or if it was signed with an old key.
+        """
         is_signed = signed.envelope.is_signed_by(self._keys[signed.column.device], self._chain_id, Ed25519Scheme())
         return not is_signed or f"interval at {signed.column.start_s} s" in reason
 

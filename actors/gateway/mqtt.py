@@ -52,7 +52,7 @@ class MqttTopic:
         connection.subscribe(settings.topic)
 
     def read(self) -> int:
-        """Return the register from the latest message."""
+        """Return the meter reading in Wh from the latest message."""
         return register_wh(self.message(), self._settings.unit)
 
     def message(self) -> str:

@@ -54,9 +54,10 @@ class Offering:
     def _new_offers(self, interval: Interval, log: Log) -> OpenedOffers:
         """Create the offers for an interval, and store them.
 
-        An owner pays a penalty if it seals offers and does not open them. The offers are therefore stored first, so
-        that they survive a crash. Invalid offers are left out, because a single one would make the chain refuse them
-        all.
+        An owner pays a penalty if it seals offers and does not open them. The offers are therefore saved before they
+        are sealed, so that the gateway can still open them after a crash.
+
+        Invalid offers are left out. Otherwise the chain would refuse the valid ones too.
         """
         resources, curves = self._ledger.resources(), dict[str, Curve]()
         for name, device in self._devices.items():

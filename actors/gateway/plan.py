@@ -59,4 +59,5 @@ def _describe(name: str, device: DeviceSettings, resource: Resource, interval: I
         curve = checked_curve(name, device, resource, interval, folder)
         yield f"offers {curve.lowest_w:,} to {curve.highest_w:,} W"
     if control is not None:
-        yield f"obeys instructions from {control.lowest_w:,} to {control.highest_w:,} W, else {control.safe_w:,} W"
+        limits = f"from {control.lowest_w:,} to {control.highest_w:,} W"
+        yield f"obeys instructions {limits}; runs at {control.safe_w:,} W without a valid one"

@@ -43,7 +43,7 @@ class Connection(Strict):
 
 
 class MeterConnection(Connection):
-    """How to read a register."""
+    """The connection through which the gateway reads one register of a meter."""
 
     public_key: Key | None = None
     """The key of a meter that signs its readings itself. The gateway forwards these readings unchanged."""
@@ -51,7 +51,7 @@ class MeterConnection(Connection):
     @model_validator(mode="after")
     def _check_signing(self) -> Self:
         if self.public_key is not None and self.sunspec is not None:
-            raise ValueError("an inverter signs no readings; leave out public_key, or use csv or mqtt")
+            raise ValueError("an inverter cannot sign its readings; leave out public_key, or use csv or mqtt")
         return self
 
     def messages(self, folder: Path) -> MessageSource:
@@ -77,7 +77,7 @@ class Control(Connection):
 
 
 class OfferStep(Strict):
-    """Additional power at a price, in money per MWh."""
+    """One step of an offer: additional power in W, and its price per MWh."""
 
     power_w: Annotated[int, Field(gt=0)]
     price_per_mwh: float

@@ -1,10 +1,13 @@
 """Keeps a gateway's readings, offers and instructions in a file. Methods write their changes to disk before returning.
 
 Table         Content
-readings      signed readings. `refusal` is '' before delivery, NULL once final, or the node's reason for refusing
+readings      signed readings and their delivery status
 offers        offers that the gateway has sealed, with their salt
 instructions  the verified set point of each resource in each interval
 progress      height up to which the gateway has processed the chain's statements
+
+The field `refusal` holds the status of a reading. It is '' while the reading waits for delivery, and NULL once the
+reading is final. If the node refuses the reading, the field holds the reason.
 """
 
 from __future__ import annotations
@@ -34,7 +37,7 @@ Place = tuple[str, int]
 
 
 def place(signed: SignedColumn) -> Place:
-    """Return the `Place` of the only reading in a column."""
+    """Return the `Place` of a signed reading. In the gateway, each `SignedColumn` holds just one reading."""
     return signed.column.device, signed.column.start_s
 
 
@@ -60,7 +63,7 @@ class Store:
     # Readings.
 
     def add_readings(self, columns: Sequence[SignedColumn]) -> None:
-        """Store new readings, each in a column of its own."""
+        """Store new readings. Each `SignedColumn` must hold exactly one."""
         rows = [(*place(signed), signed.column.encode(), signed.signature, _WAITING) for signed in columns]
         self._change("INSERT INTO readings VALUES (?, ?, ?, ?, ?)", rows)
 
@@ -75,7 +78,7 @@ class Store:
         return dict(self._rows("SELECT device, max(start_s) FROM readings GROUP BY device"))
 
     def set_final(self, readings: Iterable[Place]) -> None:
-        """Mark readings as final, and delete earlier final ones of the same devices."""
+        """Mark readings as final. Delete these devices' older readings if they are final too."""
         places = sorted(readings)
         self._change("UPDATE readings SET refusal = NULL WHERE device = ? AND start_s = ?", places)
         self._change("DELETE FROM readings WHERE device = ? AND start_s < ? AND refusal IS NULL", places)

@@ -116,6 +116,6 @@ _inverter = cache(Inverter)
 
 
 def _scaled(value: int, exponent: int) -> float:
-    """Multiply a value by its scale factor: ten to the power of a signed exponent."""
+    """Return `value * 10**exponent`. The register `exponent` is read as a signed 16-bit number."""
     signed = exponent - 2**16 if exponent >= 2**15 else exponent
     return float(value * 10.0**signed)

@@ -2,7 +2,7 @@
 
 The specification calls such a server a virtual top node (VTN), and its clients virtual end nodes (VENs).
 
-requests  the objects that clients send, and errors
+requests  the format of the clients' requests, and of error replies
 prices    presents a region's prices as an OpenADR program with events
 journal   stores the clients' reports, VENs and resources as JSON lines
 clients   the clients' secrets and access tokens

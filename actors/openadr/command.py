@@ -29,7 +29,7 @@ def openadr(
     last: Annotated[int, typer.Option(min=1, help="Number of recent intervals to show.")] = 24,
     tls: Annotated[bool, typer.Option("--tls", help="Use HTTPS with the node's certificate.")] = False,
 ) -> None:
-    """Run an OpenADR 3.1 server, where devices read prices and report their usage. The node may keep running."""
+    """Run an OpenADR 3.1 server, where devices read prices and report their usage. It runs beside the node."""
     with opened_server(home, listen, key_file, last, tls=tls) as server:
         typer.echo(f"OpenADR 3.1 at {'https' if tls else 'http'}://{listen}", err=True)
         try:
@@ -81,5 +81,7 @@ def _programs(home: Path, clients: Mapping[str, Client]) -> list[Program]:
             raise ConfigurationError(f"clients.{name}.bus: no region of {home} has a resource at bus {client.bus}")
         for resource in client.resources:
             if not any(program.has_resource(resource) for program in programs):
-                raise ConfigurationError(f"clients.{name}.resources: no region of {home} has {resource}; correct it")
+                raise ConfigurationError(
+                    f"clients.{name}.resources: no region of {home} has a resource named {resource}; correct the name"
+                )
     return programs

@@ -42,7 +42,7 @@ class Program:
         return self.ledger.parent.name.replace(".", "__")
 
     def document(self) -> Json:
-        """Return the program as the specification describes it."""
+        """Return the program as an OpenADR JSON object."""
         with open_view(self.ledger) as view:
             parameters = RegionIntervals.of(view).parameters
         return {
@@ -95,7 +95,7 @@ class Program:
             return [self._call(number, found, currency) for number in called if (found := books.find(number))]
 
     def _call(self, number: bytes, contract: Contract, currency: str) -> Json:
-        """Return a demand response event. It includes `wanted_w` and `premium` if the terms define these values."""
+        """Return a demand response event. It includes `wanted_w` and `premium` if the contract defines them."""
         terms, values = contract.terms, dict(contract.terms.values)
         payloads: list[tuple[str, float, Json]] = [("SIMPLE", 1, {})]
         if "wanted_w" in values:
@@ -139,7 +139,7 @@ class Program:
 
 
 def metadata(name: str, kind: str, changed_s: float) -> Json:
-    """Return the keys that every object has. The times are in seconds since 1970."""
+    """Return the fields that every OpenADR object has. `changed_s` is in seconds since 1970."""
     changed = _time(changed_s)
     return {"id": name, "createdDateTime": changed, "modificationDateTime": changed, "objectType": kind}
 

@@ -51,7 +51,7 @@ class Point(Sent):
 
 
 class ValuesMap(Sent):
-    """Values of one type."""
+    """A list of values, and their type, such as USAGE."""
 
     type: Text
     values: list[bool | int | float | str | Point]
@@ -88,7 +88,7 @@ class ReportData(Sent):
 
 
 class PayloadDescriptor(Sent):
-    """The meaning of the values of one type."""
+    """Describes one type of value in a report, for example its unit and accuracy."""
 
     payloadType: Text
     readingType: str | None = None
@@ -108,7 +108,7 @@ class Report(Sent):
 
 
 class Ven(Sent):
-    """A device or program of a client."""
+    """A virtual end node (VEN): a client's device or software that talks to this server."""
 
     venName: Text
     attributes: list[ValuesMap] | None = None

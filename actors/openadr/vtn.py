@@ -50,7 +50,10 @@ class Request:
 
 @dataclass(frozen=True, slots=True)
 class Vtn:
-    """The programs of a node's regions, and the objects of the clients. `last` is the number of events per program."""
+    """Serves one OpenADR program for each region of a node, and stores the objects that clients send.
+
+    `last` is the number of recent price events that each program lists.
+    """
 
     programs: Sequence[Program]
     journals: Mapping[str, Journal]
@@ -79,7 +82,7 @@ class Vtn:
             case ["GET", "events", name]:
                 return 200, self._event(request, name)
             case [_, "programs" | "events", *_]:
-                raise Problem(403, "only the market makes programs and events")
+                raise Problem(403, "programs and events are read-only; only the market creates them")
             case ["GET", "subscriptions"]:
                 return 200, []
             case ["GET", "notifiers"]:
@@ -131,7 +134,7 @@ class Vtn:
         return made
 
     def _checked(self, request: Request, kind: str, sent: Json, name: str) -> Json:
-        """Check that an object's references are valid and its name is free. Return the keys to add to the object."""
+        """Check that an object's references are valid and its name is free. Return any fields to add to it."""
         if kind == "reports":
             # Clients of OpenADR 3.0 expect `programID` in a report. Clients of 3.1 ignore it.
             return {"programID": self._event(request, sent["eventID"])["programID"]}

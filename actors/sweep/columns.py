@@ -30,7 +30,7 @@ FIGURES = (
         "objective",
         _REAL,
         _MONEY,
-        "sum of all accepted bids, including those of stores; unserved demand counts at the value of lost load",
+        "total cost of all accepted offers, including those of stores. Shed demand is priced at the value of lost load",
     ),
     Column("central_objective", _REAL, _MONEY, "objective of a single, central optimization of the same offers"),
     Column(
@@ -62,12 +62,12 @@ FIGURES = (
         "disclosed_share",
         _REAL,
         "",
-        "share of the offers that regions published to each other, mean over intervals",
+        "share of the offers that regions published to each other, averaged over all intervals",
     ),
     Column("lmp_weighted", _REAL, _PRICE, "demand-weighted average LMP of all regions and intervals"),
     Column("seconds", _REAL, "s", "computing time of the combination, including the central optimization"),
 )
-ERROR = Column("error", _TEXT, "", "reason why the combination has no results; null if it has them")
+ERROR = Column("error", _TEXT, "", "reason why the combination failed; null if it succeeded")
 LMP = Column(f"{LMP_PREFIX}<region>", _REAL, _PRICE, "demand-weighted average LMP of the region over all intervals")
 PROFIT = Column(f"{PROFIT_PREFIX}<resource>", _REAL, _MONEY, "profit of one unit, such as `profit_unit-steam`")
 

@@ -54,7 +54,7 @@ class Study(Strict):
     exchange: ExchangeKind = ExchangeKind.COUPLED
     """Trade between regions. `coupled`: the regions are coupled. `none`: each region clears its own market."""
     window_per_mwh: Annotated[float, Field(ge=0, le=1e6)] = 3.0
-    """Regions first publish the offers whose price is within this distance of the last LMP, in money per MWh."""
+    """At first, regions publish only the offers whose price per MWh differs from the last LMP by at most this much."""
     foresight: bool = True
     """Also compute `foresight_cost`, the lowest possible cost if all intervals were known in advance.
 

@@ -34,8 +34,8 @@ def sweep(
     address: Annotated[
         str | None,
         typer.Option(
-            help="Address of a Ray cluster. local starts one on this machine, auto uses the one that is running."
-            " Default: the environment variable RAY_ADDRESS, else local."
+            help="Address of a Ray cluster. 'local' starts one on this machine, and 'auto' finds a running one."
+            " Default: the environment variable RAY_ADDRESS, or 'local' if it is not set."
         ),
     ] = None,
     as_json: Annotated[bool, typer.Option("--json", help="Print one JSON object at the end.")] = False,

@@ -43,7 +43,7 @@ class Exchange(Protocol):
 
 
 class Coupled:
-    """Clears with `ExchangeKind.COUPLED`."""
+    """Clears all regions together (`ExchangeKind.COUPLED`)."""
 
     def __init__(self, market: RegionalMarket) -> None:
         self._market = market
@@ -62,7 +62,7 @@ class Coupled:
 
 
 class Alone:
-    """Clears with `ExchangeKind.NONE`."""
+    """Clears each region on its own (`ExchangeKind.NONE`)."""
 
     def __init__(self, market: RegionalMarket) -> None:
         self._market = market

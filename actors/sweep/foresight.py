@@ -1,7 +1,7 @@
 """Computes the lowest possible cost of a scenario, with one linear program that knows all intervals in advance.
 
 A real market costs at least as much, because its stores have only a forecast of later prices. A sweep's table
-shows this bound beside the cost of its market.
+shows this lower bound next to the cost of the simulated market.
 """
 
 from __future__ import annotations
@@ -99,8 +99,11 @@ def _with_stores(
 
     The columns of all blocks come first. Then come five columns for each store and interval: charging power,
     discharging power, solar power, missing energy and stored energy. This constraint links consecutive intervals:
-    stored <= kept * stored before - used + missing + hours * (efficiency * charged - discharged / efficiency). Energy
-    is missing only if the grid cannot deliver what a store needs. Each missing MWh is priced at the value of lost load.
+
+        stored <= kept * stored before - used + missing + hours * (efficiency * charged - discharged / efficiency)
+
+    `kept` is the share of energy left after self-discharge, and `used` is the owner's consumption. Energy is missing
+    only if the grid cannot deliver what a store needs. Each missing MWh is priced at the value of lost load.
     """
     count, length = len(stores), len(blocks)
     up = np.array([store.charge_per_mille for store in stores]) / PER_MILLE

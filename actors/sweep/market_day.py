@@ -50,7 +50,7 @@ _SMALLEST_OBJECTIVE = 1.0
 class IntervalFigures:
     """The results of an interval, in MW and money per hour.
 
-    `objective` is the sum of accepted bids, including those of stores. `central` is the same sum for the central
+    `objective` is the total cost of accepted offers, including those of stores. `central` is this cost at the central
     optimum. `operation` has the production cost. `profits` has the revenue of each unit, less its true cost. `prices`
     has the demand-weighted average LMP of each region.
     """

@@ -1,6 +1,6 @@
 """Runs the combinations of a sweep as Ray tasks, and stores each result as soon as it is finished.
 
-Each task receives its case over Ray, so other machines need no files. If a worker crashes or its machine is lost, the
+Ray sends the grid data to each task, so other machines need no files. If a worker crashes or its machine is lost, the
 task is tried again a few times.
 """
 
@@ -57,7 +57,7 @@ class SweepWarning(UserWarning):
 
 @dataclass(frozen=True, slots=True)
 class Finished:
-    """A finished combination. `error` is empty if it has results. `kept` is true if an earlier run computed them."""
+    """A finished combination. `error` is empty on success. `kept` is true if a saved result was reused."""
 
     number: int
     row: Row
@@ -96,10 +96,14 @@ def sweep(
     """Run the combinations that have no saved result in `folder`. Return the table of all combinations.
 
     The table is also written to `results.parquet` in the folder. `address` selects a Ray cluster: `local` starts one on
-    this machine and stops it at the end, `auto` uses the one that is running. The default is the environment variable
-    RAY_ADDRESS, or else `local`. `listener` gets each finished combination. `notice` gets a message when a worker
-    crashes, or when saved results are out of date and must be computed again. Issues a SweepWarning if combinations
-    fail. Raises FileExistsError, ConfigurationError, ServiceError, GridError, ConnectionError.
+    this machine and stops it at the end, and `auto` finds a running one. The default is the environment variable
+    RAY_ADDRESS, or else `local`.
+
+    `listener` is called with each finished combination. `notice` is called with a message when a worker crashes, or
+    when saved results are out of date.
+
+    Issues a SweepWarning if any combination fails.
+    Raises FileExistsError, ConfigurationError, ServiceError, GridError, ConnectionError.
     """
     with locked_folder(folder, create=True):
         table = _sweep(plan, SweepFolder(folder), address, resume, listener, notice)
