@@ -40,7 +40,8 @@ _INDICES = {
     "readings_by_batch": "CREATE INDEX readings_by_batch ON readings (height, place, leaf)",
 }
 _CORRUPT = (sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB)
-_CACHE_KIB = 16_384
+_CACHE_KIB = 2_048
+"""The page cache of one connection. A node has five connections per ledger, and the operating system caches too."""
 REMEDY = "move the ledger away and start the node; it will fetch all blocks again"
 
 
