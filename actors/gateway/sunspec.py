@@ -26,6 +26,8 @@ _INVERTERS, _SETTINGS, _CONTROLS = (101, 102, 103), 121, 123
 _WH, _WH_SF, _WMAX, _WMAX_SF, _LIMIT, _LIMIT_ENABLED, _LIMIT_SF = 24, 26, 2, 22, 5, 9, 23
 """Offsets of registers, counted from the start of their model."""
 _TIMEOUT_S = 3.0
+_EXPONENT_MAX = 10
+"""Valid scale factors are -10 to 10. An inverter reports -32768 for a value that it does not support."""
 
 
 class SunSpecSettings(Strict):
@@ -118,4 +120,6 @@ _inverter = cache(Inverter)
 def _scaled(value: int, exponent: int) -> float:
     """Return `value * 10**exponent`. The register `exponent` is read as a signed 16-bit number."""
     signed = exponent - 2**16 if exponent >= 2**15 else exponent
+    if abs(signed) > _EXPONENT_MAX:
+        raise DeviceError(f"the inverter reports the scale factor {signed}; check that it supports this SunSpec value")
     return float(value * 10.0**signed)

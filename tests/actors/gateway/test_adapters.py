@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
+from pymodbus.client import ModbusTcpClient
 
 from actors.gateway.adapter import DeviceError
 from actors.gateway.csv_file import CsvSettings
@@ -129,3 +130,15 @@ def test_an_inverter_is_read_and_limited_over_modbus(inverter: str, tmp_path: Pa
     with pytest.raises(DeviceError, match="cannot be set to -1 W"):
         adapter.write(-1)
     assert (tmp_path / "log").read_text().splitlines() == ["inverter set to 12,345 kW", "inverter set to 0 kW"]
+
+
+def test_an_inverter_without_an_energy_counter_does_not_read_as_zero(inverter: str, tmp_path: Path) -> None:
+    adapter = SunSpecSettings(address=inverter).connect(tmp_path)
+    assert soon(adapter.read)
+    host, port = inverter.split(":")
+    scale_factor, not_supported = 40_028, 0x8000
+    client = ModbusTcpClient(host, port=int(port))
+    with client:
+        client.write_register(scale_factor, not_supported)
+    with pytest.raises(DeviceError, match="scale factor -32768"):
+        adapter.read()
