@@ -16,7 +16,7 @@ audit         `gridaccord audit`
 contents      encodes the JSON that users give to `submit` and `signal`
 serve         `gridaccord init`, `serve`, `status`, `submit`
 members       `gridaccord keys`, `admit`, `dismiss`, `signal`
-certificates  `gridaccord renew`, `request`, `certify`, `install`, `revoke`
+certificates  `gridaccord renew`, `request`, `certify`, `install`, `revoke`, `extend`
 pay           `gridaccord pay`
 bills         `gridaccord bills`
 contract      `gridaccord contract`

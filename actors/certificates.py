@@ -1,4 +1,4 @@
-"""`gridaccord renew`, `revoke`, `request`, `certify` and `install`: the commands for TLS certificates."""
+"""`gridaccord renew`, `revoke`, `extend`, `request`, `certify` and `install`: the commands for TLS certificates."""
 
 from __future__ import annotations
 
@@ -33,11 +33,23 @@ def renew(
 
 def revoke(
     folder: ConsortiumFolder,
-    certificate: Annotated[Path, typer.Argument(metavar="PEM", help="The certificate to revoke.")],
+    file: Annotated[
+        Path,
+        typer.Argument(
+            metavar="PEM",
+            help="One certificate, or DIR/authority/issued/NAME.pem with all certificates of an organization.",
+        ),
+    ],
 ) -> None:
-    """Revoke a certificate. Then copy the revocation list, `revoked.pem`, to every node's `tls` folder."""
-    revoked = certificates.revoke(folder, certificate, datetime.datetime.now(datetime.UTC))
+    """Revoke certificates. Then copy the revocation list, `revoked.pem`, to every node's `tls` folder."""
+    revoked = certificates.revoke(folder, file, datetime.datetime.now(datetime.UTC))
     typer.echo(f"{revoked}: copy it to the folder tls of every node")
+
+
+def extend(folder: ConsortiumFolder, days: Days = certificates.AUTHORITY_DAYS) -> None:
+    """Renew the certificate authority's own certificate. Then copy `authority.pem` to every node's `tls` folder."""
+    path = certificates.extend(folder, datetime.datetime.now(datetime.UTC), days)
+    typer.echo(f"{path}: valid for {days} days; copy it to the folder tls of every node")
 
 
 def request(home: HomePath, output: Output = Path("requests.pem")) -> None:
@@ -57,20 +69,25 @@ def certify(
     ],
     output: Output = Path("certificates.pem"),
     days: Days = 398,
+    accept_expired: Annotated[
+        bool, typer.Option("--accept-expired", help="Also renew expired certificates, unless they are revoked.")
+    ] = False,
 ) -> None:
     """Issue the requested TLS certificates, signed with the certificate authority's key.
 
-    An existing member proves its identity with its current certificates, which must still be valid. `gridaccord
-    request` includes them in the file. A new member has no certificates yet, so make sure that member.yaml really comes
-    from that organization.
+    An existing member proves its identity with its current certificates, which `gridaccord request` includes in the
+    file. A new member has no certificates yet, so make sure that member.yaml really comes from that organization.
     """
     now = datetime.datetime.now(datetime.UTC)
     if requests.suffix == ".yaml":
         member = read_settings(requests, Member)
         by_holder = certify_member(certificates.authority_in(folder), member, now, days)
         signed, names = b"".join(by_holder.values()), [member.name]
+        certificates.record_issued(folder, member.name, signed)
     else:
-        signed, identities = certificates.certify_all(folder, requests.read_bytes(), now, days)
+        signed, identities = certificates.certify_all(
+            folder, requests.read_bytes(), now, days, accept_expired=accept_expired
+        )
         names = [identity.name for identity in identities]
     replace_file(output, signed)
     typer.echo(f"{output}: certificates of {', '.join(names)}, valid for {days} days; send the file back")

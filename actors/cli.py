@@ -91,6 +91,7 @@ COMMANDS = {
     "certify": (OPERATE, "actors.certificates"),
     "install": (OPERATE, "actors.certificates"),
     "revoke": (OPERATE, "actors.certificates"),
+    "extend": (OPERATE, "actors.certificates"),
     "pay": (OPERATE, "actors.pay"),
     "bills": (OPERATE, "actors.bills"),
     "contract": (OPERATE, "actors.contract"),

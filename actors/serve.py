@@ -71,16 +71,17 @@ def serve(
     ] = False,
 ) -> None:
     """Run a node until it is stopped. Logs go to standard error, one JSON object a line."""
-    from coordinator.node.node import Node
+    from coordinator.node.node import Node, logged_failure
     from coordinator.node.setup.home import Home
     from coordinator.node.setup.log import Log, log_all
 
-    opened, log = Home(home), Log()
+    log = Log()
+    log_all(log)
 
     async def run() -> None:
-        node = Node(opened, log)
-        log_all(log)
         try:
+            with logged_failure(log):
+                node = Node(Home(home), log)
             await node.run(rejoin)
         except Exception:
             raise typer.Exit(1) from None

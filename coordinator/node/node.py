@@ -9,7 +9,8 @@ import asyncio
 import datetime
 import resource
 import signal
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from functools import partial
 from wsgiref.simple_server import WSGIServer
 
@@ -17,10 +18,10 @@ import grpc
 from grpc_health.v1 import health, health_pb2, health_pb2_grpc
 from grpc_reflection.v1alpha import reflection
 
-from coordinator.ledger.errors import StoreError
+from coordinator.ledger.errors import GenesisError, StoreError
 from coordinator.ledger.machine.genesis import Genesis
 from coordinator.ledger.storage.keys import load_key
-from coordinator.node.api.alerts import alerts
+from coordinator.node.api.alerts import Alert, AlertReporter, Kind, alerts, certificate_alerts
 from coordinator.node.api.batch_intake import BatchIntake
 from coordinator.node.api.queries import Queries
 from coordinator.node.api.server import LEDGER_SERVICE, PEER_SERVICE, LedgerService, handlers
@@ -32,7 +33,7 @@ from coordinator.node.chain.host import ChainHost
 from coordinator.node.network.access import Gate, Trust
 from coordinator.node.network.frames import STREAM_MESSAGE_BYTES
 from coordinator.node.network.transport import Transport
-from coordinator.node.setup.errors import ConfigurationError, ServiceError
+from coordinator.node.setup.errors import ConfigurationError, PeerRefused, ServiceError
 from coordinator.node.setup.home import Home
 from coordinator.node.setup.identity import read_identity
 from coordinator.node.setup.log import Log
@@ -69,6 +70,19 @@ _SERVER_OPTIONS = (
 )
 
 
+@contextmanager
+def logged_failure(log: Log) -> Iterator[None]:
+    """Log an error that ends a node, and raise it again. Only unexpected errors get a traceback."""
+    try:
+        yield
+    except (ServiceError, GenesisError, StoreError, OSError) as error:
+        log.error("failed", reason=f"{type(error).__name__}: {error}")
+        raise
+    except Exception as error:
+        log.crashed("failed", error)
+        raise
+
+
 class Node:
     """Runs everything that one node folder configures."""
 
@@ -81,7 +95,10 @@ class Node:
         self._trust = Trust(home)
         self._metrics = NodeMetrics()
         own = read_identity(self._trust.credentials.certificate, self._trust.credentials.authority)
-        self._trust.check(own)
+        try:
+            self._trust.check(own)
+        except PeerRefused as error:
+            raise ConfigurationError(f"{error}; check the clock, or run `gridaccord request` for a new one") from None
         if own.public_key != self._signer.public_key:
             raise ConfigurationError(f"{home.path}: the certificate does not match keys/validator.key; renew it")
         self._gate = Gate(self._trust, self._metrics, self._log)
@@ -113,8 +130,7 @@ class Node:
         )
         self._health = health.aio.HealthServicer()
         self._page: WSGIServer | None = None
-        self._logged: list[str] = []
-        """The current alerts, which are already in the log."""
+        self._unusable_files: list[Alert] = []
 
     @property
     def hosts(self) -> Mapping[bytes, ChainHost]:
@@ -147,20 +163,14 @@ class Node:
         Raises the error that ends the node. Pass `stopping` if the node runs outside the main thread, because only the
         main thread receives signals.
         """
-        self._allow_files()
         shorten_pauses()
         if stopping is None:
             stopping = asyncio.Event()
             for number in (signal.SIGTERM, signal.SIGINT):
                 asyncio.get_running_loop().add_signal_handler(number, stopping.set)
-        try:
+        with logged_failure(self._log):
+            self._allow_files()
             await self._serve(force_rejoin, stopping)
-        except (ServiceError, StoreError, OSError) as error:
-            self._log.error("failed", reason=f"{type(error).__name__}: {error}")
-            raise
-        except Exception as error:
-            self._log.crashed("failed", error)
-            raise
         self._log.info("stopped")
 
     async def _serve(self, force_rejoin: bool, stopping: asyncio.Event) -> None:
@@ -211,7 +221,7 @@ class Node:
             self._interregional.readers,
             self._intakes,
             self._transport,
-            self._alerts,
+            lambda: [alert.text for alert in self._alerts()],
             self._gate.authenticate,
         )
         server.add_generic_rpc_handlers(tuple(handlers(ledger, self._transport)))
@@ -250,30 +260,30 @@ class Node:
 
     async def _watch(self) -> None:
         """Once a second, reload changed certificates and peers, and update alerts, health and metrics."""
+        reporter = AlertReporter(self._metrics, self._log)
         while True:
-            try:
-                if self._trust.refresh():
-                    self._log.info("certificates reloaded")
-            except (ServiceError, OSError, ValueError) as error:
-                self._log.warning("certificates on disk are not usable", reason=str(error))
-            self._refresh_peers()
+            self._reload_files()
             self._transport.check_sessions()
-            found = self._alerts()
-            for alert in found:
-                if alert not in self._logged:
-                    self._log.warning("alert", reason=alert)
-            self._logged = found
-            self._metrics.alerts.set(len(found))
+            reporter.report(self._alerts())
             await self._update_status(list(self._hosts.values()))
             await asyncio.sleep(_WATCH_S)
 
+    def _reload_files(self) -> None:
+        self._unusable_files = []
+        for name, reload in (("tls", self._refresh_certificates), ("node.yaml", self._refresh_peers)):
+            try:
+                reload()
+            except (ServiceError, OSError, ValueError) as error:
+                text = f"the node cannot reload {name}, so correct it before a restart: {error}"
+                self._unusable_files.append(Alert(Kind.FILE, text, name))
+
+    def _refresh_certificates(self) -> None:
+        if self._trust.refresh():
+            self._log.info("certificates reloaded")
+
     def _refresh_peers(self) -> None:
         """Use the peers in `node.yaml`, if they have changed. Other settings need a restart."""
-        try:
-            home = self._home.refreshed()
-        except ServiceError as error:
-            self._log.warning("node.yaml is not usable", reason=str(error))
-            return
+        home = self._home.refreshed()
         if home is not self._home:
             self._home = home
             self._transport.set_peers(home.settings.peers)
@@ -281,10 +291,13 @@ class Node:
                 chain.add_peers(home.settings.peers)
             self._log.info("peers reloaded", peers=len(home.settings.peers))
 
-    def _alerts(self) -> list[str]:
-        own = read_identity(self._trust.credentials.certificate, self._trust.credentials.authority)
+    def _alerts(self) -> list[Alert]:
         now = datetime.datetime.now(datetime.UTC)
-        return alerts(own, self._hosts.values(), now, self._home.path, self._interregional.fault)
+        return [
+            *certificate_alerts(self._trust.credentials, now),
+            *self._unusable_files,
+            *alerts(self._hosts.values(), self._followed.values(), now, self._home.path, self._interregional.fault),
+        ]
 
     async def _update_status(self, hosts: Sequence[ChainHost]) -> None:
         serving, failing = health_pb2.HealthCheckResponse.SERVING, health_pb2.HealthCheckResponse.NOT_SERVING

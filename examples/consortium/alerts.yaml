@@ -10,10 +10,14 @@ groups:
         expr: gridaccord_healthy == 0
         for: 2m
         annotations: {summary: "{{ $labels.chain }} has no new blocks on {{ $labels.instance }}: see `gridaccord status`"}
-      - alert: GridAccordAlert
-        expr: gridaccord_alerts > 0
+      - alert: GridAccordRenewalDue
+        expr: gridaccord_alerts{kind=~"certificate|authority"} > 0
         for: 5m
-        annotations: {summary: "{{ $labels.instance }} needs attention: `gridaccord status` names the remedy"}
+        annotations: {summary: "the {{ $labels.kind }} of {{ $labels.instance }} expires within 60 days: see `gridaccord status`"}
+      - alert: GridAccordAlert
+        expr: gridaccord_alerts{kind!~"certificate|authority"} > 0
+        for: 5m
+        annotations: {summary: "{{ $labels.instance }} has the alert {{ $labels.kind }}: `gridaccord status` names the remedy"}
       - alert: GridAccordPeerMissing
         expr: gridaccord_peer_connected == 0
         for: 10m

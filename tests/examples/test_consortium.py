@@ -1,10 +1,13 @@
-"""`examples/consortium` works: `init` takes the consortium, and rules and dashboard use metrics that exist."""
+"""`examples/consortium` works: `init` takes the consortium, and Prometheus and systemd accept their files."""
 
 from __future__ import annotations
 
 import datetime
 import json
 import re
+import shutil
+import subprocess
+import sys
 from pathlib import Path
 
 import pytest
@@ -12,6 +15,7 @@ import yaml
 from prometheus_client import generate_latest
 
 from actors.scenario.scenario import Scenario
+from coordinator.node.api.alerts import Kind
 from coordinator.node.setup.consortium import Consortium, create_consortium
 from coordinator.node.setup.errors import ConfigurationError
 from coordinator.node.setup.home import Home, read_settings
@@ -42,6 +46,20 @@ def test_init_refuses_a_contract_whose_meters_no_region_has(tmp_path: Path, reso
         create_consortium(changed, tmp_path / "northern", datetime.datetime.now(datetime.UTC), FOLDER)
 
 
+def dashboard_queries() -> list[str]:
+    panels = json.loads((FOLDER / "dashboard.json").read_text())["panels"]
+    return [target["expr"] for panel in panels for target in panel["targets"]]
+
+
+def check(program: str, *arguments: str | Path) -> str:
+    """Run a program that must succeed, and return its output. Skip the test if the program is missing."""
+    if shutil.which(program) is None:
+        pytest.skip(f"{program} is not installed; the Debian packages prometheus and systemd have these programs")
+    ended = subprocess.run([program, *arguments], capture_output=True, text=True, timeout=60, check=False)
+    assert ended.returncode == 0, ended.stdout + ended.stderr
+    return ended.stdout + ended.stderr
+
+
 def test_rules_and_dashboard_use_metrics_of_a_node() -> None:
     metrics = NodeMetrics()
     helped = re.findall(r"# TYPE (\S+) (\S+)", generate_latest(metrics.registry).decode())
@@ -49,8 +67,30 @@ def test_rules_and_dashboard_use_metrics_of_a_node() -> None:
     rules = [
         rule for group in yaml.safe_load((FOLDER / "alerts.yaml").read_text())["groups"] for rule in group["rules"]
     ]
-    panels = json.loads((FOLDER / "dashboard.json").read_text())["panels"]
-    expressions = [rule["expr"] for rule in rules] + [panel["targets"][0]["expr"] for panel in panels]
-    assert len(expressions) == 14
+    expressions = [rule["expr"] for rule in rules] + dashboard_queries()
+    assert len(expressions) == 16
     used = {name for expression in expressions for name in METRIC.findall(expression)}
     assert used <= known, f"no node has {sorted(used - known)}"
+
+
+def test_prometheus_parses_the_rules_and_the_queries_of_the_dashboard(tmp_path: Path) -> None:
+    rules = [{"record": f"query_{number}", "expr": query} for number, query in enumerate(dashboard_queries())]
+    (tmp_path / "queries.yaml").write_text(yaml.safe_dump({"groups": [{"name": "dashboard", "rules": rules}]}))
+    check("promtool", "check", "rules", FOLDER / "alerts.yaml", tmp_path / "queries.yaml")
+
+
+def test_prometheus_fires_one_alert_for_each_kind(tmp_path: Path) -> None:
+    series = [{"series": f'gridaccord_alerts{{kind="{kind}"}}', "values": "1+0x10"} for kind in Kind]
+    names = dict.fromkeys(Kind, "Alert") | dict.fromkeys((Kind.CERTIFICATE, Kind.AUTHORITY), "RenewalDue")
+    fired = [{"labels": f'{{alertname="GridAccord{names[kind]}",kind="{kind}"}}', "value": 1} for kind in Kind]
+    query = {"expr": 'sum by (alertname, kind) (ALERTS{alertstate="firing"})', "eval_time": "6m", "exp_samples": fired}
+    test = {"interval": "1m", "input_series": series, "promql_expr_test": [query]}
+    (tmp_path / "test.yaml").write_text(yaml.safe_dump({"rule_files": [str(FOLDER / "alerts.yaml")], "tests": [test]}))
+    check("promtool", "test", "rules", tmp_path / "test.yaml")
+
+
+def test_systemd_accepts_the_unit(tmp_path: Path) -> None:
+    unit = tmp_path / "gridaccord@alpha.service"
+    unit.write_text((FOLDER / "gridaccord@.service").read_text().replace("/srv/gridaccord/.venv", sys.prefix))
+    # A misspelled setting causes only a warning, which names the unit.
+    assert unit.name not in check("systemd-analyze", "verify", unit)

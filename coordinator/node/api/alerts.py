@@ -3,18 +3,26 @@
 from __future__ import annotations
 
 import datetime
+import enum
 import shutil
 from collections.abc import Collection, Iterator
+from dataclasses import dataclass
 from pathlib import Path
+
+from cryptography import x509
 
 from coordinator.interval.chain.region import NAME as INTERVALS
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.statements.topics import ALONE
 from coordinator.ledger.machine.registry import protocol
+from coordinator.node.between.following import FollowedChain
 from coordinator.node.chain.host import ChainHost
-from coordinator.node.setup.identity import Identity
+from coordinator.node.setup.identity import Credentials
+from coordinator.node.setup.log import Log
+from coordinator.node.setup.metrics import NodeMetrics
 
 _CERTIFICATE_DAYS = 60
+_URGENT_DAYS = 14
 _CLOCK_S = 5.0
 """The node warns if its clock is off by more than this. If it is off by 10 s, validators refuse each other's blocks."""
 BLOCKED_BLOCKS = 100
@@ -25,48 +33,112 @@ FREE_BYTES = 2 * 2**30
 """With less free space, the node warns that the disk is almost full."""
 
 
-def alerts(
-    identity: Identity, hosts: Collection[ChainHost], now: datetime.datetime, folder: Path, market_fault: str
-) -> list[str]:
-    """Return the current alerts. Each one describes a problem and its remedy.
+class Kind(enum.StrEnum):
+    """The values of the label `kind` of the metric `gridaccord_alerts`."""
 
-    `identity` comes from the node's own certificate, and `folder` is the node's folder. `market_fault` says why the
-    node cannot sign statements about market intervals, and is empty if there is no such problem.
+    CERTIFICATE = "certificate"
+    CERTIFICATE_URGENT = "certificate_urgent"
+    AUTHORITY = "authority"
+    AUTHORITY_URGENT = "authority_urgent"
+    FILE = "file"
+    DISK = "disk"
+    CLOCK = "clock"
+    VERSION = "version"
+    BLOCKED = "blocked"
+    STATEMENTS = "statements"
+    NO_SCHEDULE = "no_schedule"
+    EXCLUDED = "excluded"
+
+
+@dataclass(frozen=True, slots=True)
+class Alert:
+    """A problem and its remedy. `subject` names the chain or file, and is empty if the whole node has the problem."""
+
+    kind: Kind
+    text: str
+    subject: str = ""
+
+
+class AlertReporter:
+    """Counts alerts in the metrics, and logs each alert once, even if numbers in its text change."""
+
+    def __init__(self, metrics: NodeMetrics, log: Log) -> None:
+        self._metrics = metrics
+        self._log = log
+        self._logged: set[tuple[Kind, str]] = set()
+
+    def report(self, current: Collection[Alert]) -> None:
+        """Replace the reported alerts. An alert that has ended is logged again if it returns."""
+        for alert in current:
+            if (alert.kind, alert.subject) not in self._logged:
+                self._log.warning("alert", kind=alert.kind, subject=alert.subject, reason=alert.text)
+        self._logged = {(alert.kind, alert.subject) for alert in current}
+        for kind in Kind:
+            self._metrics.alerts.labels(kind).set(sum(alert.kind is kind for alert in current))
+
+
+def certificate_alerts(own: Credentials, now: datetime.datetime) -> Iterator[Alert]:
+    """Yield alerts if the certificate of the node or of the authority expires soon."""
+    request = "run `gridaccord request`, and send the file to the certificate authority"
+    extend = "ask the holder of its key to run `gridaccord extend`, and copy authority.pem to the folder tls"
+    for name, certificate, early, urgent, remedy in (
+        ("the certificate", own.certificate, Kind.CERTIFICATE, Kind.CERTIFICATE_URGENT, request),
+        ("the certificate authority", own.authority, Kind.AUTHORITY, Kind.AUTHORITY_URGENT, extend),
+    ):
+        end = x509.load_pem_x509_certificate(certificate).not_valid_after_utc
+        days = (end - now).days
+        if days < _CERTIFICATE_DAYS:
+            when = f"expired on {end:%Y-%m-%d}" if days < 0 else f"expires on {end:%Y-%m-%d}, in {days} days"
+            yield Alert(urgent if days < _URGENT_DAYS else early, f"{name} {when}: {remedy}")
+
+
+def alerts(
+    hosts: Collection[ChainHost],
+    followed: Collection[FollowedChain],
+    now: datetime.datetime,
+    folder: Path,
+    market_fault: str,
+) -> Iterator[Alert]:
+    """Yield the alerts about the disk, the clock and the chains.
+
+    `folder` is the node's folder. `market_fault` says why the node cannot sign statements about market intervals, and
+    is empty if there is no such problem.
     """
-    days = (identity.not_after - now).days
-    found = []
-    if days < _CERTIFICATE_DAYS:
-        found.append(
-            f"the certificate expires on {identity.not_after:%Y-%m-%d}, in {days} days: run `gridaccord renew`"
-        )
     free_bytes = shutil.disk_usage(folder).free
     if free_bytes < FREE_BYTES:
-        found.append(
-            f"the disk has only {free_bytes / 2**30:.1f} GiB left: make room, or the node stops when it is full"
-        )
+        problem = f"the disk has only {free_bytes / 2**30:.1f} GiB left"
+        yield Alert(Kind.DISK, f"{problem}: make room, or the node stops when it is full")
     ahead_s = max((host.clock_ahead_s for host in hosts), key=abs, default=0.0)
     if abs(ahead_s) > _CLOCK_S:
-        place = "ahead of" if ahead_s > 0 else "behind"
-        found.append(f"the clock is {abs(ahead_s):,.0f} s {place} the other validators' clocks: synchronise it by NTP")
+        offset = f"{abs(ahead_s):,.0f} s {'ahead of' if ahead_s > 0 else 'behind'}"
+        yield Alert(Kind.CLOCK, f"the clock is {offset} the other validators' clocks: synchronise it by NTP")
     if market_fault:
-        found.append(f"the node cannot sign statements about market intervals: {market_fault}")
-    return found + [f"chain {host.genesis.name} {alert}" for host in hosts for alert in _of_chain(host, now)]
+        yield Alert(Kind.STATEMENTS, f"the node cannot sign statements about market intervals: {market_fault}")
+    by_chain = {host.genesis.name: _of_chain(host, now) for host in hosts}
+    by_chain |= {chain.genesis.name: _of_version(chain) for chain in followed}
+    for name, problems in by_chain.items():
+        yield from (Alert(kind, f"chain {name} {text}", name) for kind, text in problems)
 
 
-def _of_chain(host: ChainHost, now: datetime.datetime) -> Iterator[str]:
+def _of_version(chain: ChainHost | FollowedChain) -> Iterator[tuple[Kind, str]]:
+    coming = protocol(chain.durable_state.view).pending_version
+    if coming not in chain.machine.versions:
+        remedy = "install a release that supports this version"
+        yield Kind.VERSION, f"will soon switch to protocol version {coming}: {remedy}"
+
+
+def _of_chain(host: ChainHost, now: datetime.datetime) -> Iterator[tuple[Kind, str]]:
+    yield from _of_version(host)
     state = host.durable_state
-    coming = protocol(state.view).pending_version
-    if coming not in host.machine.versions:
-        yield f"will soon switch to protocol version {coming}: install a release that supports this version"
     signer, since = host.mempool.oldest or ("", state.header.height)
     if state.header.height - since > BLOCKED_BLOCKS:
         remedy = f"ask {signer} to check for a skipped sequence number, invalid readings or a used-up byte allowance"
-        yield f"has not included a transaction that arrived at height {since:,}: {remedy}"
+        yield Kind.BLOCKED, f"has not included a transaction that arrived at height {since:,}: {remedy}"
     if host.genesis.has_module(INTERVALS):
         yield from _of_market(RegionIntervals.of(state.view), now)
 
 
-def _of_market(region: RegionIntervals, now: datetime.datetime) -> Iterator[str]:
+def _of_market(region: RegionIntervals, now: datetime.datetime) -> Iterator[tuple[Kind, str]]:
     """Yield an alert if a region has no schedule or is not coupled.
 
     Normally the clock closes the gates. If a participant (the stepper) closes them by hand, no schedule is overdue.
@@ -75,6 +147,8 @@ def _of_market(region: RegionIntervals, now: datetime.datetime) -> Iterator[str]
     until_s = parameters.opens_s if last is None else last.interval.end_s
     if not parameters.stepper and now.timestamp() > until_s + _CLEARING_S:
         since = datetime.datetime.fromtimestamp(until_s, datetime.UTC).isoformat()
-        yield f"has had no schedule since {since}: check that owners make offers, and that the hub has new blocks"
+        remedy = "check that owners make offers, and that the hub has new blocks"
+        yield Kind.NO_SCHEDULE, f"has had no schedule since {since}: {remedy}"
     elif last is not None and last.attempt == ALONE:
-        yield "cleared its last interval without the other regions: check its collateral and its connection to the hub"
+        remedy = "check its collateral and its connection to the hub"
+        yield Kind.EXCLUDED, f"cleared its last interval without the other regions: {remedy}"

@@ -144,8 +144,8 @@ class FollowedChain:
         self.metrics = metrics
         self._connect = connect
         self._log = log.bind(chain=genesis.name)
-        self._machine = machine_of(genesis, MODULES, RememberedSignatures(Ed25519Scheme()))
-        self.ledger = FollowedLedger(folder, genesis, self._machine)
+        self.machine = machine_of(genesis, MODULES, RememberedSignatures(Ed25519Scheme()))
+        self.ledger = FollowedLedger(folder, genesis, self.machine)
         self.outcomes = Outcomes()
         self.new_block = asyncio.Event()
         self.followers: list[Callable[[Sequence[Finalized]], None]] = []
@@ -343,7 +343,7 @@ class FollowedChain:
         if certificate is None or continues or height > tip.height + 1:
             return refusal
         try:
-            check_finality(self._machine, self.durable_state, block, certificate)
+            check_finality(self.machine, self.durable_state, block, certificate)
         except InvalidCertificate:
             return refusal
         problem = f"two different histories are final at height {height}, so too many validators are faulty"

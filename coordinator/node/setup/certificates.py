@@ -3,6 +3,9 @@
 The certificate authority and the organization may keep their keys on different machines. A renewal then takes three
 steps. `request_all` creates new TLS keys and certificate requests, `certify_all` issues the certificates, and `install`
 stores them.
+
+The authority keeps a copy of each certificate in `issued/<organization>.pem`. It can therefore revoke certificates
+whose holder has lost them.
 """
 
 from __future__ import annotations
@@ -27,6 +30,7 @@ from coordinator.node.setup.identity import (
     certificate_pem,
     certify,
     check_current,
+    extend_authority,
     issue,
     load_authority,
     make_revocations,
@@ -35,6 +39,7 @@ from coordinator.node.setup.identity import (
 )
 
 AUTHORITY = "authority"
+AUTHORITY_DAYS = 3650
 HOLDERS: Mapping[str, tuple[str, tuple[Role, ...]]] = {
     NODE: ("validator", (Role.VALIDATOR, Role.COORDINATOR)),
     "gateway": ("participant", (Role.GATEWAY,)),
@@ -44,12 +49,21 @@ HOLDERS: Mapping[str, tuple[str, tuple[Role, ...]]] = {
 _PEM = re.compile(rb"-----BEGIN ([A-Z ]+)-----.*?-----END \1-----\n?", re.DOTALL)
 
 
-def issue_all(authority: Authority, home: Path, organization: str, now: datetime.datetime, days: int) -> None:
-    """Issue new TLS keys and certificates for a node and its two kinds of clients."""
-    for holder, (key, roles) in HOLDERS.items():
-        signer = load_key(home / "keys" / f"{key}.key")
-        credentials = issue(authority, signer, certificate_name(organization, holder), organization, roles, now, days)
-        store_credentials(home, holder, credentials)
+def record_issued(output: Path, organization: str, certificates: bytes) -> None:
+    """Add certificates to the authority's copies. `output` is the consortium's folder."""
+    path = _issued_file(output, organization)
+    path.parent.mkdir(exist_ok=True)
+    _replace(path, (path.read_bytes() if path.exists() else b"") + certificates)
+
+
+def _issued_file(output: Path, organization: str) -> Path:
+    return output / AUTHORITY / "issued" / f"{organization}.pem"
+
+
+def _replace(path: Path, content: bytes) -> None:
+    fresh = path.with_name(f"{path.name}.new")
+    fresh.write_bytes(content)
+    fresh.replace(path)
 
 
 def certificate_name(organization: str, holder: str) -> str:
@@ -78,19 +92,29 @@ def write_private(path: Path, content: bytes) -> None:
 
 def renew(output: Path, organization: str, now: datetime.datetime, days: int) -> None:
     """Issue new TLS keys and certificates for one organization. Raises ConfigurationError."""
-    home = Home(output / organization)
-    issue_all(authority_in(output), home.path, organization, now, days)
+    home, authority = Home(output / organization).path, authority_in(output)
+    for holder, (key, roles) in HOLDERS.items():
+        signer = load_key(home / "keys" / f"{key}.key")
+        credentials = issue(authority, signer, certificate_name(organization, holder), organization, roles, now, days)
+        record_issued(output, organization, credentials.certificate)
+        store_credentials(home, holder, credentials)
 
 
-def revoke(output: Path, certificate: Path, now: datetime.datetime) -> Path:
-    """Revoke a certificate. Return the path of the new revocation list; copy it to every node's `tls` folder."""
+def revoke(output: Path, file: Path, now: datetime.datetime) -> Path:
+    """Revoke all certificates in a file. Return the path of the revocation list, which every node needs."""
     authority = authority_in(output)
     path, trusted = output / AUTHORITY / "revoked.pem", certificate_pem(authority.certificate)
-    serial = read_identity(certificate.read_bytes(), trusted).serial
-    before = Home.read_revoked(path, trusted)
-    fresh = path.with_name("revoked.pem.new")
-    fresh.write_bytes(make_revocations(authority, sorted({*before, serial}), now))
-    fresh.replace(path)
+    serials = {read_identity(match[0], trusted).serial for match in _PEM.finditer(file.read_bytes())}
+    if not serials:
+        raise ConfigurationError(f"{file}: has no certificates; name a .pem file from tls or from {AUTHORITY}/issued")
+    _replace(path, make_revocations(authority, sorted(serials | Home.read_revoked(path, trusted)), now))
+    return path
+
+
+def extend(output: Path, now: datetime.datetime, days: int) -> Path:
+    """Renew the authority's own certificate. Return the path of this certificate, which every node needs."""
+    path = output / AUTHORITY / "authority.pem"
+    _replace(path, certificate_pem(extend_authority(authority_in(output), now, days).certificate))
     return path
 
 
@@ -118,11 +142,14 @@ def request_all(home: Home) -> bytes:
     return b"".join(requests)
 
 
-def certify_all(output: Path, requests: bytes, now: datetime.datetime, days: int) -> tuple[bytes, list[Identity]]:
+def certify_all(
+    output: Path, requests: bytes, now: datetime.datetime, days: int, *, accept_expired: bool = False
+) -> tuple[bytes, list[Identity]]:
     """Sign requests, and return the certificates and their identities. Raises ConfigurationError or PeerRefused.
 
-    The authority keeps no list of members and keys. To prove membership, each request must come with the holder's
-    current, valid certificate. The request must have the same name, roles and Ed25519 key as that certificate.
+    To prove membership, each request must come with the holder's current certificate. The request must have the same
+    name, roles and Ed25519 key as that certificate. With `accept_expired`, an expired certificate counts too, but a
+    revoked one never does.
     """
     authority = authority_in(output)
     trusted = certificate_pem(authority.certificate)
@@ -133,16 +160,34 @@ def certify_all(output: Path, requests: bytes, now: datetime.datetime, days: int
     certificates, identities = [], []
     for present, wanted in zip(blocks[::2], blocks[1::2], strict=True):
         holder = read_identity(present, trusted)
-        check_current(holder, revoked, now)
+        check_current(holder, revoked, min(now, holder.not_after))
+        if now > holder.not_after and not accept_expired:
+            remedy = f"if {holder.organization} is still a member, add --accept-expired"
+            raise PeerRefused(f"the certificate of {holder.name} expired on {holder.not_after:%Y-%m-%d}; {remedy}")
         request = x509.load_pem_x509_csr(wanted)
         if not request.is_signature_valid:
             raise PeerRefused(f"the request of {holder.name} is not signed with its new key")
         certificate = certificate_pem(certify(authority, request, now, days))
         if _claims(read_identity(certificate, trusted)) != _claims(holder):
             raise PeerRefused(f"the request of {holder.name} differs from its certificate in name, role or key")
+        _check_tls_key(request, _issued_file(output, holder.organization), revoked, now)
         certificates.append(certificate)
         identities.append(holder)
+    for holder, certificate in zip(identities, certificates, strict=True):
+        record_issued(output, holder.organization, certificate)
     return b"".join(certificates), identities
+
+
+def _check_tls_key(
+    request: x509.CertificateSigningRequest, issued: Path, revoked: frozenset[int], now: datetime.datetime
+) -> None:
+    """Refuse the TLS key of a revoked or expired certificate.
+
+    A thief of that key can copy its binding from the old certificate, and present the holder's current certificate.
+    """
+    for old in x509.load_pem_x509_certificates(issued.read_bytes()):
+        if old.public_key() == request.public_key() and (old.serial_number in revoked or now > old.not_valid_after_utc):
+            raise PeerRefused("a request has the key of a revoked or expired certificate; ask for a new request")
 
 
 def _claims(identity: Identity) -> tuple[object, ...]:

@@ -42,7 +42,7 @@ from pydantic import Field
 from coordinator.consensus.errors import DecodeError
 from coordinator.consensus.signing import Ed25519Scheme
 from coordinator.ledger.machine.genesis import FORMAT, Genesis, decode_genesis, encode_genesis, machine_of, start
-from coordinator.node.setup.certificates import AUTHORITY, write_private
+from coordinator.node.setup.certificates import AUTHORITY, AUTHORITY_DAYS, record_issued, write_private
 from coordinator.node.setup.errors import ConfigurationError
 from coordinator.node.setup.home import ChainSettings, File, Key, Name, NodeSettings, Pace, Strict, read_settings
 from coordinator.node.setup.identity import (
@@ -72,8 +72,6 @@ from coordinator.node.setup.roles import (
     region_sections,
     windows,
 )
-
-_AUTHORITY_DAYS = 3650
 
 
 class AssetSettings(Strict):
@@ -211,7 +209,7 @@ def _cut_grid(consortium: Consortium, base: Path) -> CutGrid | None:
 
 
 def _write(consortium: Consortium, grid: CutGrid | None, output: Path, now: datetime.datetime) -> None:
-    authority = make_authority(consortium.name, now, _AUTHORITY_DAYS)
+    authority = make_authority(consortium.name, now, AUTHORITY_DAYS)
     folder = output / AUTHORITY
     folder.mkdir(mode=0o700)
     write_private(folder / "authority.key", key_pem(authority.key))
@@ -228,6 +226,7 @@ def _write(consortium: Consortium, grid: CutGrid | None, output: Path, now: date
         # Certificates expire on different days, so that the nodes do not all stop at once if nobody renews in time.
         earlier = number * consortium.certificate_days // (4 * len(consortium.organizations))
         certificates = certify_member(authority, members[organization.name], now, consortium.certificate_days - earlier)
+        record_issued(output, organization.name, b"".join(certificates.values()))
         for holder, certificate in certificates.items():
             (home / "tls" / f"{holder}.pem").write_bytes(certificate)
         seats = [chain for chain in consortium.chains if organization.name in consortium.seats(chain)]

@@ -93,6 +93,15 @@ def make_authority(name: str, now: datetime.datetime, days: int) -> Authority:
     """Create a certificate authority."""
     key = ec.generate_private_key(ec.SECP256R1())
     subject = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, f"{name} authority")])
+    return _self_signed(key, subject, now, days)
+
+
+def extend_authority(authority: Authority, now: datetime.datetime, days: int) -> Authority:
+    """Give an authority a new certificate. Its key and name stay, so all its earlier signatures remain valid."""
+    return _self_signed(authority.key, authority.certificate.subject, now - _CLOCK_SKEW, days)
+
+
+def _self_signed(key: ec.EllipticCurvePrivateKey, subject: x509.Name, now: datetime.datetime, days: int) -> Authority:
     certificate = (
         _builder(subject, subject, key.public_key(), now, days)
         .add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)

@@ -54,7 +54,9 @@ class NodeMetrics:
         )
         self.round = Gauge("gridaccord_interval_round", "Round of the current coupling", chain, registry=self.registry)
         self.absent = Gauge("gridaccord_regions_absent", "Excluded regions", chain, registry=self.registry)
-        self.alerts = Gauge("gridaccord_alerts", "Conditions to act on; status lists them", registry=self.registry)
+        self.alerts = Gauge(
+            "gridaccord_alerts", "Alerts; status lists their remedies", ["kind"], registry=self.registry
+        )
         self.in_doubt = Gauge("gridaccord_escrows_in_doubt", "Undecided escrows", chain, registry=self.registry)
 
     def set_settlements(self, chain: str, status: pb.ChainStatus) -> None:

@@ -248,8 +248,8 @@ def test_status_warns_before_a_certificate_ends(running: Cluster) -> None:
     while not alerts() and time.monotonic() < deadline:
         time.sleep(0.5)
     (alert,) = alerts()
-    assert re.fullmatch(r"the certificate expires on \S+, in (29|30) days: run `gridaccord renew`", alert)
-    assert "ALERT: the certificate ends" in gridaccord("status", home).stdout
+    assert re.fullmatch(r"the certificate expires on \S+, in (29|30) days: run `gridaccord request`, .*", alert)
+    assert "ALERT: the certificate expires" in gridaccord("status", home).stdout
     gridaccord("renew", running.folder, "delta")
 
 

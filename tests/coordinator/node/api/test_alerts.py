@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import datetime
+import io
+import json
 import time
 from dataclasses import replace
 from pathlib import Path
@@ -16,12 +18,17 @@ from coordinator.consensus.messages import Proposal, encode
 from coordinator.interval.chain.region import OFFERS
 from coordinator.interval.statements.schedules import Curve, Offers, Schedule, Scheduled
 from coordinator.interval.statements.topics import ALONE, Step, Topic
+from coordinator.ledger.machine.state import SIGNAL, Change
 from coordinator.node.api import alerts as module
-from coordinator.node.setup.identity import Identity
+from coordinator.node.setup.identity import issue, make_authority
+from coordinator.node.setup.log import Log
+from coordinator.node.setup.metrics import NodeMetrics
 from coordinator.node.transactions.mempool import Mempool
+from protos.gridaccord.v1 import ledger_pb2
 from tests.coordinator.economy.economy_support import Region
 from tests.coordinator.interval.test_interval_region import FIRST, region, scheduled_region
-from tests.coordinator.ledger.support import Chain
+from tests.coordinator.ledger.support import VALIDATORS, Chain
+from tests.coordinator.node.between.test_following import Hub
 from tests.coordinator.node.chain.lone_chain import PARTICIPANT_SIGNER, SIGNER, running
 from tests.coordinator.node.transactions.test_mempool import queue_of
 
@@ -33,7 +40,6 @@ def alerts(
     chain: Chain | None = None,
     queue: Mempool | None = None,
     *,
-    days: int = 300,
     clock_ahead_s: float = 0.0,
     market_fault: str = "",
     now_s: float = NOW.timestamp(),
@@ -41,8 +47,43 @@ def alerts(
     chain = chain or Chain()
     host: Any = SimpleNamespace(genesis=chain.genesis, machine=chain.machine, durable_state=chain.state)
     host.clock_ahead_s, host.mempool = clock_ahead_s, queue or queue_of(chain)
-    identity = Identity("alpha", "alpha", bytes(32), (), 1, NOW, NOW + datetime.timedelta(days=days))
-    return module.alerts(identity, [host], datetime.datetime.fromtimestamp(now_s, datetime.UTC), folder, market_fault)
+    now = datetime.datetime.fromtimestamp(now_s, datetime.UTC)
+    return [alert.text for alert in module.alerts([host], [], now, folder, market_fault)]
+
+
+@pytest.mark.parametrize(
+    ("own_days", "authority_days", "kind", "command"),
+    [(70, 999, "certificate", "request"), (999, 70, "authority", "extend")],
+)
+def test_the_log_warns_60_and_14_days_ahead(own_days: int, authority_days: int, kind: str, command: str) -> None:
+    own = issue(make_authority("c", NOW, authority_days), SIGNER, "alpha", "alpha", (), NOW, own_days)
+    stream = io.StringIO()
+    reporter = module.AlertReporter(NodeMetrics(), Log(stream))
+    for day in range(75):
+        reporter.report(list(module.certificate_alerts(own, NOW + datetime.timedelta(days=day, seconds=1))))
+    early, urgent = map(json.loads, stream.getvalue().splitlines())
+    assert (early["kind"], urgent["kind"]) == (kind, f"{kind}_urgent")
+    assert "expires on 2030-03-12, in 59 days" in early["reason"]
+    assert "in 13 days" in urgent["reason"]
+    assert f"`gridaccord {command}`" in urgent["reason"]
+
+
+def test_one_alert_does_not_hide_another() -> None:
+    stream, metrics = io.StringIO(), NodeMetrics()
+    reporter = module.AlertReporter(metrics, Log(stream))
+    disk = module.Alert(module.Kind.DISK, "disk")
+    coast, valley = (module.Alert(module.Kind.BLOCKED, name, name) for name in ("coast", "valley"))
+    counts = []
+    for current in ([disk], [disk, coast], [disk, coast, valley], [disk], [coast]):
+        reporter.report(current)
+        counts.append(metrics.registry.get_sample_value("gridaccord_alerts", {"kind": "blocked"}))
+    assert counts == [0, 1, 2, 0, 1]
+    assert [json.loads(line)["reason"] for line in stream.getvalue().splitlines()] == [
+        "disk",
+        "coast",
+        "valley",
+        "coast",
+    ]
 
 
 def test_a_healthy_node_has_no_alerts(tmp_path: Path) -> None:
@@ -50,7 +91,6 @@ def test_a_healthy_node_has_no_alerts(tmp_path: Path) -> None:
 
 
 def test_each_condition_has_a_sentence_with_the_remedy(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    assert alerts(tmp_path, days=14) == ["the certificate expires on 2030-01-15, in 14 days: run `gridaccord renew`"]
     (clock,) = alerts(tmp_path, clock_ahead_s=-3600.0)
     assert clock == "the clock is 3,600 s behind the other validators' clocks: synchronise it by NTP"
     (fault,) = alerts(tmp_path, market_fault="GATE 0.0: the grid has no bus 7")
@@ -106,5 +146,21 @@ def test_only_recent_proposals_of_validators_show_a_wrong_clock(
         with monkeypatch.context() as patch:
             patch.setattr(time, "monotonic", lambda: later_s)
             assert host.clock_ahead_s == 0
+
+    asyncio.run(scenario())
+
+
+def test_a_followed_chain_announces_a_version_that_the_node_lacks(tmp_path: Path) -> None:
+    hub = Hub(tmp_path, epoch_length=1000)
+    change = Change("version", ledger_pb2.Version(version=2).SerializeToString()).encode()
+
+    async def scenario() -> None:
+        async with hub.followed() as chain:
+            assert not list(module.alerts([], [chain], NOW, tmp_path, ""))
+            hub.grow(1, *(hub.chain.transaction(name, SIGNAL, change) for name in VALIDATORS))
+            await hub.until(lambda: chain.durable_state.header.height)
+            (alert,) = module.alerts([], [chain], NOW, tmp_path, "")
+            assert (alert.kind, alert.subject) == (module.Kind.VERSION, "north")
+            assert alerts(tmp_path, hub.chain) == [alert.text], "validators get the same alert"
 
     asyncio.run(scenario())

@@ -4,8 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import datetime
+import json
+import shutil
 import socket
 import ssl
+import time
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -13,12 +16,14 @@ from typing import Any
 import grpc
 import pytest
 
+from actors.runner.safe_files import replace_file
 from benchmarks.cluster import Cluster
 from benchmarks.processes import gridaccord
 from coordinator.consensus.signing import Ed25519Signer
 from coordinator.ledger.storage.keys import load_key
 from coordinator.node.network.access import CONNECT
 from coordinator.node.network.client import Client
+from coordinator.node.setup.certificates import extend, renew
 from coordinator.node.setup.errors import CallFailed
 from coordinator.node.setup.home import Home
 from coordinator.node.setup.identity import (
@@ -195,6 +200,49 @@ def test_a_renewed_certificate_is_used_without_a_restart(node: Cluster) -> None:
                 await asyncio.sleep(0.05)
 
     asyncio.run(until_served())
+
+
+def replace_and_wait(node: Cluster, name: str, content: bytes, logged: str) -> None:
+    """Replace a file in alpha's folder, and wait for a new line in its log."""
+    before, deadline = node.log("alpha").count(logged), time.monotonic() + 20
+    replace_file(node.home("alpha") / name, content)
+    while node.log("alpha").count(logged) == before:
+        assert time.monotonic() < deadline, node.log("alpha")
+        time.sleep(0.05)
+
+
+def test_an_expired_authority_is_extended_without_a_restart(node: Cluster) -> None:
+    home = Home(node.home("alpha"))
+    earlier = home.credentials("auditor")
+    expired = extend(node.folder, NOW - datetime.timedelta(days=9), 1).read_bytes()
+    replace_and_wait(node, "tls/authority.pem", expired, "the certificate authority expired on")
+    assert refusal(node, earlier)
+    replace_and_wait(node, "tls/authority.pem", extend(node.folder, NOW, 3650).read_bytes(), "certificates reloaded")
+    for credentials in (earlier, home.credentials("auditor")):
+        assert "authority" not in str(asyncio.run(status(node, credentials)).alerts)
+
+
+def test_a_broken_file_is_an_alert_and_is_logged_once(node: Cluster) -> None:
+    home, before = Home(node.home("alpha")), len(node.log("alpha"))
+    settings, certificate = (home.path / "node.yaml").read_bytes(), home.credentials().certificate
+    replace_and_wait(node, "node.yaml", b"[", "cannot reload node.yaml")
+    replace_and_wait(node, "tls/node.pem", b"[", "cannot reload tls")
+    assert str(asyncio.run(status(node, home.credentials("auditor"))).alerts).count("cannot reload") == 2
+    replace_and_wait(node, "node.yaml", settings, "peers reloaded")
+    replace_and_wait(node, "tls/node.pem", certificate, "certificates reloaded")
+    assert "cannot reload" not in str(asyncio.run(status(node, home.credentials("auditor"))).alerts)
+    assert node.log("alpha")[before:].count("cannot reload") == 2
+
+
+def test_a_node_that_cannot_start_logs_the_reason_as_json(node: Cluster, tmp_path: Path) -> None:
+    for name in ("authority", "beta"):
+        shutil.copytree(node.folder / name, tmp_path / name)
+    renew(tmp_path, "beta", NOW - datetime.timedelta(days=9), 1)
+    for name, remedy in (("missing", "check the path"), ("beta", "run `gridaccord request`")):
+        ended = gridaccord("serve", tmp_path / name, check=False)
+        line = json.loads(ended.stderr)
+        assert (ended.returncode, line["event"]) == (1, "failed")
+        assert remedy in line["reason"]
 
 
 @pytest.mark.parametrize(("version", "works"), [(ssl.TLSVersion.TLSv1_2, False), (ssl.TLSVersion.TLSv1_3, True)])

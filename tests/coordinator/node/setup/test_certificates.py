@@ -12,6 +12,7 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, load_pem_private_key
 
+from actors import certificates as commands
 from coordinator.node.setup import certificates
 from coordinator.node.setup.consortium import Consortium, create_consortium
 from coordinator.node.setup.errors import ConfigurationError, PeerRefused
@@ -94,6 +95,8 @@ def test_wrong_files_are_refused(folder: Path) -> None:
     with pytest.raises(ConfigurationError, match="has no requests"):
         certificates.certify_all(folder, b"", NOW, 1)
     with pytest.raises(ConfigurationError, match="has no certificates"):
+        certificates.revoke(folder, home.path / "node.yaml", NOW)
+    with pytest.raises(ConfigurationError, match="has no certificates"):
         certificates.install(home, b"")
     with pytest.raises(ConfigurationError, match="matches none of the keys"):
         certificates.install(home, Home(folder / "alpha").credentials().certificate)
@@ -111,3 +114,50 @@ def test_a_certificate_of_another_authority_with_the_same_name_has_a_bad_signatu
     own, foreign = (Home(one / "beta").credentials("node") for one in (folder, other))
     with pytest.raises(PeerRefused, match="did not issue this certificate: bad signature"):
         read_identity(foreign.certificate, own.authority)
+
+
+def test_an_expired_certificate_is_renewed_on_request_unless_it_is_revoked(folder: Path) -> None:
+    home, late = Home(folder / "beta"), NOW + datetime.timedelta(days=500)
+    requests = certificates.request_all(home)
+    with pytest.raises(PeerRefused, match="if beta is still a member, add --accept-expired"):
+        certificates.certify_all(folder, requests, late, 398)
+    signed, _ = certificates.certify_all(folder, requests, late, 398, accept_expired=True)
+    certificates.revoke(folder, home.path / "tls" / "node.pem", late)
+    certificates.install(home, signed)
+    assert identity(home).not_after > late
+    with pytest.raises(PeerRefused, match="is revoked"):
+        certificates.certify_all(folder, requests, late, 398, accept_expired=True)
+
+
+def test_the_authority_revokes_every_certificate_that_an_organization_ever_had(folder: Path) -> None:
+    home = Home(folder / "beta")
+
+    def serials() -> set[int]:
+        return {identity(home, holder).serial for holder in certificates.HOLDERS}
+
+    had = serials()
+    commands.certify(folder, home.path / "member.yaml", folder / "signed.pem")
+    commands.install(home.path, folder / "signed.pem")
+    had |= serials()
+    certificates.renew(folder, "beta", NOW, 398)
+    had |= serials()
+    certificates.install(home, certificates.certify_all(folder, certificates.request_all(home), LATER, 398)[0])
+    had |= serials()
+    listed = certificates.revoke(folder, folder / "authority" / "issued" / "beta.pem", LATER)
+    assert len(had) == 12
+    assert Home.read_revoked(listed, certificates.extend(folder, LATER, 3650).read_bytes()) == had
+
+
+@pytest.mark.parametrize("is_revoked", [True, False], ids=["revoked", "expired"])
+def test_a_thief_cannot_renew_an_old_tls_key_with_the_current_certificate(folder: Path, is_revoked: bool) -> None:
+    home = Home(folder / "beta")
+    stolen = home.credentials()
+    if is_revoked:
+        certificates.revoke(folder, home.path / "tls" / "node.pem", NOW)
+    certificates.renew(folder, "beta", LATER, 398)
+    old, key = x509.load_pem_x509_certificate(stolen.certificate), load_pem_private_key(stolen.key, None)
+    assert isinstance(key, ec.EllipticCurvePrivateKey)
+    request = x509.CertificateSigningRequestBuilder(old.subject, list(old.extensions)).sign(key, hashes.SHA256())
+    requests = home.credentials().certificate + request.public_bytes(Encoding.PEM)
+    with pytest.raises(PeerRefused, match="key of a revoked or expired certificate"):
+        certificates.certify_all(folder, requests, LATER if is_revoked else NOW + datetime.timedelta(days=500), 398)
