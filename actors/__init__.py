@@ -15,9 +15,9 @@ openadr/      `gridaccord openadr`: serves prices to devices, and receives their
 audit         `gridaccord audit`
 contents      encodes the JSON that users give to `submit` and `signal`
 serve         `gridaccord init`, `serve`, `status`, `submit`
-members       `gridaccord keys`, `admit`, `dismiss`, `signal`
+members       `gridaccord keys`, `admit`, `join`, `rotate`, `dismiss`, `signal`
 certificates  `gridaccord renew`, `request`, `certify`, `install`, `revoke`, `extend`
-pay           `gridaccord pay`
+pay           `gridaccord pay`, `outcome`
 bills         `gridaccord bills`
 contract      `gridaccord contract`
 provable      the facts that can be proven, and the sentence that describes each fact

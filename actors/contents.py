@@ -114,7 +114,7 @@ def _encode_offers(kind: str, text: str) -> bytes:
             )
             for entry in given.pop("offers", [])
         }
-    except (ValueError, KeyError, TypeError, AttributeError) as error:
+    except (ValueError, KeyError, TypeError, AttributeError, OverflowError) as error:
         remedy = "give start_s, duration_s and offers; each offer has resource, fixed_w and steps"
         raise ConfigurationError(f"content of {kind}: {type(error).__name__}: {error}; {remedy}") from None
     if given:

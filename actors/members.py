@@ -1,4 +1,4 @@
-"""`gridaccord keys`, `admit`, `dismiss` and `signal`: the commands for members, and for changes that need a quorum.
+"""`gridaccord keys`, `admit`, `join`, `rotate`, `dismiss` and `signal`: the commands for members, keys and changes.
 
 An organization signals a change by submitting a transaction that requests the change. The chain makes the
 change when a quorum has signalled it.
@@ -13,27 +13,45 @@ import typer
 from pydantic import ValidationError
 
 from actors.contents import encode_change
-from actors.serve import Address, ChainName, HomePath, carry_out, chain_of, view_of, with_client
+from actors.serve import (
+    FINAL_WITHIN_S,
+    VALID_BLOCKS,
+    Address,
+    ChainName,
+    HomePath,
+    carry_out,
+    chain_of,
+    view_of,
+    with_client,
+)
+from coordinator.consensus.signing import Signer
+from coordinator.ledger.formats.envelope import ANY_CHAIN, Holder, KeyClaim, prove_possession
+from coordinator.ledger.formats.transaction import Transaction, sign_transaction
 from coordinator.ledger.machine import registry
+from coordinator.ledger.machine.handlers import VERSION
 from coordinator.ledger.machine.state import SIGNAL, Change
-from coordinator.node.setup.errors import ConfigurationError
+from coordinator.ledger.storage.keys import create_key, load_key
+from coordinator.node.network.client import Client
+from coordinator.node.setup.errors import CallFailed, ConfigurationError
 from coordinator.node.setup.home import Home, read_settings
 from coordinator.node.setup.members import (
     MEMBER,
+    NEXT_KEY,
     Member,
     Organization,
     add_peer,
     create_member,
+    finish_rotation,
+    merge_first_files,
     validator_of,
     write_first_files,
 )
 from coordinator.node.setup.setting_errors import explain
 from protos.gridaccord.v1 import ledger_pb2 as pb
+from protos.gridaccord.v1 import service_pb2 as service_pb
 
 if TYPE_CHECKING:
     from google.protobuf.message import Message
-
-    from coordinator.node.network.client import Client
 
 MemberFile = Annotated[Path, typer.Argument(metavar="MEMBER", help="The member.yaml that `gridaccord keys` wrote.")]
 Chains = Annotated[
@@ -76,17 +94,25 @@ def admit(
     This command connects your node to the organization's node, registers the organization's keys, and signals that the
     organization should get a seat. A quorum of the members must run this command. The organization then gets its seat
     after the next full epoch.
+
+    If the members have different seats, all of them name the organization's seats with the same options --chain.
     """
     new, opened = read_settings(member, Member), Home(home)
-    chains = _own_chains(opened, chain)
+    own = _own_chains(opened, None)
+    chains = chain or own
     if output is not None and output.exists():
         raise ConfigurationError(f"{output}: exists already; remove it, or choose another folder")
     if add_peer(opened, new):
         typer.echo(f"{opened.settings.name} now connects to {new.name} at {new.address}")
 
     async def work(client: Client, opened: Home) -> None:
-        for name in chains:
+        # A member needs its keys on chains without a seat too, to hold money and to carry messages to the hub.
+        for name in own:
             await _register(client, opened, name, new)
+        for name in chains:
+            if name not in own:
+                typer.echo(f"{name}: not signalled, because this node votes only on {', '.join(own)}")
+                continue
             seated, voter = _next_seats(opened, name), validator_of(new.name)
             await _signal_seats(client, opened, name, seated if voter in seated else (*seated, voter), new)
 
@@ -95,6 +121,80 @@ def admit(
     if output is not None:
         write_first_files(opened, new, chains, output)
         typer.echo(f"{output}: send this folder to {new.name}")
+
+
+def join(
+    home: HomePath,
+    folders: Annotated[list[Path], typer.Argument(metavar="DIR...", help="The folders from `gridaccord admit -o`.")],
+) -> None:
+    """Add the files that one or more members sent after `admit` to the folder of your node."""
+    settings = merge_first_files(home, folders)
+    for verb, chains in (("validates", settings.chains), ("follows", settings.follows)):
+        if chains:
+            typer.echo(f"{settings.name} {verb} {', '.join(chain.name for chain in chains)}")
+
+
+def rotate(home: HomePath, address: Address = "") -> None:
+    """Replace the key that signs your organization's transactions, on your node's chains and in all regions.
+
+    If the command fails or is interrupted, repeat it. It continues with the same new key.
+    """
+
+    async def work(client: Client, opened: Home) -> None:
+        validators = await _find_validators(client, opened)
+        new = load_key(home / NEXT_KEY) if (home / NEXT_KEY).exists() else create_key(home / NEXT_KEY)
+        for name, (chain_id, at) in validators.items():
+            try:
+                async with Client(at, opened.credentials("gateway")) as validator:
+                    typer.echo(f"{name}: {await _rotate_on(validator, opened, chain_id, new)}")
+            except CallFailed as error:
+                raise CallFailed(f"chain {name}: {error}; repeat the command to finish the rotation") from None
+        finish_rotation(opened)
+        typer.echo(f"{home / MEMBER}: send this file to the certificate authority")
+
+    with_client(home, address, "gateway", work)
+
+
+async def _find_validators(client: Client, home: Home) -> dict[str, tuple[bytes, str]]:
+    """Return the id and a validator's address for each chain of a node and for each region. Raises CallFailed."""
+    status = await client.call("GetStatus", service_pb.StatusRequest())
+    wanted = {name for chain in status.chains for name in (chain.name, *chain.regions)}
+    found: dict[str, tuple[bytes, str]] = {}
+    for address in (client.address, *(peer.address for peer in home.settings.peers)):
+        try:
+            async with Client(address, home.credentials("gateway")) as other:
+                status = await other.call("GetStatus", service_pb.StatusRequest())
+        except CallFailed as error:
+            typer.echo(f"skipped {error}", err=True)
+            continue
+        for chain in status.chains:
+            if chain.name in wanted and chain.healthy and not chain.followed:
+                found.setdefault(chain.name, (chain.chain_id, address))
+        if found.keys() == wanted:
+            return found
+    missing = ", ".join(sorted(wanted - found.keys()))
+    raise CallFailed(f"no healthy validator of {missing} answers; repeat the command when all chains run")
+
+
+async def _rotate_on(client: Client, home: Home, chain_id: bytes, new: Signer) -> str:
+    """Register a new key on a chain, unless the chain has it already. Return the result in words."""
+    name = home.settings.organization
+    try:
+        known = await client.call("GetParticipant", service_pb.ParticipantRequest(chain_id=chain_id, participant=name))
+    except CallFailed as error:
+        if error.is_missing:
+            return f"{name} is not registered"
+        raise
+    if known.public_key != new.public_key:
+        proof = prove_possession(new, ANY_CHAIN, KeyClaim(Holder.PARTICIPANT, name))
+        content = pb.NewKey(public_key=new.public_key, possession=proof).SerializeToString()
+        body = Transaction(name, known.next_sequence, known.height + VALID_BLOCKS, "rotate_key", content)
+        signed = sign_transaction(load_key(home.path / "keys" / "participant.key"), chain_id, body)
+        request = service_pb.SubmitRequest(chain_id=chain_id, transaction=signed.encoded, wait=True)
+        reply = await client.call("Submit", request, FINAL_WITHIN_S)
+        if reply.code:
+            raise CallFailed(f"the new key was refused: {reply.code}: {reply.detail}")
+    return f"{name} has the new key"
 
 
 def dismiss(
@@ -129,10 +229,16 @@ def signal(
     chain: ChainName = "",
     address: Address = "",
 ) -> None:
-    """Signal that your organization wants a change. The chain makes it when a quorum has signalled the same change."""
+    """Signal that your organization wants a change. The chain makes it when a quorum has signalled the same change.
+
+    Without --chain, a new `version` is signalled on all chains on which the node votes.
+    """
     encoded = encode_change(kind, content)
 
     async def work(client: Client, opened: Home) -> None:
+        if kind == VERSION:
+            await _signal_version(client, opened, _own_chains(opened, [chain] if chain else None), encoded)
+            return
         await carry_out(client, opened, chain_of(opened, chain), SIGNAL, encoded)
 
     with_client(home, address, "gateway", work)
@@ -184,6 +290,19 @@ async def _signal_seats(
     else:
         quorum = registry.committee(view, registry.CURRENT).quorum
         typer.echo(f"{chain}: signalled; it takes effect if {quorum} organizations signal the same")
+
+
+async def _signal_version(client: Client, home: Home, chains: list[str], encoded: bytes) -> None:
+    """Signal a protocol version on each chain, unless a quorum has already chosen this version there."""
+    version = pb.Version.FromString(Change.decode(encoded).content).version
+
+    def is_chosen(chain: str) -> bool:
+        return registry.protocol(view_of(home, chain)).pending_version == version
+
+    for chain in chains:
+        if not is_chosen(chain):
+            await carry_out(client, home, chain, SIGNAL, encoded)
+        typer.echo(f"{chain}: {'a quorum agrees on' if is_chosen(chain) else 'signalled'} version {version}")
 
 
 async def _signal_change(client: Client, home: Home, chain: str, kind: str, message: Message) -> None:

@@ -1,4 +1,4 @@
-"""`gridaccord init`, `serve`, `status`, `submit` and `outcome`: the commands for consortiums and nodes.
+"""`gridaccord init`, `serve`, `status` and `submit`: the commands for consortiums and nodes.
 
 gRPC is imported only where a command needs it, so that other commands start fast.
 """
@@ -9,7 +9,7 @@ import asyncio
 import datetime
 import hashlib
 import json
-import re
+import shlex
 from collections.abc import Awaitable, Callable, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
@@ -30,6 +30,8 @@ if TYPE_CHECKING:
 
 VALID_BLOCKS = 1_000
 """A transaction submitted by a command expires after this many blocks."""
+FINAL_WITHIN_S = 60.0
+"""A command waits this long for its transaction to become final."""
 _BY_VALIDATORS = ("signal", "register_participant")
 """Only validators may submit these kinds of transactions. The participant `<organization>-validator` signs them."""
 
@@ -179,36 +181,19 @@ def submit(
     async def send(client: Client, opened: Home) -> None:
         genesis = opened.genesis(chain_of(opened, chain))
         whole = _sealed(kind, encoded, opened, genesis) if kind in SEALED_KINDS else encoded
-        _show_outcome(await submit_once(client, opened, genesis, kind, whole, key), as_json)
+        show_outcome(await submit_once(client, opened, genesis, kind, whole, key), as_json)
 
     with_client(home, address, "gateway", send)
 
 
-def outcome(
-    home: HomePath,
-    digest: Annotated[str, typer.Argument(metavar="DIGEST", help="The digest that `submit` or `pay` printed first.")],
-    address: Address = "",
-    as_json: AsJson = False,
-) -> None:
-    """Show whether a transaction is final. The exit code is 0 only if the chain has carried it out."""
-    from coordinator.node.setup.errors import CallFailed
-
-    if not re.fullmatch("[0-9a-fA-F]{64}", digest):
-        raise ConfigurationError(f"{digest[:70]} is not a digest; give all 64 digits that `submit` or `pay` printed")
-
-    async def ask(client: Client, opened: Home) -> None:
-        for chain in (*opened.settings.chains, *opened.settings.follows):
-            reply = await client.outcome(opened.genesis(chain.name).chain_id, bytes.fromhex(digest))
-            if reply is not None:
-                return _show_outcome(reply, as_json)
-        raise CallFailed(
-            f"transaction {digest} is not final on this node; unless it has expired, it may still become final"
-        )
-
-    with_client(home, address, "gateway", ask)
+def outcome_command(client: Client, home: Home, chain: str, digest: bytes) -> str:
+    """Return the command that asks the same node about a transaction."""
+    options = ("--chain", chain, "--address", client.address)
+    return shlex.join(("gridaccord", "outcome", str(home.path), digest.hex(), *options))
 
 
-def _show_outcome(reply: pb.SubmitReply, as_json: bool) -> None:
+def show_outcome(reply: pb.SubmitReply, as_json: bool) -> None:
+    """Print the outcome of a final transaction. Exit with code 1 if the chain has refused it."""
     shown = {"digest": reply.digest.hex(), "height": reply.height, "code": reply.code, "detail": reply.detail}
     result = "refused" if reply.code else "final"
     typer.echo(json.dumps(shown) if as_json else f"{reply.digest.hex()}  {result} at height {reply.height}")
@@ -261,16 +246,16 @@ async def submit_once(
     typer.echo(f"transaction {digest.hex()}", err=True)
     try:
         request = pb.SubmitRequest(chain_id=chain_id, transaction=signed.encoded, wait=True)
-        reply: pb.SubmitReply = await client.call("Submit", request, 60.0)
+        reply: pb.SubmitReply = await client.call("Submit", request, FINAL_WITHIN_S)
         return reply
     except CallFailed as error:
         if error.is_invalid and not was_sent_before:
             raise
         until = signed.transaction.valid_until_height
-        again = f"repeat the command with --key {key}" if key else f"repeat the command only after height {until}"
+        again = f"with --key {key}" if key else f"only if the transaction is still not final after height {until}"
         raise CallFailed(
             f"{error}; the transaction may still become final until height {until}: check this with"
-            f" `gridaccord outcome {home.path} {digest.hex()}`. If it is not final, {again}"
+            f" `{outcome_command(client, home, genesis.name, digest)}`. Repeat the command {again}"
         ) from None
 
 

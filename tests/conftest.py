@@ -40,6 +40,7 @@ _SLOW = (
     "actors/sweep/test_sweeping.py",
     "coordinator/node/between/test_following_hub.py",
     "coordinator/node/test_versions.py",
+    "coordinator/node/test_different_seats.py",
     "benchmarks/test_whole_run.py",
     "examples/test_notebooks.py",
     "coordinator/escrow/test_escrow_model.py",

@@ -186,6 +186,11 @@ def complete_chains(run: Path) -> CompleteChains:
             candidates.append(_complete(organization, chain_files(run, organization)))
         except RunError as error:
             reasons.append(f"{organization}: {error}")
+    if not candidates and _is_home(run):
+        raise RunError(
+            f"{run}: this command needs a node that validates all regions of a market ({reasons[0]});"
+            " on other nodes, use `gridaccord bills`, `gridaccord trace` and `gridaccord audit`"
+        )
     if not candidates:
         raise RunError(f"{run}: no organization has every ledger ({'; '.join(reasons)}); add the missing ledgers")
     return max(candidates, key=lambda candidate: candidate.height)

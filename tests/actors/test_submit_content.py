@@ -10,6 +10,7 @@ from actors.contents import encode_content
 from coordinator.interval.statements.schedules import Offers
 from coordinator.interval.statements.topics import Interval
 from coordinator.node.setup.errors import ConfigurationError
+from tests.actors.support import gridaccord
 
 HOUR = {"start_s": 3600, "duration_s": 3600}
 
@@ -67,3 +68,13 @@ def test_the_content_of_a_payment_is_an_object(text: str) -> None:
 def test_an_amount_with_decimals_gets_a_hint_about_its_unit() -> None:
     with pytest.raises(ConfigurationError, match="whole micro-units"):
         encode_content("transfer", '{"to": "beta", "asset": "EUR", "amount": 12.5}')
+
+
+@pytest.mark.parametrize("number", [2**63, -(2**63) - 1, float("inf")])
+def test_submit_refuses_an_offer_outside_int64_in_one_line(number: float) -> None:
+    for wrong in ({"fixed_w": number}, {"steps": [[number, 1]]}, {"steps": [[1, number]]}):
+        offers = [{"resource": "a", "fixed_w": 0, "steps": [], **wrong}]
+        ran = gridaccord("submit", "home", "interval_offers", json.dumps({**HOUR, "offers": offers}))
+        (line,) = ran.err.splitlines()
+        assert ran.code == 1
+        assert f"is {number}, which does not fit" in line or "infinity" in line

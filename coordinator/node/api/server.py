@@ -65,13 +65,14 @@ class LedgerService:
         self._readers_of = {chain.name: chain.readers for chain in settings.chains}
 
     async def _host(self, chain_id: bytes, context: Any) -> ChainHost:
+        """Return a chain, or abort the call. The code is never NOT_FOUND, which clients would read as "not final"."""
         host = self._hosts.get(chain_id)
         followed = self._followed.get(chain_id)
         if followed is not None:
             reason = f"this node only follows chain {followed.genesis.name}; ask one of its validators (--address)"
-            await context.abort(grpc.StatusCode.NOT_FOUND, reason)
+            await context.abort(grpc.StatusCode.UNAVAILABLE, reason)
         if host is None:
-            await context.abort(grpc.StatusCode.NOT_FOUND, f"chain {chain_id.hex()} is not on this node")
+            await context.abort(grpc.StatusCode.UNAVAILABLE, f"chain {chain_id.hex()} is not on this node")
         assert host is not None
         return host
 

@@ -101,11 +101,10 @@ def _window_blocks(parameters: HubParameters) -> int:
     return min(wanted, parameters.window_max_blocks)
 
 
-def opened_in(receipt: Receipt) -> SettlementId:
-    """Return the id of the settlement that a transaction opened."""
+def settlements_in(receipt: Receipt) -> list[SettlementId]:
+    """Return the ids of the settlements that a transaction on the hub opened, if any."""
     events = [decode_event(event.payload) for event in receipt.events if event.kind == ESCROW_EVENT]
-    (opened,) = [event for event in events if isinstance(event, Opened)]
-    return opened.sid
+    return [event.sid for event in events if isinstance(event, Opened)]
 
 
 def is_done(reply: pb.SettlementReply) -> bool:
@@ -115,8 +114,9 @@ def is_done(reply: pb.SettlementReply) -> bool:
 
 def refusal(reply: pb.SettlementReply) -> str:
     """Return the reason why a settlement was aborted, with the regions that did not vote YES."""
-    reason = reply.reason or "closed, probably because a region did not vote before the deadline"
-    return f"{reason}: {', '.join(_objections(reply.participants)) or 'no region voted no'}"
+    if reply.closed:
+        return "a region voted no, or did not vote before the deadline"
+    return f"{reply.reason}: {', '.join(_objections(reply.participants)) or 'no region voted no'}"
 
 
 def _objections(participants: Iterable[pb.SettlementParticipant]) -> list[str]:

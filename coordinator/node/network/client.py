@@ -43,7 +43,7 @@ class Client:
             ("grpc.max_send_message_length", _MESSAGE_BYTES),
             ("grpc.max_reconnect_backoff_ms", _RECONNECT_MS),
         )
-        self._address = address
+        self.address = address
         self._channel = grpc.aio.secure_channel(address, mine, options=options)
         self._calls: dict[str, Callable[..., Awaitable[Any]]] = {}
 
@@ -124,13 +124,13 @@ class Client:
             task = asyncio.current_task()
             if task is None or task.cancelling():
                 raise
-            raise CallFailed(f"{self._address}: the connection was closed; try again", is_transient=True) from None
+            raise CallFailed(f"{self.address}: the connection was closed; try again", is_transient=True) from None
 
     def _failed(self, error: grpc.aio.AioRpcError) -> CallFailed:
         details = str(error.details())
         if "failed to connect" in details:
             details = "no node answers there; start it with `gridaccord serve`, or wait until it is ready"
-        text = f"{self._address}: {error.code().name.lower()}: {details}"
+        text = f"{self.address}: {error.code().name.lower()}: {details}"
         is_missing = error.code() == grpc.StatusCode.NOT_FOUND
         is_invalid = error.code() == grpc.StatusCode.FAILED_PRECONDITION
         return CallFailed(text, is_transient=error.code() in _TRANSIENT, is_missing=is_missing, is_invalid=is_invalid)

@@ -15,22 +15,26 @@ from __future__ import annotations
 
 import base64
 import datetime
+import os
 import shutil
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from itertools import product
 from pathlib import Path
-from typing import Annotated
+from typing import Annotated, TypeVar
 
 import yaml
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
 from pydantic import Field, field_validator
 
+from coordinator.consensus.signing import Signer
 from coordinator.escrow.ledger.registration import region_section
 from coordinator.ledger.formats.envelope import ANY_CHAIN, Holder, KeyClaim, prove_possession
 from coordinator.ledger.formats.records import VALIDATOR
-from coordinator.ledger.storage.keys import create_key
+from coordinator.ledger.storage.files import create_private, install_replacement, sync_folder, write_replacement
+from coordinator.ledger.storage.keys import create_key, load_key
 from coordinator.node.setup.certificates import HOLDERS, certificate_name, write_private
-from coordinator.node.setup.errors import PeerRefused
+from coordinator.node.setup.errors import ConfigurationError, PeerRefused
 from coordinator.node.setup.home import (
     EQUIVALENTS,
     GRID,
@@ -49,7 +53,10 @@ from coordinator.node.setup.identity import Authority, certificate_pem, certify,
 from coordinator.node.setup.setting_errors import PROOF_FORM
 
 MEMBER = "member.yaml"
+NEXT_KEY = "keys/participant.next.key"
+"""The new key during a rotation, until all chains have accepted it."""
 Proof = Annotated[str, Field(pattern=PROOF_FORM)]
+_Named = TypeVar("_Named", ChainSettings, PeerSettings)
 _SETUP_FILES = ("genesis.json", INTERCONNECTION, EQUIVALENTS, GRID, SECRET)
 """The files in a chain's folder that a node needs at its first start."""
 
@@ -112,25 +119,44 @@ def create_member(home: Path, organization: Organization) -> Member:
     """Create an organization's keys in its folder, and `member.yaml`. Raises KeyFileError if there are keys already."""
     (home / "keys").mkdir(parents=True, mode=0o700, exist_ok=True)
     (home / "tls").mkdir(mode=0o700, exist_ok=True)
+    signers = {key: create_key(home / "keys" / f"{key}.key") for key in ("validator", "participant")}
+    member = _new_member(home, organization, signers, ".key")
+    write_settings(home / MEMBER, member)
+    return member
+
+
+def finish_rotation(home: Home) -> None:
+    """Make the next key the participant's key, and request certificates for it in `member.yaml`.
+
+    The next key is renamed last, so the caller can repeat this after a crash. A copy of the old key remains.
+    """
+    current, coming = home.path / "keys" / "participant.key", home.path / NEXT_KEY
+    signers = {"validator": load_key(home.validator_key), "participant": load_key(coming)}
+    member = _new_member(home.path, read_settings(home.path / MEMBER, Member), signers, ".key.new")
+    write_settings(home.path / MEMBER, member)
+    write_private(current.with_name(f"retired-{load_key(current).public_key.hex()[:16]}.key"), current.read_bytes())
+    coming.replace(current)
+    sync_folder(current)
+
+
+def _new_member(home: Path, organization: Organization, signers: Mapping[str, Signer], suffix: str) -> Member:
+    """Create TLS keys in files with this suffix, and return the public part of all keys."""
     names = {"validator": validator_of(organization.name), "participant": organization.name}
-    signers = {key: create_key(home / "keys" / f"{key}.key") for key in names}
     requests = []
     for holder, (key, roles) in HOLDERS.items():
         name = certificate_name(organization.name, holder)
         private, request = request_certificate(signers[key], name, organization.name, roles)
-        write_private(home / "tls" / f"{holder}.key", private)
+        write_private(home / "tls" / f"{holder}{suffix}", private)
         requests.append(base64.b64encode(request.public_bytes(Encoding.DER)).decode())
     claims = {key: KeyClaim(Holder.PARTICIPANT, name) for key, name in names.items()}
-    member = Member(
-        **organization.model_dump(),
+    return Member(
+        **organization.model_dump(include=set(Organization.model_fields)),
         validator_key=signers["validator"].public_key.hex(),
         participant_key=signers["participant"].public_key.hex(),
         validator_proof=prove_possession(signers["validator"], ANY_CHAIN, claims["validator"]).hex(),
         participant_proof=prove_possession(signers["participant"], ANY_CHAIN, claims["participant"]).hex(),
         requests=tuple(requests),
     )
-    write_settings(home / MEMBER, member)
-    return member
 
 
 def certify_member(authority: Authority, member: Member, now: datetime.datetime, days: int) -> dict[str, bytes]:
@@ -152,9 +178,11 @@ def certify_member(authority: Authority, member: Member, now: datetime.datetime,
 
 
 def write_settings(path: Path, settings: Strict) -> None:
-    """Write settings as YAML."""
+    """Write settings as YAML. After a crash, the file has either its old or its new content."""
     text = yaml.safe_dump(settings.model_dump(mode="json"), sort_keys=False, width=10_000)
-    path.write_text(text, encoding="utf-8")
+    with os.fdopen(write_replacement(path, text.encode())) as file:
+        os.fchmod(file.fileno(), 0o644)
+    install_replacement(path)
 
 
 def add_peer(home: Home, member: Member) -> bool:
@@ -162,11 +190,9 @@ def add_peer(home: Home, member: Member) -> bool:
     settings = home.settings
     others = tuple(peer for peer in settings.peers if peer.organization != member.name)
     changed = settings.model_copy(update={"peers": (*others, member.peer)})
-    if member.peer in settings.peers:
+    if member.peer in settings.peers or member.name == settings.organization:
         return False
-    fresh = home.path / "node.yaml.new"
-    write_settings(fresh, changed)
-    fresh.replace(home.path / "node.yaml")
+    write_settings(home.path / "node.yaml", changed)
     return True
 
 
@@ -174,6 +200,7 @@ def write_first_files(home: Home, member: Member, seats: Collection[str], output
     """Write the files that a new member needs besides its keys: settings, and copies of genesis files and grids.
 
     `seats` are the chains that the member will validate. The member also follows the public chains, such as the hub.
+    The files cover only the chains that this node has. `merge_first_files` combines the files from several nodes.
     """
     settings, own = home.settings, read_settings(home.path / MEMBER, Member)
     known = (*settings.chains, *settings.follows)
@@ -201,6 +228,49 @@ def write_first_files(home: Home, member: Member, seats: Collection[str], output
                 shutil.copytree(source, folder / name)
             elif source.exists():
                 shutil.copy(source, folder / name)
+
+
+def merge_first_files(home: Path, folders: Sequence[Path]) -> NodeSettings:
+    """Add folders from `write_first_files` to a member's folder, and return its settings. Raises ConfigurationError.
+
+    If the settings of a chain or peer differ, the member's own settings count, and then those of the first folder.
+    """
+    name = read_settings(home / MEMBER, Member).name
+    sources = [home, *folders] if (home / "node.yaml").exists() else folders
+    parts = [Home(folder).settings for folder in sources]
+    for folder, part in zip(sources, parts, strict=True):
+        if part.organization != name:
+            raise ConfigurationError(f"{folder}: these files are for {part.organization}; ask for those of {name}")
+    for target, source in _missing_files(home, folders).items():
+        target.parent.mkdir(parents=True, mode=0o700, exist_ok=True)
+        create_private(target, source.read_bytes())
+    chains = _first_by_name(chain for part in parts for chain in part.chains)
+    seats = {chain.name for chain in chains}
+    follows = _first_by_name(chain for part in parts for chain in part.follows if chain.name not in seats)
+    peers = _first_by_name(peer for part in parts for peer in part.peers)
+    merged = parts[0].model_copy(update={"chains": chains, "follows": follows, "peers": peers})
+    write_settings(home / "node.yaml", merged)
+    return merged
+
+
+def _missing_files(home: Path, folders: Sequence[Path]) -> dict[Path, Path]:
+    """Return the source of each file that a member lacks. Raises ConfigurationError if two copies of a file differ."""
+    in_chains = [f"chains/*/{name}" for name in (*_SETUP_FILES, f"{EQUIVALENTS}/*")]
+    sources: dict[Path, Path] = {}
+    for folder, pattern in product(folders, ("tls/authority.pem", "tls/revoked.pem", *in_chains)):
+        for file in filter(Path.is_file, folder.glob(pattern)):
+            target = home / file.relative_to(folder)
+            first = target if target.exists() else sources.setdefault(target, file)
+            if first.read_bytes() != file.read_bytes():
+                raise ConfigurationError(f"{file}: differs from {first}; ask the members which file is the right one")
+    return sources
+
+
+def _first_by_name(items: Iterable[_Named]) -> tuple[_Named, ...]:
+    found: dict[str, _Named] = {}
+    for item in items:
+        found.setdefault(item.name, item)
+    return tuple(found.values())
 
 
 def _is_private(home: Home, chain: ChainSettings) -> bool:

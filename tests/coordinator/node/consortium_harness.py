@@ -37,7 +37,7 @@ from coordinator.ledger.storage.database import open_database
 from coordinator.ledger.storage.keys import load_key
 from coordinator.ledger.verification.audit import audit
 from coordinator.node.api.proving import verify_receipt
-from coordinator.node.between.paying import Payment, opened_in, sign_payment
+from coordinator.node.between.paying import Payment, settlements_in, sign_payment
 from coordinator.node.network.client import Client
 from coordinator.node.setup.errors import CallFailed
 from coordinator.node.setup.home import EQUIVALENTS, GRID, INTERCONNECTION, SECRET, Home
@@ -260,7 +260,7 @@ class Consortium:
             assert not reply.code, f"{reply.code}: {reply.detail}"
             receipt = pb.TransactionRequest(chain_id=hub.chain_id, digest=reply.digest)
             proof = await client.call("GetTransaction", receipt)
-        return opened_in(verify_receipt(proof, reply.digest, hub, Ed25519Scheme())[1])
+        return settlements_in(verify_receipt(proof, reply.digest, hub, Ed25519Scheme())[1])[0]
 
     async def settlement(self, sid: SettlementId, at: str = "alpha") -> pb.SettlementReply:
         """Return the hub's record of a settlement."""

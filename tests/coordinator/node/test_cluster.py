@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import asyncio
 import json
+import os
 import re
+import shlex
 import signal
 import time
 from collections.abc import Iterator
@@ -23,6 +25,7 @@ from coordinator.node.setup.errors import CallFailed
 from coordinator.node.setup.home import Home
 from coordinator.node.setup.modules import MODULES
 from protos.gridaccord.v1 import service_pb2 as pb
+from tests.actors import support
 
 PACE = {"delay_ms": 100, "heartbeat_ms": 200}
 MONEY = 10**12
@@ -194,7 +197,7 @@ def test_commands_against_a_running_node(running: Cluster) -> None:
     assert status["chains"][0]["healthy"]
     assert [peer["connected"] for peer in status["peers"]] == [True] * 3
     known = gridaccord("signal", home, "version", '{"version": 1}', check=False)
-    assert "bad_version" in known.stderr, "the validator may signal, but the chain already uses this version"
+    assert "a quorum agrees on version 1" in known.stdout
     unknown = gridaccord("signal", home, "version", '{"version": 2}', check=False)
     assert "this node runs version 1, not 2; install the new release first" in unknown.stderr
     failed = gridaccord("submit", home, "transfer", '{"to": "nobody", "asset": "EUR", "amount": 2}', check=False)
@@ -222,6 +225,34 @@ def test_a_repeated_payment_with_the_same_key_is_made_once(running: Cluster) -> 
         "must not contain a slash"
         in gridaccord("submit", home, "transfer", content, "--key", "a/b", check=False).stderr
     )
+
+
+def test_a_payment_that_timed_out_and_became_final_is_not_repeated(
+    running: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    content = '{"to": "beta", "asset": "EUR", "amount": 77}'
+    payment = ("submit", running.home("gamma"), "transfer", content, "--key", "late")
+    before = accounts.balance(read_ledger(running.ledger("gamma")), "beta", "EUR")
+    monkeypatch.setattr("actors.serve.FINAL_WITHIN_S", 0.5)
+    paused = [running.processes[name].pid for name in ("beta", "delta")]
+    try:
+        for pid in paused:
+            os.kill(pid, signal.SIGSTOP)
+        first, early = support.gridaccord(*payment), support.gridaccord(*payment)
+        assert (first.code, early.code) == (1, 1)
+        assert "Repeat the command with --key late" in first.err
+        check = shlex.split(first.err.split("`")[1])[1:]
+        assert check[-2:] == ["--address", f"127.0.0.1:{running.ports['gamma']}"]
+        assert "is not final" in support.gridaccord(*check).err
+    finally:
+        for pid in paused:
+            os.kill(pid, signal.SIGCONT)
+    deadline = time.monotonic() + 60.0
+    while (final := support.gridaccord(*check)).code:
+        assert time.monotonic() < deadline, final.err
+        time.sleep(0.2)
+    assert support.gridaccord(*payment).out == final.out
+    assert accounts.balance(read_ledger(running.ledger("gamma")), "beta", "EUR") == before + 77
 
 
 def test_a_refused_payment_can_be_repeated_with_the_same_key(running: Cluster) -> None:

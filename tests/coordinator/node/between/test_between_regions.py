@@ -42,10 +42,12 @@ def running(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Consortium]:
         yield consortium
 
 
-def pay(consortium: Consortium, payer: str, source: str, target: str, amount: int) -> subprocess.CompletedProcess[str]:
+def pay(
+    consortium: Consortium, payer: str, source: str, target: str, amount: int, *options: str
+) -> subprocess.CompletedProcess[str]:
     return gridaccord(
         *("pay", consortium.home(payer), "--from", source, "--to", target),
-        *("--asset", "EUR", "--amount", str(amount), "--wait", "--json"),
+        *("--asset", "EUR", "--amount", str(amount), "--wait", "--json", *options),
         check=False,
     )
 
@@ -70,6 +72,26 @@ def test_a_payment_between_regions_commits(running: Consortium) -> None:
     asyncio.run(running.rest())
     for name in ORGANIZATIONS:
         assert balances(running, ("north", "beta"), ("south", "gamma"), name) == [OWNED - 250_000, OWNED + 250_000]
+
+
+def test_a_payment_with_a_key_is_made_once(running: Consortium) -> None:
+    before = balances(running, ("north", "beta"), ("south", "gamma"))
+    first, again = (pay(running, "beta", "north", "south:gamma", 7, "--key", "invoice") for _ in range(2))
+    assert json.loads(first.stdout)["sid"] == json.loads(again.stdout)["sid"]
+    assert "already used" in pay(running, "beta", "north", "south:gamma", 8, "--key", "invoice").stderr
+    asyncio.run(running.rest())
+    assert balances(running, ("north", "beta"), ("south", "gamma")) == [before[0] - 7, before[1] + 7]
+
+
+def test_a_payment_to_nobody_aborts_and_its_outcome_says_so(running: Consortium) -> None:
+    before = running.balance("alpha", "north", "beta")
+    aborted = pay(running, "beta", "north", "south:nobody", 7)
+    asked = gridaccord("outcome", running.home("beta"), aborted.stderr.split()[1], "--json", check=False)
+    for ran in (aborted, asked):
+        assert (ran.returncode, json.loads(ran.stdout)["state"]) == (1, "abort")
+        assert "not paid" in ran.stderr
+    asyncio.run(running.rest())
+    assert balances(running, ("north", "beta"), ("south", "nobody")) == [before, 0]
 
 
 def test_a_payment_without_funds_aborts_and_changes_no_balance(running: Consortium) -> None:

@@ -28,7 +28,7 @@ from coordinator.ledger.machine.readings import Column, MeterBatch, SignedColumn
 from coordinator.ledger.storage.keys import load_key
 from coordinator.node.api.proving import verify_receipt
 from coordinator.node.between.paying import Payment as Wanted
-from coordinator.node.between.paying import opened_in, sign_payment
+from coordinator.node.between.paying import settlements_in, sign_payment
 from coordinator.node.setup.errors import CallFailed
 from protos.gridaccord.v1 import ledger_pb2
 from protos.gridaccord.v1 import service_pb2 as pb
@@ -203,7 +203,7 @@ class Run:
         receipt = await self._submit(HUB, wanted.signer, "escrow_open", content, wanted.via)
         self._check(wanted, "escrow_open", receipt)
         if not receipt.code:
-            self.done.settlements[opened_in(receipt)] = wanted.expected
+            self.done.settlements[settlements_in(receipt)[0]] = wanted.expected
 
     def _check(self, wanted: Local | Payment, kind: str, receipt: Receipt) -> None:
         expected = _REFUSALS[kind] if wanted.expected is Expected.REFUSED else ""

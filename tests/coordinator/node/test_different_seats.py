@@ -1,0 +1,140 @@
+"""The commands of operators in a consortium where no node validates all chains."""
+
+from __future__ import annotations
+
+import asyncio
+import shutil
+import signal
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from actors.runner.ports import free_ports
+from coordinator.ledger.machine import registry
+from coordinator.ledger.storage.keys import load_key
+from coordinator.node.network.client import Client
+from coordinator.node.setup.errors import CallFailed
+from coordinator.node.setup.home import Home
+from coordinator.node.setup.members import MEMBER, NEXT_KEY
+from protos.gridaccord.v1 import service_pb2 as pb
+from tests.actors.support import Ran, gridaccord
+from tests.coordinator.node.consortium_harness import HUB, Consortium
+from tests.coordinator.node.small_market import write_grid
+from tests.coordinator.node.test_versions import SCRIPT
+
+MEMBERS = ("alpha", "beta", "gamma")
+SEATS = {HUB: ("alpha",), "north": ("beta",), "south": ("gamma",), "west": ("gamma",)}
+PACE = {"delay_ms": 100, "heartbeat_ms": 200}
+
+
+@pytest.fixture(scope="module")
+def running(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Consortium]:
+    folder = tmp_path_factory.mktemp("seats")
+    intervals = {**write_grid(folder), "stepper": "alpha", "collateral": 10**8}
+    with Consortium(
+        folder, organizations=MEMBERS, seats=SEATS, pace=PACE, epoch_length=20, intervals=intervals
+    ) as found:
+        asyncio.run(found.ready())
+        yield found
+
+
+def succeed(*arguments: str | Path) -> Ran:
+    ran = gridaccord(*arguments)
+    assert ran.code == 0, ran.err
+    return ran
+
+
+def at_hub(running: Consortium) -> tuple[str, str]:
+    return "--address", f"127.0.0.1:{running.ports['alpha']}"
+
+
+def pay(running: Consortium, *options: str) -> Ran:
+    """Pay from a region that the payer's folder does not have."""
+    payment = ("--from", "south", "--to", "north:gamma", "--asset", "EUR", "--amount", "5")
+    return succeed("pay", running.home("beta"), *payment, *at_hub(running), *options)
+
+
+def test_outcome_reports_only_what_the_node_knows(running: Consortium) -> None:
+    running.send("gamma", signal.SIGSTOP)
+    try:
+        check = ("outcome", running.home("beta"), pay(running, "--key", "one").err.split()[1])
+        undecided = gridaccord(*check, *at_hub(running))
+    finally:
+        running.send("gamma", signal.SIGCONT)
+    assert (undecided.code, undecided.out.split()[1]) == (1, "open")
+    assert pay(running, "--key", "one", "--wait").out == succeed(*check, *at_hub(running)).out
+    follower = gridaccord(*check)
+    assert follower.code == 1
+    assert "the outcome is unknown" in follower.err
+    assert "not final" not in follower.err
+
+
+def test_report_names_the_commands_for_a_node_without_all_regions(running: Consortium) -> None:
+    error = gridaccord("report", running.home("beta")).err
+    for part in ("needs a node that validates all regions", "no ledger of region south", "`gridaccord bills`"):
+        assert part in error
+
+
+def test_an_interrupted_rotation_ends_with_one_key_on_all_chains(running: Consortium, tmp_path: Path) -> None:
+    home, key = running.home("beta"), running.home("beta") / "keys" / "participant.key"
+
+    def registered() -> set[bytes]:
+        found = (registry.participant_of(running.state(at, chain).view, "beta") for chain, (at,) in SEATS.items())
+        return {one.public_key for one in found if one}
+
+    def freeze(value: str) -> None:
+        succeed("signal", running.home("gamma"), "frozen", f'{{"participant": "beta", "frozen": {value}}}')
+
+    async def read_region() -> None:
+        async with Client(Home(home).settings.listen, Home(home).credentials("gateway")) as client:
+            await client.call("GetBlock", pb.BlockRequest(chain_id=running.genesis["north"].chain_id, height=1))
+
+    freeze("true")
+    assert "repeat the command to finish the rotation" in gridaccord("rotate", home).err
+    old, new = load_key(key).public_key, load_key(home / NEXT_KEY).public_key
+    assert registered() == {old, new}
+    freeze("false")
+    succeed("rotate", home)
+    assert registered() == {load_key(key).public_key} == {new}
+    assert [load_key(file).public_key for file in home.glob("keys/retired-*.key")] == [old]
+    assert "commit" in pay(running, "--wait").out
+    with pytest.raises(CallFailed, match="is not registered to beta"):
+        asyncio.run(read_region())
+    succeed("certify", running.folder, home / MEMBER, "-o", tmp_path / "tls.pem")
+    succeed("install", home, tmp_path / "tls.pem")
+    asyncio.run(read_region())
+
+
+def test_a_version_is_signalled_on_all_own_chains(running: Consortium) -> None:
+    running.restart("gamma", program=SCRIPT, options=("1", "2"))
+    asyncio.run(running.ready(["gamma"]))
+    for _ in range(2):
+        succeed("signal", running.home("gamma"), "version", '{"version": 2}')
+        for chain in ("south", "west"):
+            assert registry.protocol(running.state("gamma", chain).view).pending_version == 2
+
+
+def test_a_newcomer_gets_seats_from_different_members(running: Consortium, tmp_path: Path) -> None:
+    home, seats = running.home("epsilon"), ("north", "south")
+    (running.ports["epsilon"],) = free_ports(1)
+    succeed("keys", home, "--address", f"127.0.0.1:{running.ports['epsilon']}")
+    for name in MEMBERS:
+        succeed("admit", running.home(name), home / MEMBER, "--chain=north", "--chain=south", "-o", tmp_path / name)
+    assert registry.participant_of(running.state("alpha", HUB).view, "epsilon-validator")
+    folders, forged = (tmp_path / "beta", tmp_path / "gamma"), tmp_path / "forged"
+    shutil.copytree(folders[0], forged)
+    (forged / "chains" / HUB / "genesis.json").write_text("{}")
+    assert "genesis.json: differs from" in gridaccord("join", home, *folders, forged).err
+    assert "these files are for epsilon" in gridaccord("join", running.home("alpha"), *folders).err
+    assert succeed("join", home, *folders).out == f"epsilon validates north, south\nepsilon follows {HUB}\n"
+    assert not (home / "chains" / "west").exists()
+    succeed("certify", running.folder, home / MEMBER, "-o", tmp_path / "tls.pem")
+    succeed("install", home, tmp_path / "tls.pem")
+    running.start("epsilon", "1", "2", program=SCRIPT)
+
+    async def takes_part() -> bool:
+        found = [await running.status("epsilon", chain) for chain in (HUB, *seats)]
+        return all(one and one.height and one.healthy and (one.followed or one.may_vote) for one in found)
+
+    asyncio.run(running.until("epsilon votes in both regions and follows the hub", takes_part))
