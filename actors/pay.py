@@ -99,7 +99,7 @@ def outcome(
 
 
 async def _find(client: Client, home: Home, chain: str, digest: bytes) -> tuple[Genesis, pb.SubmitReply]:
-    """Return the chain and the outcome of a transaction. Raises CallFailed if it is not final, or if that is unknown."""
+    """Return a transaction's chain and outcome. Raises CallFailed unless the node knows that it is final."""
     known = [one.name for one in (*home.settings.chains, *home.settings.follows)]
     names, failures = [chain_of(home, chain)] if chain else known, []
     for genesis in map(home.genesis, names):

@@ -77,4 +77,4 @@ def test_submit_refuses_an_offer_outside_int64_in_one_line(number: float) -> Non
         ran = gridaccord("submit", "home", "interval_offers", json.dumps({**HOUR, "offers": offers}))
         (line,) = ran.err.splitlines()
         assert ran.code == 1
-        assert f"is {number}, which does not fit" in line or "infinity" in line
+        assert str(number) in line

@@ -50,8 +50,7 @@ def at_hub(running: Consortium) -> tuple[str, str]:
 
 
 def pay(running: Consortium, *options: str) -> Ran:
-    """Pay from a region that the payer's folder does not have."""
-    payment = ("--from", "south", "--to", "north:gamma", "--asset", "EUR", "--amount", "5")
+    payment = ("--from", "north", "--to", "south:gamma", "--asset", "EUR", "--amount", "5")
     return succeed("pay", running.home("beta"), *payment, *at_hub(running), *options)
 
 
