@@ -12,7 +12,9 @@ from pydantic import TypeAdapter, ValidationError
 from coordinator.consensus.errors import DecodeError
 from coordinator.economy.origin import Claim, Reissue, Transfer
 from coordinator.economy.remittances import Allowance
-from coordinator.interval.chain.region_records import Mandate, NamedResource, Rules
+from coordinator.escrow.ledger.handlers import RegionChange
+from coordinator.interval.chain.region_records import Mandate, NamedResource
+from coordinator.interval.statements.changes import CouplingChange, IntervalChange, SealingChange
 from coordinator.interval.statements.outages import Outage
 from coordinator.interval.statements.schedules import Curve, Offers
 from coordinator.interval.statements.topics import Interval
@@ -52,7 +54,10 @@ _CHANGES: Mapping[str, type[Message] | type[Record]] = {
     "mint": pb.Issue,
     "burn": pb.Issue,
     "credit_limit": pb.CreditLimit,
-    "interval_rules": Rules,
+    "interval_rules": IntervalChange,
+    "sealing_rules": SealingChange,
+    "coupling_rules": CouplingChange,
+    "region": RegionChange,
     "resource": NamedResource,
 }
 
@@ -95,6 +100,9 @@ def _encode(kind: str, form: type[Message] | type[Record], text: str) -> bytes:
 
 def _encode_record(form: type[Record], content: object) -> bytes:
     """Return the encoding of a record. Raises ConfigurationError, or DecodeError if a value is out of range."""
+    if isinstance(content, dict) and isinstance(content.get("limits"), dict):
+        # Users write limits as in the consortium file, but a record holds sorted pairs.
+        content = {**content, "limits": sorted(content["limits"].items())}
     try:
         encoded = TypeAdapter(form).validate_json(json.dumps(content)).encode()
     except ValidationError as error:

@@ -16,7 +16,7 @@ from rich.table import Table
 from actors.report.plot import plot_payments
 from actors.results.errors import RunError
 from actors.results.run_ledgers import region_files
-from actors.serve import Address, AsJson, ChainName, HomePath, carry_out, view_of, with_client
+from actors.serve import Address, AsJson, ChainName, HomePath, carry_out, check_bus, view_of, with_client
 from coordinator.economy.baseline import baseline_wh
 from coordinator.economy.contracts import END, Contract, End, RegionContracts, signer_for
 from coordinator.economy.formula import FormulaError
@@ -35,7 +35,7 @@ from coordinator.ledger.machine.view import View
 from coordinator.market.offers import MICRO
 from coordinator.node.setup.contract_file import ContractFile, ContractTerms
 from coordinator.node.setup.errors import ConfigurationError
-from coordinator.node.setup.home import GRID, Home, read_settings
+from coordinator.node.setup.home import Home, read_settings
 from topology.errors import suggestion
 from topology.units import W_PER_MW
 
@@ -196,17 +196,13 @@ def connect(
 
     If the resource exists already, omitted options keep their values. Setting both limits to 0 takes it out of service.
     """
-    from topology.region_files import read_region  # needs libraries that take a second to load
-
     opened = Home(home)
     name = _region(opened, chain)
     books = RegionIntervals.of(view_of(opened, name))
     before = books.resource(resource)
     old = before or Resource(bus, opened.settings.organization, "load", 0, 0)
     who = owner or old.owner
-    buses = read_region(opened.chain_folder(name) / GRID).network.bus_ids
-    if bus not in buses:
-        raise ConfigurationError(f"region {name} has no bus {bus}{suggestion(bus, buses)}")
+    check_bus(opened, name, bus)
     lowest_w = old.lowest_w if withdraws_mw is None else -round(withdraws_mw * W_PER_MW)
     highest_w = old.highest_w if injects_mw is None else round(injects_mw * W_PER_MW)
     parties = {who, books.parameters.operator, before.owner if before else who} - {""}

@@ -21,10 +21,13 @@ from actors.serve import (
     HomePath,
     carry_out,
     chain_of,
+    check_bus,
     view_of,
     with_client,
 )
 from coordinator.consensus.signing import Signer
+from coordinator.interval.chain.region import RESOURCE
+from coordinator.interval.chain.region_records import NamedResource
 from coordinator.ledger.formats.envelope import ANY_CHAIN, Holder, KeyClaim, prove_possession
 from coordinator.ledger.formats.transaction import Transaction, sign_transaction
 from coordinator.ledger.machine import registry
@@ -234,6 +237,9 @@ def signal(
     Without --chain, a new `version` is signalled on all chains on which the node votes.
     """
     encoded = encode_change(kind, content)
+    if kind == RESOURCE:
+        here, named = Home(home), NamedResource.decode(Change.decode(encoded).content)
+        check_bus(here, chain_of(here, chain), named.resource.bus)
 
     async def work(client: Client, opened: Home) -> None:
         if kind == VERSION:

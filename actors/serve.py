@@ -332,6 +332,20 @@ def chain_of(home: Home, name: str) -> str:
     return name or names[0]
 
 
+def check_bus(home: Home, chain: str, bus: str) -> None:
+    """Raise ConfigurationError unless a region has this bus or converter. The chain itself does not know the grid."""
+    from coordinator.node.setup.home import GRID
+    from topology.errors import suggestion
+    from topology.region_files import read_region
+
+    path = home.chain_folder(chain) / GRID
+    if not path.exists():
+        raise ConfigurationError(f"{home.path} has no grid of {chain}; use --chain to name a region that you validate")
+    sites = read_region(path).network.site_ids
+    if bus not in sites:
+        raise ConfigurationError(f"region {chain} has no bus {bus}{suggestion(bus, sites)}")
+
+
 def view_of(home: Home, chain: str) -> View:
     """Return the latest state of a chain, from the node's folder."""
     from actors.results.run_ledgers import LEDGER, read_ledger

@@ -314,7 +314,7 @@ def _rows_of_bill(region: RegionHistory, bill: Bill, credited: dict[tuple[Interv
     suspected = suspected_resources(region.view, interval)
     for row in bill.rows:
         plan, key, resource = scheduled[row.resource], (interval, row.resource), region.resources[row.resource]
-        spread = region.parameters.imbalance_spread
+        spread = region.schedules[interval].imbalance_spread
         amount = credit(plan.power_w, plan.price, row.energy_wh, interval.duration_s, spread)
         paid, credited[key] = amount - credited.get(key, 0), amount
         who = (row.resource, resource.kind, resource.owner, bill.version)

@@ -15,8 +15,8 @@ from coordinator.escrow.protocol.types import Receipt as EscrowReceipt
 from coordinator.escrow.protocol.types import SettlementId, Verdict
 from coordinator.escrow.protocol.types import decode_event as decode_escrow_event
 from coordinator.interval.chain.recovery import RECOVERED_EVENT, RENT_EVENT
-from coordinator.interval.chain.region import BILLED_EVENT, OFFERS, Billed, Paid, RegionIntervals
-from coordinator.interval.chain.region_records import Parameters, Resource
+from coordinator.interval.chain.region import BILLED_EVENT, NAME, NEW_RULES_EVENT, OFFERS, Billed, Paid, RegionIntervals
+from coordinator.interval.chain.region_records import NewRules, Parameters, Resource, read_parameters
 from coordinator.interval.chain.sealing import OPEN, UNOPENED_EVENT, counted_offers
 from coordinator.interval.statements.schedules import Bill as MeteredBill
 from coordinator.interval.statements.schedules import Curve, Metered, Offers, Schedule
@@ -24,6 +24,7 @@ from coordinator.interval.statements.shipments import Batch, Shipment
 from coordinator.interval.statements.signed import STATEMENT, Statement
 from coordinator.interval.statements.topics import ALONE, Interval, Step, Topic
 from coordinator.ledger.formats.receipt import Event, Receipt
+from coordinator.ledger.machine.genesis import Genesis
 from coordinator.ledger.machine.view import View
 
 CertificateUse = origin.Transfer | origin.Claim | origin.Reissue
@@ -42,6 +43,8 @@ class ScheduleSet:
     attempt: int
     height: int
     time_ms: int
+    imbalance_spread: int
+    """The spread at that time. It applies to all bills of the interval."""
 
     @property
     def is_alone(self) -> bool:
@@ -73,6 +76,7 @@ class RegionHistory:
     view: View
     """The state after the last block."""
     parameters: Parameters
+    """The parameters after the blocks that have been added."""
     resources: Mapping[str, Resource]
     offers: dict[Interval, dict[str, Curve]] = field(default_factory=dict)
     gates: dict[Interval, int] = field(default_factory=dict)
@@ -91,6 +95,13 @@ class RegionHistory:
     """The transactions about certificates of origin, each with its signer."""
     delivered: list[Shipment] = field(default_factory=list)
     """The shipments from other regions."""
+
+    @staticmethod
+    def empty(name: str, genesis: Genesis, view: View) -> RegionHistory:
+        """Return a history without blocks. `view` is the state after the last block."""
+        modules = genesis.content["modules"]
+        assert isinstance(modules, dict), "genesis has been decoded"
+        return RegionHistory(name, view, read_parameters(modules[NAME], NAME), RegionIntervals.of(view).resources())
 
     def sorted_offers(self, interval: Interval) -> dict[str, Curve]:
         """Return the offers of an interval, sorted by resource name as in the chain's state."""
@@ -112,6 +123,8 @@ class RegionHistory:
                 self.certificate_uses.append((transaction.signer, _USES[transaction.kind].decode(transaction.content)))
             elif transaction.kind == STATEMENT:
                 self._add_statement(found, Statement.decode(transaction.content), receipt)
+            for change in (event for event in receipt.events if event.kind == NEW_RULES_EVENT):
+                self.parameters = NewRules.decode(change.payload).after
         for event in (event for receipt in found.receipts for event in receipt.events):
             if event.kind == ESCROW_EVENT:
                 self._add_escrow_event(decode_escrow_event(event.payload))
@@ -132,8 +145,8 @@ class RegionHistory:
         if topic.step is Step.GATE:
             self.gates[interval] = header.time_ms
         elif topic.step is Step.SCHEDULE:
-            schedule = Schedule.decode(statement.message)
-            self.schedules[interval] = ScheduleSet(schedule, topic.attempt, header.height, header.time_ms)
+            schedule, spread = Schedule.decode(statement.message), self.parameters.imbalance_spread
+            self.schedules[interval] = ScheduleSet(schedule, topic.attempt, header.height, header.time_ms, spread)
             # Keep only the offers in the schedule. The chain drops an offer if its signer is not authorized, or if its
             # owner's score is too low.
             own = self.offers.get(interval, {})
@@ -157,9 +170,7 @@ def _paid(event: Event, topic: Topic) -> int:
 def read_region_history(chain: ChainFile) -> RegionHistory:
     """Read a region's chain as it is now."""
     with chain.reading() as connection:
-        view = read_view(connection)
-        books = RegionIntervals.of(view)
-        record = RegionHistory(chain.name, view, books.parameters, books.resources())
+        record = RegionHistory.empty(chain.name, chain.genesis, read_view(connection))
         for found in blocks_of(connection):
             record.add_block(found)
     return record

@@ -87,7 +87,7 @@ def credits(region: RegionHistory, interval: Interval) -> dict[str, int]:
     latest = {row.resource: row for bill in region.bills_of(interval) for row in bill.rows}
     if not latest:
         return {}
-    spread, found = region.parameters.imbalance_spread, {}
+    spread, found = region.schedules[interval].imbalance_spread, {}
     for plan in region.schedules[interval].schedule.rows:
         if plan.resource in latest:
             energy = latest[plan.resource].energy_wh

@@ -10,15 +10,15 @@ organizations:
 chains:
   - name: hub
     role: hub
-    assets: [{name: EUR, issuer: alpha}]
+    assets: [{name: EUR, issuer: quorum}]
   - name: coast
     role: region
-    assets: [{name: EUR, issuer: alpha}]
+    assets: [{name: EUR, issuer: quorum}]
     accounts: [{owner: alpha, asset: EUR, credit_limit: 1000000000000}]
     limits: {EUR: 10000000000000}
   - name: valley
     role: region
-    assets: [{name: EUR, issuer: alpha}]
+    assets: [{name: EUR, issuer: quorum}]
     accounts: [{owner: beta, asset: EUR, credit_limit: 1000000000000}]
     limits: {EUR: 10000000000000}
 intervals:

@@ -14,6 +14,7 @@ import pytest
 import yaml
 from prometheus_client import generate_latest
 
+from actors.members import signal
 from actors.scenario.scenario import Scenario
 from coordinator.node.api.alerts import Kind
 from coordinator.node.setup.consortium import Consortium, create_consortium
@@ -29,6 +30,16 @@ def test_init_takes_the_consortium_file(tmp_path: Path) -> None:
     settings = read_settings(FOLDER / "consortium.yaml", Consortium)
     create_consortium(settings, tmp_path / "northern", datetime.datetime.now(datetime.UTC), FOLDER)
     assert [chain.name for chain in Home(tmp_path / "northern" / "delta").settings.chains] == ["hub", "coast", "valley"]
+    assert {asset.issuer for chain in settings.chains for asset in chain.assets} == {"quorum"}
+
+
+def test_signal_checks_the_bus_of_a_resource(tmp_path: Path) -> None:
+    settings = read_settings(FOLDER / "consortium.yaml", Consortium)
+    create_consortium(settings, tmp_path / "northern", datetime.datetime.now(datetime.UTC), FOLDER)
+    content = json.dumps({"name": "roof", "resource": {"bus": "mil", "owner": "beta"}})
+    for chain, reason in (("coast", "no bus mil; did you mean mill"), ("", "no grid of hub; use --chain")):
+        with pytest.raises(ConfigurationError, match=reason):
+            signal(tmp_path / "northern" / "alpha", "resource", content, chain)
 
 
 @pytest.mark.parametrize(

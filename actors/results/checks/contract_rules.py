@@ -141,7 +141,7 @@ def due_micro(
     now, name, hours_s = history[interval], terms.resources[0], interval.duration_s
     own, bill = now.scheduled.get(name), now.billed.get(name)
     power_w, price = (0, now.mean_price * PRICES_PER_MICRO) if own is None else (own.power_w, own.price)
-    energy_wh, spread = 0 if bill is None else bill.energy_wh, region.parameters.imbalance_spread
+    energy_wh, spread = 0 if bill is None else bill.energy_wh, region.schedules[interval].imbalance_spread
     curve = region.offers[interval].get(name)
     group = [now.billed[one].energy_wh for one in terms.resources if one in now.billed]
     is_event = terms.baseline_days and bill is not None and not bill.substituted

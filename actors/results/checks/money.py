@@ -148,7 +148,7 @@ class MoneyChecks:
         plans = {row.resource: row for row in region.schedules[interval].schedule.rows}
         for row in bill.rows:
             plan, key = plans[row.resource], (interval, row.resource)
-            spread = region.parameters.imbalance_spread
+            spread = region.schedules[interval].imbalance_spread
             amount = credit_micro(plan.power_w, row.energy_wh, interval.duration_s, plan.price, spread)
             moved += amount - credited.get(key, 0)
             credited[key] = amount
@@ -164,9 +164,8 @@ class MoneyChecks:
             netting.sid: netting.legs for netting in hub.nettings.values() if netting.outcome is Outcome.COMMIT
         } | hub.payments
         received = sum(_amount(legs, region.name) for sid, legs in committed.items() if sid in region.applied)
-        owners = {resource.owner for resource in region.resources.values()}
         books = RegionIntervals.of(view)
-        paid = sum(bill.paid_micro for bill in region.bills) - sum(map(books.owed, owners)) - region.recovered_micro
+        paid = sum(bill.paid_micro for bill in region.bills) - books.total_owed() - region.recovered_micro
         held = balance(view, owner, asset) + _in_escrow(view, owner, asset)
         self.neutral.add_deviation(abs(held - (received - paid)), None, region.name, "neutral account")
 

@@ -12,30 +12,31 @@ it would have overflowed an account's balance.
 
 Regions are registered after genesis, by a quorum of the hub's validators. They cannot be listed in the hub's genesis,
 because that would be circular. A chain id is the hash of a genesis document, and each region's genesis already contains
-the hub's chain id.
+the hub's chain id. Later, a quorum can signal the change `region` to set new limits and openers.
 """
 
 from __future__ import annotations
 
 import hashlib
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Annotated
 
 from coordinator.escrow.ledger.books import HubLedger, RegionLedger
 from coordinator.escrow.ledger.chains import Fork
 from coordinator.escrow.ledger.region_section import LIMITS_MAX, MODULE, OPENERS_MAX, read_region_section
+from coordinator.escrow.protocol.admission import exposure
 from coordinator.escrow.protocol.books import HubParameters, RegionEntry
 from coordinator.escrow.protocol.errors import InvalidSettlement
 from coordinator.escrow.protocol.hub_record import accept_receipt, end_of_block, freeze, open_payment
 from coordinator.escrow.protocol.records import HubTransition
 from coordinator.escrow.protocol.region_record import Moment, on_hub_event
-from coordinator.escrow.protocol.types import HUB, NEUTRAL, RegionName
+from coordinator.escrow.protocol.types import HUB, NEUTRAL, AssetName, RegionName
 from coordinator.ledger.errors import Rejected
 from coordinator.ledger.formats.codec import Hash, Height, Int64, Record, Size, check_ascending
 from coordinator.ledger.machine import accounts
 from coordinator.ledger.machine.genesis_section import number_of
-from coordinator.ledger.machine.registry import CURRENT, add_participant, committee
+from coordinator.ledger.machine.registry import CURRENT, add_participant, committee, participant_of
 from coordinator.ledger.machine.state import Module
 from coordinator.ledger.machine.view import Context
 
@@ -57,6 +58,19 @@ class NewRegion(Record):
     public_keys: Annotated[tuple[Hash, ...], Size(1, _VALIDATORS_MAX)]
     limits: Annotated[tuple[tuple[str, Int64], ...], Size(0, LIMITS_MAX)] = ()
     openers: Annotated[tuple[str, ...], Size(0, OPENERS_MAX)] = ()
+
+    def check(self) -> None:
+        """Raise DecodeError if the limits are not sorted by asset."""
+        check_ascending([asset for asset, _ in self.limits], "limits")
+
+
+@dataclass(frozen=True, slots=True)
+class RegionChange(Record):
+    """The change `region`. Assets that `limits` omits keep their limits. `openers`, if given, replaces the old list."""
+
+    name: RegionName
+    limits: Annotated[tuple[tuple[AssetName, Int64], ...], Size(0, LIMITS_MAX)] = ()
+    openers: Annotated[tuple[str, ...], Size(0, OPENERS_MAX)] | None = None
 
     def check(self) -> None:
         """Raise DecodeError if the limits are not sorted by asset."""
@@ -140,6 +154,24 @@ def _add_region(books: HubLedger, region: NewRegion) -> None:
         books.put_limit(region.name, asset, amount)
 
 
+def _change_region(context: Context, content: bytes) -> None:
+    books, change = HubLedger(context), RegionChange.decode(content)
+    entry = books.region(change.name)
+    if entry is None:
+        raise Rejected("unknown_region", f"the hub has no region {change.name!r}; `gridaccord status` lists them")
+    for asset, amount in change.limits:
+        least = max(0, exposure(books, entry.name, asset))
+        if amount < least:
+            problem = f"the debts and reservations of {entry.name} are {least} micro-{asset}"
+            raise Rejected("bad_amount", f"{problem}; choose a limit of at least this amount")
+        books.put_limit(entry.name, asset, amount)
+    for name in change.openers or ():
+        if participant_of(context.view, name) is None:
+            raise Rejected("unknown_participant", f"opener {name[:60]!r} is not registered on the hub; admit it first")
+    if change.openers is not None:
+        books.put_region(replace(entry, openers=change.openers))
+
+
 def _hub_end_of_block(context: Context) -> None:
     books = HubLedger(context)
     while (step := end_of_block(books, context.block.height)) is not None:
@@ -197,6 +229,7 @@ ESCROW_HUB = Module(
         "escrow_region": _register,
         "escrow_boundary": _hub_boundary,
     },
+    changes={"region": _change_region},
     end_of_block=_hub_end_of_block,
     genesis=_hub_genesis,
 )

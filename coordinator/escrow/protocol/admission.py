@@ -21,6 +21,7 @@ from coordinator.escrow.protocol.types import AMOUNT_MAX, HUB, INDEX_MAX, Kind, 
 
 ASSETS_MAX = 8
 """Maximum number of assets in one OPEN."""
+_BY_QUORUM = "with `gridaccord signal HOME region` on the hub"
 
 
 def next_sid(books: HubBooks, height: int) -> SettlementId:
@@ -49,7 +50,8 @@ def check_payment(books: HubBooks, opening: Opening, height: int, signer: str = 
         if entry is None or not entry.active or entry.frozen:
             raise InvalidSettlement("H1", f"{name} is not an active region, or it is frozen; leave it out")
         if any(region == name for region, _ in debited) and not guards.may_open(signer, entry.openers):
-            raise InvalidSettlement("H1", f"{signer!r} may not debit {name}; use a submitter that {name} registered")
+            remedy = f"use one of its `openers`, or let a quorum change them {_BY_QUORUM}"
+            raise InvalidSettlement("H1", f"{signer!r} may not debit {name}; {remedy}")
     parameters = books.parameters
     shortest, longest = parameters.window_min_blocks, parameters.window_max_blocks
     if not guards.deadline_in_bounds(height, content.deadline_height, shortest, longest):
@@ -133,7 +135,8 @@ def _check_collateral(books: HubBooks, content: Open, region: str, asset: str, u
     if net < 0 and not guards.covered(needed, books.limit(region, asset)):
         raise InvalidSettlement(
             "H1",
-            f"{region} would owe {needed} micro-{asset}, but its limit is {books.limit(region, asset)}; add collateral",
+            f"{region} would owe {needed} micro-{asset}, but its limit is {books.limit(region, asset)}; "
+            f"a quorum can raise the limit {_BY_QUORUM}",
         )
 
 
@@ -159,7 +162,9 @@ def reserve(books: HubBooks, nonce: bytes, region: str, asset: str, amount: int)
         raise InvalidSettlement("H1", "reserve a positive amount, once for each coupling, region and asset")
     if not guards.covered(exposure(books, region, asset) + amount, books.limit(region, asset)):
         raise InvalidSettlement(
-            "H1", f"{region} has less than {amount} micro-{asset} of free collateral, so it is not coupled"
+            "H1",
+            f"{region} has less than {amount} micro-{asset} of free collateral, so it is not coupled; "
+            f"a quorum can raise its limit {_BY_QUORUM}",
         )
     return HubTransition(reserved=(Reservation(nonce, region, asset, amount),))
 

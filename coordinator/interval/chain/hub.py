@@ -7,6 +7,9 @@ Events
 interval_end  Ended: the interval, and whether it was coupled
 tie_outage    BreakerChanged: a region's number, and the new state of its breaker
 
+Change (it needs a quorum of the validators)
+coupling_rules  `CouplingChange`; it applies at once, even to the step under way
+
 `hub_books`, `hub_exchange`, `hub_claims`, `hub_shipments` and `hub_outages` list the module's entries in the state.
 """
 
@@ -28,6 +31,7 @@ from coordinator.interval.chain.hub_books import NAME, HubIntervals, Ready
 from coordinator.interval.chain.hub_exchange import Exchanges
 from coordinator.interval.chain.hub_genesis import initialize
 from coordinator.interval.chain.hub_state import FOLLOWING, Running, Session
+from coordinator.interval.statements.changes import CouplingChange, changed
 from coordinator.interval.statements.decisions import (
     Agreed,
     Blamed,
@@ -430,9 +434,15 @@ def _end_of_block(context: Context) -> None:
         _start_attempt(books, running, ())
 
 
+def _change_rules(context: Context, content: bytes) -> None:
+    books = HubIntervals(context)
+    books.put_parameters(changed(books.parameters, CouplingChange.decode(content)))
+
+
 INTERVAL_HUB = Module(
     name=NAME,
     handlers={STATEMENT: _on_statement},
+    changes={"coupling_rules": _change_rules},
     end_of_block=_end_of_block,
     genesis=initialize,
 )

@@ -53,7 +53,7 @@ _PARAMETERS, _RUNNING, _RECEIVED, _TRANSFERS, _ENDED, _SESSION, _OPENING, _READY
 
 @dataclass(frozen=True, slots=True)
 class Parameters(Record):
-    """Parameters from the hub's genesis. `regions` has the same order as in the grid's `Interconnection`.
+    """The hub's current parameters. `regions` has the same order as in the grid's `Interconnection`.
 
     In each step the hub waits `step_s` seconds for a region before it excludes the region. A region that was excluded
     from the last interval gets only `absent_s` seconds for its COMMIT statement. If `holds` is true, an excluded region
@@ -127,7 +127,7 @@ class HubIntervals:
 
     @property
     def parameters(self) -> Parameters:
-        """The parameters from genesis."""
+        """The current parameters."""
         parameters = self.records.find(_PARAMETERS, Parameters)
         assert parameters is not None, "genesis writes the parameters of intervals"
         return parameters
@@ -237,7 +237,7 @@ class HubIntervals:
         self.records.put(_RUNNING, running.encode())
 
     def put_parameters(self, parameters: Parameters) -> None:
-        """Store the parameters at genesis."""
+        """Store the parameters."""
         self.records.put(_PARAMETERS, parameters.encode())
 
     def put_agreement(self, agreed: Agreed) -> None:

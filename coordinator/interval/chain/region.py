@@ -15,10 +15,11 @@ dispatch   an interval, the Merkle root of its instructions, and the number of i
 billed     an interval, the version of its bill, and the sum paid to resources
 exchanged  an interval, and the sum that the region receives for metered exchange over tie-lines
 new_owner  the name of a resource whose owner has changed
+new_rules  `NewRules`: the parameters before and after a change
 delivered  a `Batch` of shipments from other regions
 
 Changes (they need a quorum of the validators)
-interval_rules  `Rules`, such as the time of gate closure
+interval_rules  `IntervalChange`, such as a new time of gate closure or a new grid operator
 resource        `NamedResource`: a new resource, or changed data of an existing one
 
 Agreement
@@ -56,10 +57,11 @@ from coordinator.interval.chain.region_outages import RegionOutages
 from coordinator.interval.chain.region_records import (
     Mandate,
     NamedResource,
+    NewRules,
     Parameters,
     Position,
     Resource,
-    Rules,
+    check_connection,
     read_parameters,
     read_resources,
 )
@@ -67,9 +69,9 @@ from coordinator.interval.chain.region_ties import RegionTies
 from coordinator.interval.conduct.meter_names import CHECK, FEEDER, parse_register_name
 from coordinator.interval.conduct.scores import PPM, RegionScores, resource_entry
 from coordinator.interval.conduct.suspects import RegionSuspects
+from coordinator.interval.statements.changes import IntervalChange, changed
 from coordinator.interval.statements.outages import Outage
 from coordinator.interval.statements.schedules import (
-    RESOURCE_MAX_W,
     Bill,
     BillTotals,
     Curve,
@@ -115,8 +117,7 @@ NAME = "interval_region"
 OFFERS, TARGET, OUTAGE, MANDATE = "interval_offers", "interval_target", "tie_outage", "mandate"
 RULES, RESOURCE, CONNECTION = "interval_rules", "resource", "connection"
 DISPATCH_EVENT, BILLED_EVENT, EXCHANGED_EVENT, NEW_OWNER_EVENT = "dispatch", "billed", "exchanged", "new_owner"
-DELIVERED_EVENT = "delivered"
-HORIZON_MAX = 10_000
+DELIVERED_EVENT, NEW_RULES_EVENT = "delivered", "new_rules"
 SEALING_NAME, SEALED = "sealing", b"sealed/"
 """The name of the module for sealed offers, and the key prefix of offers that are still sealed.
 
@@ -178,7 +179,7 @@ class RegionIntervals:
 
     @property
     def parameters(self) -> Parameters:
-        """The parameters from genesis."""
+        """The current parameters."""
         parameters = self.records.find(_PARAMETERS, Parameters)
         assert parameters is not None, "genesis writes the parameters of intervals"
         return parameters
@@ -254,6 +255,10 @@ class RegionIntervals:
         return money(
             self.records, money_key(_OWED, present_name(self.context.view, owner).encode(), self.parameters.asset)
         )
+
+    def total_owed(self) -> int:
+        """Return the sum of `owed` over all participants, including former owners."""
+        return sum(money(self.records, key) for key, _ in self.records.items(_OWED))
 
     def nonce(self, interval: Interval) -> bytes:
         """Return the nonce of the interval's netting."""
@@ -401,12 +406,15 @@ def check_open(books: RegionIntervals, interval: Interval) -> None:
         raise Rejected("too_early", f"only the next {parameters.horizon} intervals are open; submit again later")
 
 
+def _next_gate_s(books: RegionIntervals) -> int:
+    """Return the start of the interval whose gate closes next. The horizon starts there."""
+    due = None if books.parameters.stepper else books.due(books.context.block.time_ms)
+    return max(books.first_open_s, 0 if due is None else due.start_s)
+
+
 def _horizon_s(books: RegionIntervals) -> int:
     """Return the time at which the horizon ends, in seconds."""
-    parameters, earliest_s = books.parameters, books.first_open_s
-    due = None if parameters.stepper else books.due(books.context.block.time_ms)
-    from_s = earliest_s if due is None else max(earliest_s, due.start_s)
-    return from_s + parameters.horizon * parameters.duration_s
+    return _next_gate_s(books) + books.parameters.horizon * books.parameters.duration_s
 
 
 # Statements.
@@ -486,12 +494,13 @@ def _set_schedule(books: RegionIntervals, topic: Topic, message: bytes) -> None:
         curve = offers[row.resource]
         if not curve.lowest_w <= row.power_w <= curve.highest_w:
             raise Rejected("beyond_offer", f"{row.resource}: {row.power_w} W is outside its offer")
-    prefix, scores = interval.encode(), books.scores
+    prefix, scores, spread = interval.encode(), books.scores, books.parameters.imbalance_spread
     for row in schedule.rows:
         offer = books.records.find(_OFFER + prefix + row.resource.encode(), OwnOffer)
         assert offer is not None, "the schedule has the resources with offers"
         distrust = scores.distrust_per_mille(offer.owner, row.resource)
-        position = Position(row.power_w, row.price, offer.owner, offer.curve.highest_w, distrust_per_mille=distrust)
+        agreed = (row.power_w, row.price, offer.owner, offer.curve.highest_w)
+        position = Position(*agreed, distrust_per_mille=distrust, imbalance_spread=spread)
         books.records.put(_SCHEDULE + prefix + row.resource.encode(), position.encode())
         books.records.delete(_OFFER + prefix + row.resource.encode())
     if schedule.transfer:
@@ -528,7 +537,7 @@ def _prune(books: RegionIntervals, interval: Interval) -> None:
 
 def _bill(books: RegionIntervals, topic: Topic, message: bytes) -> None:
     """Pay or charge owners for their metered energy. If a bill corrects an earlier one, settle only the difference."""
-    interval, parameters, paid = topic.interval, books.parameters, 0
+    interval, paid = topic.interval, 0
     bill = Bill.decode(message)
     if bill.readings_height >= books.context.block.height:
         raise Rejected("malformed", f"{topic}: the bill refers to block {bill.readings_height}, which does not exist")
@@ -540,8 +549,7 @@ def _bill(books: RegionIntervals, topic: Topic, message: bytes) -> None:
             raise Rejected("not_scheduled", f"{row.resource[:60]!r} has no schedule at {interval.start_s} s")
         if topic.round != before.version + 1:
             raise Rejected("bad_version", f"{row.resource}: version {before.version + 1} is next, not {topic.round}")
-        spread = parameters.imbalance_spread
-        amount = credit(before.power_w, before.price, row.energy_wh, interval.duration_s, spread)
+        amount = credit(before.power_w, before.price, row.energy_wh, interval.duration_s, before.imbalance_spread)
         if abs(amount) > AMOUNT_MAX:
             raise Rejected("bad_amount", f"{row.resource}: {amount} micro-units for {row.energy_wh} Wh exceed int64")
         after = positions[row.resource] = replace(
@@ -635,18 +643,26 @@ def _guard_device(context: Context, content: bytes) -> None:
 
 
 def _change_rules(context: Context, content: bytes) -> None:
-    books, rules = RegionIntervals(context), Rules.decode(content)
-    if not 1 <= rules.horizon <= HORIZON_MAX or rules.imbalance_spread < 0:
-        problem = f"`horizon` must be from 1 to {HORIZON_MAX}, and `imbalance_spread` at least 0"
-        raise Rejected("bad_rules", problem)
-    changed = replace(
-        books.parameters,
-        gate_closure_s=rules.gate_closure_s,
-        billing_delay_s=rules.billing_delay_s,
-        horizon=rules.horizon,
-        imbalance_spread=rules.imbalance_spread,
-    )
-    books.records.put(_PARAMETERS, changed.encode())
+    books, change = RegionIntervals(context), IntervalChange.decode(content)
+    if change.operator is not None and participant_of(context.view, change.operator) is None:
+        raise Rejected("unknown_participant", f"operator {change.operator[:60]!r} is not registered")
+    before, next_gate_s = books.parameters, _next_gate_s(books)
+    books.records.put(_PARAMETERS, changed(before, change).encode())
+    if _next_gate_s(books) > next_gate_s:
+        remedy = f"raise `gate_closure_s` by at most {before.duration_s} s, and again after the next schedule"
+        raise Rejected("bad_rules", f"the region would skip the interval at {next_gate_s} s; {remedy}")
+    context.emit(NEW_RULES_EVENT, NewRules(before, books.parameters).encode())
+
+
+def _on_new_rules(context: Context, payload: bytes) -> None:
+    """Do the costly part of a change. A listener runs only for a quorum, whereas each signal runs the handler."""
+    books, rules = RegionIntervals(context), NewRules.decode(payload)
+    if rules.after.operator != rules.before.operator:
+        books.ties.hand_over(rules.before.operator, rules.after.operator)
+    horizon_s = _horizon_s(books)
+    for key, _ in books.records.items(_OFFER):
+        if Interval.of_key(key[len(_OFFER) :]).start_s >= horizon_s:
+            books.records.delete(key)
 
 
 def _change_resource(context: Context, content: bytes) -> None:
@@ -688,9 +704,8 @@ def _put_resource(books: RegionIntervals, name: str, resource: Resource) -> None
         raise Rejected("unknown_participant", f"resource {name}: its owner {resource.owner[:60]!r} is not registered")
     if name in books.ties.owners():
         raise Rejected("name_taken", f"{name} is a tie-line; a resource needs another name, because both have meters")
-    if not -RESOURCE_MAX_W <= resource.lowest_w <= 0 <= resource.highest_w <= RESOURCE_MAX_W:
-        raise Rejected("bad_limits", f"resource {name}: lowest_w must be at most 0 and highest_w at least 0")
     before = books.resource(name)
+    check_connection(name, resource, before)
     books.records.put(_RESOURCE + name.encode(), resource.encode())
     if before is not None and before != resource:
         _withdraw_offers(books, name)
@@ -737,10 +752,10 @@ INTERVAL_REGION = Module(
     changes={RULES: _change_rules, RESOURCE: _change_resource},
     agreements={CONNECTION: _connect},
     genesis=_genesis,
-    listeners={MISCONDUCT_EVENT: _on_conviction},
+    listeners={MISCONDUCT_EVENT: _on_conviction, NEW_RULES_EVENT: _on_new_rules},
 )
 """The ledger module. It needs the escrow module of a region."""
-BILLING_PREFIXES = tuple(INTERVAL_REGION.prefix + key for key in (_GATE, _SCHEDULE))
+BILLING_PREFIXES = tuple(INTERVAL_REGION.prefix + key for key in (_PARAMETERS, _GATE, _SCHEDULE))
 """Prefixes of the entries that decide which bill is due. The decision also depends on meters and readings."""
 RESOURCES_PREFIX = INTERVAL_REGION.prefix + _RESOURCE
 """Prefix of the resource entries. Billing watches them, because it uses only the meters of a resource's owner."""

@@ -6,14 +6,14 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 
 from coordinator.interval.statements.schedules import RESOURCE_MAX_W, scheduled_wh
-from coordinator.ledger.errors import GenesisError
+from coordinator.ledger.errors import GenesisError, Rejected
 from coordinator.ledger.formats.codec import Hash, Height, Int64, Record, Uint32
 from coordinator.ledger.machine.genesis_section import SMALL, hash_of, number_of, text_of
 
 
 @dataclass(frozen=True, slots=True)
 class Parameters(Record):
-    """Parameters from the region's genesis. Participants can offer for the next `horizon` intervals.
+    """The region's current parameters. Participants can offer for the next `horizon` intervals.
 
     A gate closes `gate_closure_s` seconds before its interval starts. The timestamps of the region's blocks serve as
     the clock. If there is a `stepper`, this participant closes gates instead. A bill waits for missing readings until
@@ -52,13 +52,11 @@ def read_parameters(section: Mapping[str, object], module: str) -> Parameters:
 
 
 @dataclass(frozen=True, slots=True)
-class Rules(Record):
-    """The parameters that a quorum of the validators can change."""
+class NewRules(Record):
+    """The event `new_rules`: the parameters before and after a change by a quorum."""
 
-    gate_closure_s: Uint32
-    billing_delay_s: Uint32
-    horizon: Uint32
-    imbalance_spread: Int64
+    before: Parameters
+    after: Parameters
 
 
 @dataclass(frozen=True, slots=True)
@@ -99,6 +97,18 @@ class NamedResource(Record):
     resource: Resource
 
 
+def check_connection(name: str, resource: Resource, before: Resource | None) -> None:
+    """Raise Rejected if a resource has impossible limits, or moves to another bus."""
+    if not resource.lowest_w <= 0 <= resource.highest_w:
+        raise Rejected("bad_limits", f"resource {name}: lowest_w must be at most 0 and highest_w at least 0")
+    if max(-resource.lowest_w, resource.highest_w) > RESOURCE_MAX_W:
+        raise Rejected("bad_limits", f"resource {name}: a limit is too large; give at most {RESOURCE_MAX_W} W each way")
+    if before is not None and before.bus != resource.bus:
+        # Schedules do not name buses, so nobody could verify the earlier flows and prices after a move.
+        remedy = "set its limits to 0, and connect it under a new name"
+        raise Rejected("other_bus", f"resource {name} is at bus {before.bus[:60]} and cannot move; {remedy}")
+
+
 def read_resources(section: Mapping[str, object], module: str) -> list[tuple[str, Resource]]:
     """Read the resources and their names from the region's genesis. Raises GenesisError."""
     entries = section.get("resources")
@@ -119,7 +129,7 @@ class Position(Record):
     Bills go to `owner`, who owned the resource when the offer was made. `available_w` is the highest injection that was
     offered. `version` is 0 until the first bill, and rises with each correction. `credited` is the net amount credited
     to the owner so far, in micro-units. `distrust_per_mille` is the penalty for a low score, which `substitute_w`
-    applies if readings are missing. It is fixed when the schedule is set.
+    applies if readings are missing. This penalty and `imbalance_spread` are fixed when the schedule is set.
     """
 
     power_w: Int64
@@ -132,6 +142,7 @@ class Position(Record):
     credited: Int64 = 0
     estimated_wh: Int64 = 0
     distrust_per_mille: Uint32 = 0
+    imbalance_spread: Int64 = 0
 
     @property
     def substitute_w(self) -> int:

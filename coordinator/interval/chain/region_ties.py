@@ -9,11 +9,13 @@ tied/<interval>     the rows of the TIES statement; kept until the deadline for 
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
+from coordinator.interval.conduct.meter_names import FEEDER, parse_register_name
 from coordinator.interval.statements.schedules import TieMeters
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.errors import GenesisError, Rejected
+from coordinator.ledger.formats.records import DEVICE, Device
 from coordinator.ledger.machine.genesis_section import objects_of, text_of
 from coordinator.ledger.machine.registry import participant_of
 from coordinator.ledger.machine.view import Records
@@ -35,6 +37,23 @@ class RegionTies:
         """Return the participant that may disconnect this region's end of a tie-line or link, or None."""
         ends = (end for prefix in (_TIE, _LINK) for end in self.records.items(prefix))
         return next((owner.decode() for key, owner in ends if key.partition(b"/")[2] == name.encode()), None)
+
+    def hand_over(self, old: str, new: str) -> None:
+        """Give the old grid operator's breakers, tie-line meters and feeder meters to the new operator.
+
+        This reads all devices of the region.
+        """
+        for prefix in (_TIE, _LINK):
+            for key, owner in self.records.items(prefix):
+                if owner == old.encode():
+                    self.records.put(key, new.encode())
+        view, ties = self.records.view, self.owners()
+        for key, value in view.items(DEVICE):
+            name = key[len(DEVICE) :].decode()
+            parsed = parse_register_name(name)
+            is_of_grid = name.endswith(FEEDER) or (parsed is not None and parsed[0] in ties)
+            if is_of_grid and (device := Device.decode(value)).owner == old:
+                view.put(key, replace(device, owner=new, account=new).encode())
 
     def stated(self, interval: Interval) -> bytes | None:
         """Return the TIES message that the validators have signed for an interval, or None."""

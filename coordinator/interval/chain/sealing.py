@@ -11,6 +11,9 @@ unopened       an interval, and the sum of the penalties for offers that were no
 collected      an interval, and the sum of those penalties that were paid at once
 ignored        one bit for each offer of an `open_offers` transaction; the bit is set if the chain ignored the offer
 
+Change (it needs a quorum of the validators)
+sealing_rules  `SealingChange`; it applies from the next gate closure on
+
 Key                         entry
 rules                       Rules
 sealed/<interval><owner>    the hashes of offers that the owner has not opened
@@ -35,6 +38,7 @@ from dataclasses import dataclass, replace
 
 from coordinator.interval.chain.region import SEALED, SEALING_NAME, Paid, RegionIntervals, check_open, pay, put_offers
 from coordinator.interval.conduct.scores import BEST
+from coordinator.interval.statements.changes import SealingChange, changed
 from coordinator.interval.statements.moment import Moment
 from coordinator.interval.statements.schedules import Offers
 from coordinator.interval.statements.sealed import OpenedOffers, SealedOffers
@@ -56,21 +60,32 @@ _RULES, _BARRED, _OPENED, _CLOSING = b"rules", b"barred/", b"opened/", b"closing
 
 @dataclass(frozen=True, slots=True)
 class Rules(Record):
-    """The rules from genesis.
+    """The rules for sealed offers.
 
-    After gate closure, owners have `opening_s` seconds to open their offers. `penalty` is in micro-units.
+    After gate closure, owners have `opening_s` seconds to open their offers. `unopened_penalty` is in micro-units.
     """
 
     opening_s: Uint32
-    penalty: Int64
+    unopened_penalty: Int64
 
 
 @dataclass(frozen=True, slots=True)
 class Closing(Record):
-    """The interval whose gate was closed last, and the block that closed it."""
+    """The interval whose gate was closed last, the block that closed it, and the rules at that time."""
 
     interval: Interval
     since: Moment
+    rules: Rules
+
+
+def _rules(context: Context) -> Rules:
+    rules = context.records.find(_RULES, Rules)
+    assert rules is not None, "genesis writes the rules"
+    return rules
+
+
+def _change_rules(context: Context, content: bytes) -> None:
+    context.records.put(_RULES, changed(_rules(context), SealingChange.decode(content)).encode())
 
 
 def _on_seal(context: Context, content: bytes) -> None:
@@ -79,10 +94,8 @@ def _on_seal(context: Context, content: bytes) -> None:
     if present_name(context.view, context.signer) != context.signer:
         remedy = "sign with the new one, because penalties are charged to it"
         raise Rejected("bad_name", f"{context.signer} has a new pseudonym; {remedy}")
-    rules = context.records.find(_RULES, Rules)
-    assert rules is not None, "genesis writes the rules"
     score = region.scores.score(context.signer)
-    cover = rules.penalty * BEST // max(1, score)
+    cover = _rules(context).unopened_penalty * BEST // max(1, score)
     available = accounts.available(context.view, context.signer, region.parameters.asset)
     if available + min(0, region.owed(context.signer)) < cover:
         need = f"its debts plus {cover} micro-units, in case it must pay the penalty for unopened offers"
@@ -167,17 +180,17 @@ def _end_of_block(context: Context) -> None:
     closing, unopened = context.records.find(_CLOSING, Closing), _unopened(context, gate)
     if closing is None or closing.interval != gate:
         if unopened:
-            context.records.put(_CLOSING, Closing(gate, now).encode())
-    elif not unopened or now.waited_ms(closing.since) >= 1000 * rules.opening_s:
+            context.records.put(_CLOSING, Closing(gate, now, rules).encode())
+    elif not unopened or now.waited_ms(closing.since) >= 1000 * closing.rules.opening_s:
         for owner in unopened:
-            pay(RegionIntervals(context), owner, -rules.penalty)
+            pay(RegionIntervals(context), owner, -closing.rules.unopened_penalty)
             _put_hashes(context, gate, owner, ())
         if unopened:
             # Each event covers all owners. An event per owner could exceed the receipt's limit, and code at
             # the end of a block must not fail.
             paying = sum(RegionIntervals(context).owed(owner) >= 0 for owner in unopened)
             for kind, owners in ((UNOPENED_EVENT, len(unopened)), (COLLECTED_EVENT, paying)):
-                context.emit(kind, Paid(gate, min(rules.penalty * owners, INT64_MAX)).encode())
+                context.emit(kind, Paid(gate, min(closing.rules.unopened_penalty * owners, INT64_MAX)).encode())
         context.records.delete(_CLOSING)
 
 
@@ -198,6 +211,7 @@ def _genesis(context: Context, section: Mapping[str, object]) -> None:
 SEALING = Module(
     name=NAME,
     handlers={SEAL: _on_seal, OPEN: _on_open},
+    changes={"sealing_rules": _change_rules},
     end_of_block=_end_of_block,
     genesis=_genesis,
 )

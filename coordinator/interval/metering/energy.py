@@ -62,7 +62,7 @@ def meters_of_owners(books: RegionIntervals, found: Mapping[tuple[str, str], Seq
     """Return the meters in `found` that belong to the current owner of their resource.
 
     When a resource is sold, the old meters stay registered to the seller and must be ignored. The owner of a tie-line's
-    meters is set in genesis.
+    meters changes only with the grid's operator.
     """
     owners = {name: resource.owner for name, resource in books.resources().items()} | books.ties.owners()
     return {name: found[name, owner] for name, owner in owners.items() if (name, owner) in found}

@@ -8,4 +8,5 @@ sealed     offers that stay secret until the gate is closed
 decisions  statements of the hub's validators
 outages    statements about tie-lines that are out of service
 shipments  money and certificates on their way to another region
+changes    the rules that a quorum can change after genesis
 """

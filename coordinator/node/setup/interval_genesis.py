@@ -54,6 +54,7 @@ from coordinator.economy import contracts, origin
 from coordinator.economy.sites import sites_section
 from coordinator.economy.terms import CONTRACTS_MAX, Contracts
 from coordinator.interval.chain import hub_books, recovery, region, sealing
+from coordinator.interval.statements.changes import BILLING_DELAY_MAX_S, GATE_CLOSURE_MAX_S, WAIT_MAX_S
 from coordinator.interval.statements.schedules import RESOURCE_MAX_W
 from coordinator.ledger.formats.codec import INT64_MAX
 from coordinator.market.coupling.public import PublicNetwork
@@ -80,7 +81,7 @@ _PAYMENTS = 200
 _BELIEVED = 2
 """The hub ignores meter readings above this multiple of a tie-line's limit."""
 
-Seconds = Annotated[int, Field(ge=1, le=86_400)]
+Seconds = Annotated[int, Field(ge=1, le=WAIT_MAX_S)]
 
 
 class ExtraResource(Strict):
@@ -139,8 +140,8 @@ class IntervalSettings(Strict):
     asset: str = "EUR"
     opens: AwareDatetime
     duration_s: Seconds = 3600
-    gate_closure_s: Annotated[int, Field(ge=0, le=604_800)] = 0
-    billing_delay_s: Annotated[int, Field(ge=0, le=31_536_000)] = 3600
+    gate_closure_s: Annotated[int, Field(ge=0, le=GATE_CLOSURE_MAX_S)] = 0
+    billing_delay_s: Annotated[int, Field(ge=0, le=BILLING_DELAY_MAX_S)] = 3600
     """How long a bill waits for missing meter readings after its interval ends. Later readings correct the bill."""
     opening_s: Seconds = 30
     """Owners must reveal their sealed offers within this many seconds after gate closure."""

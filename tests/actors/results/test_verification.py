@@ -21,12 +21,15 @@ from actors.results.collect import RunRecord, read_run
 from actors.results.hub_history import EndedInterval, Purpose
 from actors.results.region_history import RegionHistory
 from actors.results.run_grid import open_run
+from actors.results.settlement_rows import credits
 from coordinator.economy.contracts import CONTRACTS, RegionContracts
+from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.statements.schedules import Curve
 from coordinator.ledger.machine.view import View
 from coordinator.market.fixed_point import PRICE_BITS
 from coordinator.market.offers import MICRO, Step
 from tests.actors.results.run_folders import LOAD, RunMaker
+from tests.coordinator.interval.test_rule_changes import change as change_rules
 
 Tamper = Callable[[RegionHistory, EndedInterval], None]
 
@@ -285,3 +288,24 @@ def test_without_events_an_excluded_region_does_not_count_as_verified(record: Ru
     checks = MarketChecks(replace(record, events=[]))
     checks.run()
     assert checks.coupled.checked == 0
+
+
+def test_money_is_verified_although_rules_and_owners_have_changed(tmp_path: Path) -> None:
+    maker = RunMaker.of(1)
+    hub, region, interval = maker.net.hub, maker.net.regions[0], maker.day[0][0]
+    assert change_rules(region, "interval_rules", imbalance_spread=5 * MICRO << PRICE_BITS) == ""
+    of_carol = {"bus": "102", "owner": "carol", "agent": "alice"}
+    assert change_rules(region, "resource", name="load-102", resource=of_carol) == ""
+    maker.couple(0)
+    assert change_rules(region, "interval_rules", imbalance_spread=9 * MICRO << PRICE_BITS, operator="bob") == ""
+    assert change_rules(hub, "coupling_rules", step_s=1, round_limit=1) == ""
+    assert change_rules(hub, "region", name=region.name, limits={"EUR": 10**15}) == ""
+    maker.read_late(0)
+    assert change_rules(region, "resource", name="load-102", resource={"bus": "102", "owner": "bob"}) == ""
+    changed = read_run(maker.write(tmp_path))
+    checks = MoneyChecks(changed)
+    checks.run()
+    assert not [failure for check in checks.checks for failure in check.failures]
+    assert RegionIntervals.of(region.state.view).owed("carol") < 0, "the former owner keeps its debt"
+    positions = RegionIntervals.of(region.state.view).positions(interval)
+    assert credits(changed.regions[0], interval) == {name: one.credited for name, one in positions.items()}

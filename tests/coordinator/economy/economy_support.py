@@ -16,7 +16,7 @@ from coordinator.economy.terms import Contracts, Terms
 from coordinator.escrow.ledger.handlers import ESCROW_REGION
 from coordinator.escrow.protocol.types import NEUTRAL
 from coordinator.interval.chain.recovery import RECOVERY
-from coordinator.interval.chain.region import INTERVAL_REGION, OFFERS, RegionIntervals
+from coordinator.interval.chain.region import INTERVAL_REGION, OFFERS
 from coordinator.interval.statements.schedules import Bill, Curve, Metered, Offers, Schedule, Scheduled
 from coordinator.interval.statements.shipments import Shipment
 from coordinator.interval.statements.topics import Interval, Step, Topic
@@ -117,8 +117,7 @@ class Region:
 
 def history_of(chain: IntervalChain) -> RegionHistory:
     """Return the history of a region, as the verification reads it from the ledger."""
-    books = RegionIntervals.of(chain.state.view)
-    history = RegionHistory(chain.name, chain.state.view, books.parameters, books.resources())
+    history = RegionHistory.empty(chain.name, chain.genesis, chain.state.view)
     for final in chain.blocks:
         history.add_block(LedgerBlock(final.block, final.applied.receipts, None))
     return history

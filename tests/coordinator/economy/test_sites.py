@@ -65,11 +65,11 @@ def test_the_mean_price_is_that_of_electricity() -> None:
     assert [_price_per_mwh(intervals, FIRST, bus) for bus in ("", HEAT.id)] == [40, 65]
 
 
-def test_a_resource_that_moves_does_not_change_an_earlier_import() -> None:
+def test_a_resource_cannot_move_to_change_an_earlier_import() -> None:
     region = billed((HEAT, Bus("2")))
     batch = Batch(0, 0, (Shipment(Cargo.CLAIM, "B", "bob", MILLION, FIRST, "far", "load", carrier="heat"),))
     assert region.state(batch.topic, batch.encode()) == ""
-    assert not any(connect(region, "load", Resource("2", "bob", "load"), ("bob", "carol")))
+    assert connect(region, "load", Resource("2", "bob", "load"), ("bob", "carol")) == ["other_bus"]
     region.bill(FIRST, 7 * MILLION, 8 * MILLION, version=2)
     totals = Certificates.of(region.chain.state.view).totals(FIRST)
     assert (totals.imported_wh, totals.import_wh) == (MILLION, 8 * MILLION)

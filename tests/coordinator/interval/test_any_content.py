@@ -18,11 +18,12 @@ from google.protobuf.message import Message
 
 from coordinator.consensus.errors import DecodeError
 from coordinator.escrow.ledger.chains import ESCROW_EVENT, Fork
-from coordinator.escrow.ledger.handlers import Claim, NewRegion
+from coordinator.escrow.ledger.handlers import Claim, NewRegion, RegionChange
 from coordinator.escrow.protocol.types import Open
 from coordinator.escrow.protocol.types import Receipt as Verdict
 from coordinator.interval.chain.region import CONNECTION
 from coordinator.interval.chain.region_records import Mandate, NamedResource
+from coordinator.interval.statements.changes import CouplingChange, IntervalChange, SealingChange
 from coordinator.interval.statements.decisions import Committed
 from coordinator.interval.statements.outages import Outage
 from coordinator.interval.statements.schedules import Bill, BillTotals, Offers, Schedule, TieMeters
@@ -83,6 +84,13 @@ CHANGES: dict[str, type[Message]] = {
     "mint": pb.Issue,
     "burn": pb.Issue,
     "credit_limit": pb.CreditLimit,
+}
+RULES: dict[str, type[Record]] = {
+    "region": RegionChange,
+    "coupling_rules": CouplingChange,
+    "interval_rules": IntervalChange,
+    "sealing_rules": SealingChange,
+    "resource": NamedResource,
 }
 RECORDS: dict[str, type[Record]] = {
     "interval_offers": Offers,
@@ -158,8 +166,8 @@ class Maker:
 
     def change(self) -> Change:
         """Return a change that validators can signal."""
-        kind = self.random.choice(tuple(CHANGES))
-        return Change(kind, self.message(CHANGES[kind]))
+        kind = self.random.choice((*CHANGES, *RULES))
+        return Change(kind, self.message(CHANGES[kind]) if kind in CHANGES else self.record(RULES[kind]).encode())
 
     def connection(self) -> bytes:
         """Return the content of an agreement about a resource."""

@@ -98,7 +98,7 @@ def test_a_payment_without_funds_aborts_and_changes_no_balance(running: Consorti
     before = balances(running, ("west", "delta"), ("north", "alpha"))
     refused = pay(running, "delta", "west", "north:alpha", OWNED)
     assert refused.returncode == 1
-    assert "add collateral" in refused.stderr
+    assert "gridaccord signal HOME region" in refused.stderr
     local = f'{{"to": "beta", "asset": "EUR", "amount": {OWNED - 5}}}'
     gridaccord("submit", running.home("delta"), "transfer", local, "--chain", "west")
     aborted = pay(running, "delta", "west", "north:alpha", 6)

@@ -1,0 +1,70 @@
+"""The rules of intervals that a quorum of a chain's validators can change after genesis, and their bounds.
+
+Each record is the content of one kind of signal. A field that is None keeps its present value. `gridaccord init` uses
+the same bounds for times.
+"""
+
+from __future__ import annotations
+
+from dataclasses import asdict, dataclass, replace
+from typing import TYPE_CHECKING, TypeVar
+
+from coordinator.ledger.errors import Rejected
+from coordinator.ledger.formats.codec import INT64_MAX, Int64, Record, Uint32
+from coordinator.ledger.machine.genesis_section import SMALL
+
+if TYPE_CHECKING:
+    from _typeshed import DataclassInstance
+
+WAIT_MAX_S, GATE_CLOSURE_MAX_S, BILLING_DELAY_MAX_S = 86_400, 7 * 86_400, 365 * 86_400
+_BOUNDS = {
+    "gate_closure_s": (0, GATE_CLOSURE_MAX_S),
+    "billing_delay_s": (0, BILLING_DELAY_MAX_S),
+    "horizon": (1, 10_000),
+    "imbalance_spread": (0, INT64_MAX),
+    "opening_s": (1, WAIT_MAX_S),
+    "unopened_penalty": (0, INT64_MAX),
+    "step_s": (1, WAIT_MAX_S),
+    "absent_s": (1, WAIT_MAX_S),
+    "round_limit": (1, SMALL),
+}
+_Rules = TypeVar("_Rules", bound="DataclassInstance")
+
+
+@dataclass(frozen=True, slots=True)
+class IntervalChange(Record):
+    """The change `interval_rules`: new parameters of a region."""
+
+    gate_closure_s: Uint32 | None = None
+    billing_delay_s: Uint32 | None = None
+    horizon: Uint32 | None = None
+    imbalance_spread: Int64 | None = None
+    operator: str | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class SealingChange(Record):
+    """The change `sealing_rules`: new rules for the sealed offers of a region."""
+
+    opening_s: Uint32 | None = None
+    unopened_penalty: Int64 | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class CouplingChange(Record):
+    """The change `coupling_rules`: new parameters of the hub."""
+
+    step_s: Uint32 | None = None
+    absent_s: Uint32 | None = None
+    round_limit: Uint32 | None = None
+
+
+def changed(rules: _Rules, change: IntervalChange | SealingChange | CouplingChange) -> _Rules:
+    """Return the rules with the values of a change. Raises Rejected if the change is empty or exceeds a bound."""
+    given = {name: value for name, value in asdict(change).items() if value is not None}
+    if not given:
+        raise Rejected("bad_rules", f"the change is empty; give at least one of {', '.join(asdict(change))}")
+    for name, (least, most) in _BOUNDS.items():
+        if name in given and not least <= given[name] <= most:
+            raise Rejected("bad_rules", f"`{name}` is {given[name]}; choose a value from {least} to {most}")
+    return replace(rules, **given)
