@@ -278,10 +278,7 @@ def _on_billed(context: Context, payload: bytes) -> None:
 
 
 def _set_import(records: Records, interval: Interval, import_w: Mapping[str, int]) -> None:
-    """Store the scheduled net import of each carrier, unless it is already stored.
-
-    A later computation could be wrong, because resources may have moved to other buses by then.
-    """
+    """Store the scheduled net import of each carrier, unless it is already stored."""
     if Certificates(records).totals(interval).import_wh:
         return
     for carrier, power_w in import_w.items():

@@ -135,7 +135,7 @@ def test_a_new_operator_takes_over_the_breakers_and_meters_of_the_grid() -> None
     assert change(chain, "interval_rules", operator="carol") == ""
     view = chain.state.view
     assert [device.owner for name in names if (device := device_of(view, name))] == ["carol", "carol", "alice"]
-    assert (meters(view), feeders(view)) == (before, {"load.feeder"}), "bills use the same meters"
+    assert (meters(view), feeders(view)) == (before, frozenset({"load.feeder"})), "bills use the same meters"
     outage = (OUTAGE, Outage("tie", SECOND.start_s, True).encode())
     assert [chain.block(outage, signer=name) for name in ("alice", "carol")] == [["not_owner"], [""]]
     check_meter_name(books(chain), "unit.feeder", "carol")
