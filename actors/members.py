@@ -109,6 +109,9 @@ def admit(
         typer.echo(f"{opened.settings.name} now connects to {new.name} at {new.address}")
 
     async def work(client: Client, opened: Home) -> None:
+        known = await _known_chains(client)
+        if unknown := sorted({*chains} - known):
+            raise ConfigurationError(f"--chain: there is no chain {unknown[0]}; use {', '.join(sorted(known))}")
         # A member needs its keys on chains without a seat too, to hold money and to carry messages to the hub.
         for name in own:
             await _register(client, opened, name, new)
@@ -158,10 +161,15 @@ def rotate(home: HomePath, address: Address = "") -> None:
     with_client(home, address, "gateway", work)
 
 
+async def _known_chains(client: Client) -> set[str]:
+    """Return the names of a node's chains, and of all regions that the hub has registered."""
+    status = await client.call("GetStatus", service_pb.StatusRequest())
+    return {name for chain in status.chains for name in (chain.name, *chain.regions)}
+
+
 async def _find_validators(client: Client, home: Home) -> dict[str, tuple[bytes, str]]:
     """Return the id and a validator's address for each chain of a node and for each region. Raises CallFailed."""
-    status = await client.call("GetStatus", service_pb.StatusRequest())
-    wanted = {name for chain in status.chains for name in (chain.name, *chain.regions)}
+    wanted = await _known_chains(client)
     found: dict[str, tuple[bytes, str]] = {}
     for address in (client.address, *(peer.address for peer in home.settings.peers)):
         try:

@@ -168,7 +168,7 @@ class Soak:
         gridaccord("admit", self.home("alpha"), member, "-o", files)
         for name in MEMBERS[1:]:
             gridaccord("admit", self.home(name), member)
-        shutil.copytree(files, home, dirs_exist_ok=True)
+        gridaccord("join", home, files)
         gridaccord("install", home, certificates)
         with _started(home.with_suffix(".log"), "serve", home):
             self.wait_until(lambda: all(self._seats(home)))
@@ -187,9 +187,8 @@ class Soak:
     def upgrade(self) -> None:
         """Signal the new version when all nodes have restarted."""
         self.wait_for_interval(self.intervals // _DAYS + 2)
-        for chain in CHAINS:
-            for name in MEMBERS[:3]:
-                gridaccord("signal", self.home(name), "version", '{"version": 2}', "--chain", chain)
+        for name in MEMBERS[:3]:
+            gridaccord("signal", self.home(name), "version", '{"version": 2}')
 
     def sample(self, interval: int) -> Sample:
         """Wait for an interval, and return the size of alpha's node."""

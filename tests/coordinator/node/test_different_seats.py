@@ -118,6 +118,7 @@ def test_a_newcomer_gets_seats_from_different_members(running: Consortium, tmp_p
     home, seats = running.home("epsilon"), ("north", "south")
     (running.ports["epsilon"],) = free_ports(1)
     succeed("keys", home, "--address", f"127.0.0.1:{running.ports['epsilon']}")
+    assert "there is no chain nroth" in gridaccord("admit", running.home("beta"), home / MEMBER, "--chain=nroth").err
     for name in MEMBERS:
         succeed("admit", running.home(name), home / MEMBER, "--chain=north", "--chain=south", "-o", tmp_path / name)
     assert registry.participant_of(running.state("alpha", HUB).view, "epsilon-validator")
