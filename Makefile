@@ -13,7 +13,11 @@ READY := $(VENV)/.ready
 # Runs and tests start many processes. Python compiles each module once for all of them.
 unexport PYTHONDONTWRITEBYTECODE
 
+# WITH="pypsa matplotlib" adds packages that are not in the lock. An environment that uv has made contains no pip.
 install: $(READY)
+ifneq ($(WITH),)
+	$(if $(UV),$(UV) pip install --python $(BIN)/python,$(BIN)/python -m pip install) --quiet $(WITH:%='%')
+endif
 
 run: $(READY)
 	$(BIN)/gridaccord run examples/rts_gmlc/day.yaml

@@ -68,7 +68,7 @@ def pypsa_library(source: str) -> Any:
     try:
         library = import_module("pypsa")
     except ModuleNotFoundError as error:
-        remedy = "install it with `pip install 'gridaccord[pypsa]'`"
+        remedy = "install it with `make install WITH=pypsa` in the project's folder"
         raise GridError(source, "", f"PyPSA networks need the library {error.name}", remedy) from None
     library.options.general.allow_network_requests = False
     library.options.api.legacy_string_dtype = True  # The default setting triggers a warning.

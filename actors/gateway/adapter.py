@@ -73,5 +73,5 @@ def imported(module: str) -> Any:
     try:
         return import_module(module)
     except ModuleNotFoundError as error:
-        remedy = "install it with `pip install 'gridaccord[gateway]'`"
+        remedy = "use the environment that `make install` creates, or add paho-mqtt and pymodbus to your own"
         raise ConfigurationError(f"this connection needs the library {error.name}; {remedy}") from None

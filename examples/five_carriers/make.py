@@ -1,4 +1,4 @@
-"""Writes the cases `winter` and `summer` beside this file. It needs `pip install demandlib==0.2.2 pvlib`.
+"""Writes the cases `winter` and `summer` beside this file. It needs `make install WITH="demandlib==0.2.2 pvlib"`.
 
 The networks and plants are made up. Demand, wind and sun follow the public profiles that README.md names.
 """

@@ -5,7 +5,8 @@
 | `sh` | runs, in the order of the page, in a folder with `examples/` |
 | first line is a comment with a file name | the block is written to that file first |
 | `text` after `sh`, without a heading between | its lines are in the output, but for what is measured |
-| `sh form`, `python form` | does not run: it has placeholders, or needs several machines |
+| `sh needs LIBRARY` | runs only if this library is installed; the lock does not contain it |
+| `sh form` | does not run; `test_pages.py` lists each such block with the reason |
 """
 
 from __future__ import annotations
@@ -19,8 +20,9 @@ import sys
 import textwrap
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from difflib import SequenceMatcher
+from importlib.util import find_spec
 from pathlib import Path
 
 from actors.runner.ports import free_ports
@@ -29,25 +31,25 @@ from tests.actors.gateway.mqtt_broker import mosquitto
 
 ROOT = Path(__file__).resolve().parents[2]
 DOCS = ROOT / "docs"
-PAGES = [*sorted(DOCS.rglob("*.md")), ROOT / "README.md", ROOT / "CONTRIBUTING.md"]
+_FILES = [*DOCS.rglob("*.md"), *ROOT.glob("examples/*/README.md"), ROOT / "README.md", ROOT / "CONTRIBUTING.md"]
+PAGES = {file.relative_to(ROOT).with_suffix("").as_posix().removeprefix("docs/"): file for file in sorted(_FILES)}
 
 QUICK_WALKS = [
     ["guides/own-devices"],
-    ["guides/carriers"],
     ["guides/flexibility"],
-    ["guides/repeat"],
-    ["guides/faults"],
 ]
 LONG_WALKS = [
-    ["tutorial"],
+    ["tutorial", "guides/compare-variants", "guides/python", "guides/repeat"],
     ["guides/own-grid"],
-    ["guides/compare-variants", "guides/python"],
+    ["guides/carriers"],
+    ["guides/faults"],
+    ["examples/carriers/README", "examples/five_carriers/README", "examples/rts_gmlc/README"],
     ["guides/consortium", "guides/pay", "guides/operate"],
     ["guides/members"],
     ["guides/contracts"],
     ["guides/community"],
     ["guides/pay-between-regions"],
-    ["guides/market-interval", "guides/openadr"],
+    ["guides/market-interval", "guides/openadr", "guides/readings", "guides/origin"],
     ["guides/gateway"],
 ]
 """Pages that are read one after another, in the same folder."""
@@ -70,11 +72,11 @@ _WITHIN_S = 900
 
 @dataclass(frozen=True, slots=True)
 class Block:
-    """A fenced block of a page. `expected` are `text` blocks with the output of an `sh` block."""
+    """A fenced block of a page. `mark` follows the language, and `expected` has the output of an `sh` block."""
 
     page: str
     language: str
-    is_form: bool
+    mark: str
     text: str
     expected: tuple[str, ...] = ()
 
@@ -87,23 +89,27 @@ class Block:
     @property
     def runs(self) -> bool:
         """True for commands that a test runs."""
-        return self.language == "sh" and not self.is_form
+        return self.language == "sh" and self.mark != "form"
+
+    @property
+    def lacks_library(self) -> bool:
+        """True if the block needs a library that is not installed."""
+        return self.mark.startswith("needs ") and find_spec(self.mark.removeprefix("needs ")) is None
 
 
-def blocks(page: Path) -> list[Block]:
+def blocks(page: str) -> list[Block]:
     """Return the blocks of a page in their order; outputs are with their commands."""
-    name = page.relative_to(ROOT).with_suffix("").as_posix().removeprefix("docs/")
     found: list[Block] = []
     is_output_next = False
-    for part in _PART.finditer(page.read_text(encoding="utf-8")):
+    for part in _PART.finditer(PAGES[page].read_text(encoding="utf-8")):
         if part["heading"]:
             is_output_next = False
             continue
-        language, _, form = part["info"].partition(" ")
-        block = Block(name, language, form == "form", textwrap.dedent(part["text"]))
+        language, _, mark = part["info"].partition(" ")
+        block = Block(page, language, mark, textwrap.dedent(part["text"]))
         if language == "text" and is_output_next:
             last = found.pop()
-            found.append(Block(last.page, last.language, last.is_form, last.text, (*last.expected, block.text)))
+            found.append(replace(last, expected=(*last.expected, block.text)))
         else:
             found.append(block)
             is_output_next = block.runs
@@ -115,7 +121,9 @@ def walk(pages: Sequence[str], folder: Path, *, rewrite: bool = False) -> None:
 
     With `rewrite`, replace each line that differs by the most similar line of the real output.
     """
-    steps = [block for page in pages for block in blocks(DOCS / f"{page}.md") if block.runs or block.file]
+    steps = [
+        block for page in pages for block in blocks(page) if block.file or (block.runs and not block.lacks_library)
+    ]
     if any("mosquitto" in step.text for step in steps):
         mosquitto()
     shutil.copytree(ROOT / "examples", folder / "examples", ignore=shutil.ignore_patterns("notebooks"))
@@ -139,7 +147,7 @@ def walk(pages: Sequence[str], folder: Path, *, rewrite: bool = False) -> None:
             if shown in ("", "...") or shown in came:
                 continue
             assert rewrite, f"{step.page} shows\n{line}\nand this came:\n{ends[number]}"
-            _replace(DOCS / f"{step.page}.md", line, ends[number])
+            _replace(PAGES[step.page], line, ends[number])
 
 
 def _replace(page: Path, line: str, output: str) -> None:

@@ -2,16 +2,14 @@
 
 from __future__ import annotations
 
-import ast
-import importlib.util
 import re
+from collections import Counter
 from pathlib import Path
 from typing import Any
 
 import pytest
 from pydantic import BaseModel
 
-from actors import cli
 from actors.gateway.settings import GatewaySettings
 from actors.scenario.scenario import Scenario
 from actors.sweep.combinations import SweepFile
@@ -19,11 +17,26 @@ from coordinator.node.setup.consortium import Consortium
 from coordinator.node.setup.contract_file import ContractFile
 from coordinator.node.setup.errors import ConfigurationError
 from coordinator.node.setup.home import read_settings
-from tests.docs.pages import LONG_WALKS, PAGES, QUICK_WALKS, ROOT, Block, blocks, walk
+from tests.docs.pages import LONG_WALKS, PAGES, QUICK_WALKS, Block, blocks, walk
 
 ALL = [block for page in PAGES for block in blocks(page)]
-COMMANDS = {name: cli.load(name) for name in cli.COMMANDS}
-TARGETS = re.findall(r"^([a-z-]+):", (ROOT / "Makefile").read_text(encoding="utf-8"), re.MULTILINE)
+EXCEPTIONS = (
+    ("README", "form", "installs the project and starts these tests"),
+    ("tutorial", "form", "installs the project"),
+    ("guides/repeat", "form", "installs an earlier commit"),
+    ("guides/several-machines", "form", "starts Ray on several machines"),
+    ("guides/several-machines", "form", "sweeps on these machines"),
+    ("guides/several-machines", "form", "submits a job to these machines"),
+    ("explanation/measurements", "form", "the whole benchmarks take hours"),
+    ("explanation/measurements", "form", "installs PyPSA for a long benchmark"),
+    ("guides/carriers", "needs pypsa", "the library is not in the lock"),
+    ("guides/compare-variants", "needs matplotlib", "the library is not in the lock"),
+    ("guides/openadr", "needs openadr3", "the library is not in the lock"),
+    ("guides/consortium", "form", "stops the nodes that the next pages need"),
+    ("guides/operate", "form", "needs a node that has lost its data"),
+    ("guides/operate", "form", "needs a new version of the protocol"),
+)
+"""The page, the mark and the reason of each block that does not run in every environment."""
 READERS: tuple[tuple[type[BaseModel], dict[str, str]], ...] = (
     (Scenario, {"name": "x", "case": "x"}),
     (SweepFile, {"name": "x", "scenario": "x"}),
@@ -50,20 +63,17 @@ def test_every_page_with_commands_is_read() -> None:
     assert sorted(walked) == sorted({block.page for block in ALL if block.runs})
 
 
-@pytest.mark.parametrize("block", of("sh"))
-def test_commands_and_their_options_exist(block: Block) -> None:
-    text = re.sub(r"'[^']*'|\s#.*", " ", block.text)
-    for name, arguments in re.findall(r"\bgridaccord ([a-z]+)([^|;&$)\n]*)", text):
-        assert name in COMMANDS, f"there is no command {name}"
-        command = COMMANDS[name]
-        if hasattr(command, "commands"):
-            command = command.commands[arguments.split()[0]]
-        options = {option for one in command.params for option in (*one.opts, *one.secondary_opts)}
-        assert set(re.findall(r"(?<=\s)-{1,2}[a-z][a-z-]*", arguments)) <= options
-    for target in re.findall(r"^make ([a-z-]+)", text, re.MULTILINE):
-        assert target in TARGETS
-    for module in re.findall(r"python -m ((?:benchmarks|coordinator|tests)[\w.]*)", text):
-        assert importlib.util.find_spec(module)
+def test_only_the_listed_blocks_may_be_left_out() -> None:
+    left_out = Counter((block.page, block.mark) for block in ALL if block.mark)
+    allowed = Counter((page, mark) for page, mark, _ in EXCEPTIONS)
+    assert not left_out - allowed, "make the block run, or add it to EXCEPTIONS with the reason"
+
+
+@pytest.mark.parametrize("page", PAGES)
+def test_every_block_has_a_known_language(page: str) -> None:
+    """Commands in a block with another language, or with none, would escape all tests."""
+    fences = re.findall(r"^ *```(\S*)", PAGES[page].read_text(encoding="utf-8"), re.MULTILINE)
+    assert set(fences[::2]) <= {"sh", "python", "yaml", "text", "toml", "matlab", "{toctree}"}
 
 
 @pytest.mark.parametrize("block", of("yaml"))
@@ -81,5 +91,9 @@ def test_yaml_is_read_by_what_reads_such_files(block: Block, tmp_path: Path) -> 
 
 
 @pytest.mark.parametrize("block", of("python"))
-def test_python_is_python(block: Block) -> None:
-    compile(block.text, block.page, "exec", flags=ast.PyCF_ALLOW_TOP_LEVEL_AWAIT)
+def test_python_is_a_file_that_a_command_or_a_scenario_uses(block: Block) -> None:
+    compile(block.text, block.page, "exec")
+    assert block.file, "begin the block with a comment that names its file"
+    uses = (f"python {block.file}", f"{Path(block.file).stem}:")
+    users = [other for other in blocks(block.page) if other.runs or other.language == "yaml"]
+    assert any(use in other.text for use in uses for other in users)

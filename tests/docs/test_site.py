@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import ast
 import re
 import subprocess
 import sys
@@ -80,10 +81,18 @@ def test_pages_that_the_code_names_exist() -> None:
     assert gone == []
 
 
-def test_an_interval_passes_twenty_files_at_most() -> None:
-    """The page names them in their order."""
+def functions(file: Path) -> set[str]:
+    """Return the names of a module's functions, and of its methods as `Class.method`."""
+    body = ast.parse(file.read_text(encoding="utf-8")).body
+    scopes = {"": body} | {f"{node.name}.": node.body for node in body if isinstance(node, ast.ClassDef)}
+    kinds = (ast.FunctionDef, ast.AsyncFunctionDef)
+    return {prefix + node.name for prefix, nodes in scopes.items() for node in nodes if isinstance(node, kinds)}
+
+
+def test_the_main_files_of_an_interval_have_the_functions_that_the_page_names() -> None:
     page = (DOCS / "explanation" / "intervals.md").read_text(encoding="utf-8")
-    files = re.findall(r"^\| \d+ \| \[`([^`]+)`\]", page, re.MULTILINE)
-    assert 10 < len(files) <= 20
-    assert [name for name in files if not (ROOT / name).is_file()] == []
-    assert len(set(files)) == len(files), "it never comes back to a file"
+    rows = re.findall(r"^\| \d+ \| \[`([^`]+)`\]\((\S+)\) \| ([^|]+) \|", page, re.MULTILINE)
+    assert 10 < len({file for file, _, _ in rows}) == len(rows) <= 20
+    for file, link, function in rows:
+        assert link == f"../../{file}"
+        assert function.strip("`") in functions(ROOT / file), file

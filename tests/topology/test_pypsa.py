@@ -25,14 +25,14 @@ ROOT = Path(__file__).resolve().parents[2]
 
 def test_the_missing_library_is_named(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setitem(sys.modules, "pypsa", None)
-    with pytest.raises(GridError, match=r"need the library pypsa; install it with `pip install 'gridaccord\[pypsa\]'`"):
+    with pytest.raises(GridError, match=r"need the library pypsa; install it with `make install WITH=pypsa`"):
         read_case(tmp_path / "network.nc")
 
 
 @pytest.fixture(scope="module")
 def pypsa() -> Any:
     """Return the library. It needs 60 others, so the tests' environment does not contain it."""
-    library = pytest.importorskip("pypsa", reason="needs PyPSA: pip install 'gridaccord[pypsa]'")
+    library = pytest.importorskip("pypsa", reason="needs PyPSA: make install WITH=pypsa")
     library.options.general.allow_network_requests = False
     return library
 

@@ -41,11 +41,11 @@ def judge(name: str) -> str | None:
     return None
 
 
-def main() -> int:
+def main(names: list[str]) -> int:
     """Print the table. Return 1 if a mutant survives."""
     print("| mutant | detected by | message |\n|---|---|---|")
     survivors = 0
-    for name in ESCROW_MUTANTS:
+    for name in names or ESCROW_MUTANTS:
         detected = judge(name)
         survivors += detected is None
         print(f"| {name} | {detected or 'survives |'} |", flush=True)
@@ -53,4 +53,4 @@ def main() -> int:
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    sys.exit(main(sys.argv[1:]))
