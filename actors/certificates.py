@@ -8,8 +8,8 @@ from typing import Annotated
 
 import typer
 
-from actors.runner.safe_files import replace_file
 from actors.serve import HomePath
+from coordinator.ledger.storage.files import replace_file
 from coordinator.node.setup import certificates
 from coordinator.node.setup.home import Home, read_settings
 from coordinator.node.setup.members import Member, certify_member

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from actors.runner.safe_files import locked_folder
+from actors.runner.locking import locked_folder
 from actors.scenario.scenario import Scenario, read_scenario
 from actors.study.summary import RELAXED_COMMITMENT
 

@@ -214,8 +214,8 @@ async def submit_once(
     Reusing a `key` with different content is an error. But some content, such as a signed payment, differs on every
     attempt. In that case, pass a `purpose` that stays the same. It is compared instead of the content.
     """
-    from actors.runner.safe_files import replace_file
     from coordinator.ledger.formats.transaction import Transaction, sign_transaction
+    from coordinator.ledger.storage.files import replace_file
     from coordinator.ledger.storage.keys import load_key
     from coordinator.node.setup.errors import CallFailed
     from coordinator.node.setup.members import validator_of

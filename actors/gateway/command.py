@@ -11,7 +11,7 @@ import typer
 from actors.gateway.gateway import Gateway
 from actors.gateway.plan import plan
 from actors.gateway.settings import GatewaySettings
-from actors.runner.safe_files import locked_folder
+from actors.runner.locking import locked_folder
 from coordinator.node.setup.home import read_settings
 from coordinator.node.setup.log import Log, log_all
 

@@ -15,7 +15,7 @@ from actors.openadr.prices import Program
 from actors.openadr.server import Server
 from actors.openadr.vtn import Vtn
 from actors.results.run_ledgers import LEDGER, is_region
-from actors.runner.safe_files import locked_folder
+from actors.runner.locking import locked_folder
 from coordinator.node.setup.errors import ConfigurationError
 from coordinator.node.setup.home import Home
 

@@ -1,7 +1,7 @@
 """Run a scenario, interval after interval, and keep everything that is needed to resume the run later.
 
 ports        finds free ports
-safe_files   writes files that are complete even after a crash
+locking      locks a results folder for one process
 events       the events of a run, one JSON object per line
 run_folder   the folder of a run
 driver       runs the intervals one after another, and causes the faults

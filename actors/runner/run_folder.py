@@ -26,8 +26,9 @@ from pathlib import Path
 from pydantic import TypeAdapter
 
 from actors.fleet.plan import PlannedStore
-from actors.runner.safe_files import now_iso, replace_file
+from actors.runner.locking import now_iso
 from actors.scenario.scenario import Scenario
+from coordinator.ledger.storage.files import replace_file
 from coordinator.node.setup.consortium import unfinished
 from coordinator.node.setup.errors import ConfigurationError
 

@@ -22,8 +22,9 @@ import pyarrow.parquet as pq
 from pydantic import JsonValue
 
 from actors.cluster.sources import code_versions
-from actors.runner.safe_files import now_iso, replace_file
+from actors.runner.locking import now_iso
 from actors.sweep.combinations import Combination, Sweep
+from coordinator.ledger.storage.files import replace_file
 from coordinator.node.setup.errors import ConfigurationError
 
 _KIND = "sweep"

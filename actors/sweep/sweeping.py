@@ -23,7 +23,7 @@ from ray.exceptions import RayError, RayTaskError
 from actors.cluster.connection import alive_nodes, connected
 from actors.cluster.sources import library_versions
 from actors.fleet.errors import FleetError
-from actors.runner.safe_files import locked_folder
+from actors.runner.locking import locked_folder
 from actors.sweep.columns import row_of, table_of
 from actors.sweep.combinations import Combination, Sweep
 from actors.sweep.market_day import run_day

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
+from actors.runner.locking import locked_folder
 from actors.runner.run_folder import RunFolder
-from actors.runner.safe_files import locked_folder
 from actors.scenario.scenario import Scenario
 from coordinator.node.setup.errors import ConfigurationError
 
@@ -76,7 +76,7 @@ def test_a_run_that_ended_before_its_chains_existed_starts_again(tmp_path: Path)
 
 def test_a_folder_that_another_process_writes_to_is_refused(tmp_path: Path) -> None:
     run = new_run(tmp_path)
-    claim = "import sys; from pathlib import Path; from actors.runner.safe_files import locked_folder\n"
+    claim = "import sys; from pathlib import Path; from actors.runner.locking import locked_folder\n"
     claim += "with locked_folder(Path(sys.argv[1])): print('claimed', flush=True); sys.stdin.read()"
     with subprocess.Popen(
         [sys.executable, "-c", claim, str(run.path)], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True

@@ -32,9 +32,6 @@ EXCEPTIONS = (
     ("examples/carriers/README", "form", "is a long run; the guide runs five carriers instead"),
     ("guides/carriers", "needs pypsa", "the library is not in the lock"),
     ("guides/compare-variants", "needs matplotlib", "the library is not in the lock"),
-    ("guides/openadr", "needs openadr3", "the library is not in the lock"),
-    ("guides/consortium", "form", "stops the nodes that the next pages need"),
-    ("guides/operate", "form", "needs a node that has lost its data"),
     ("guides/operate", "form", "needs a new version of the protocol"),
 )
 """The page, the mark and the reason of each block that does not run in every environment."""

@@ -1,4 +1,4 @@
-"""Small files that must not be lost: only their owner can read them, and they are replaced atomically."""
+"""Creates and replaces small files, so that a crash cannot leave them incomplete."""
 
 from __future__ import annotations
 
@@ -38,6 +38,15 @@ def create_private(path: Path, data: bytes) -> None:
     finally:
         _beside(path).unlink()
     sync_folder(path)
+
+
+def replace_file(path: Path, data: bytes) -> None:
+    """Replace a file that holds no secret. After a crash, it has either its old or its new content, never a mix."""
+    with _beside(path).open("wb") as stream:
+        stream.write(data)
+        stream.flush()
+        os.fsync(stream.fileno())
+    install_replacement(path)
 
 
 def write_replacement(path: Path, data: bytes) -> int:

@@ -19,6 +19,7 @@ from pathlib import Path
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding, load_pem_private_key
 
+from coordinator.ledger.storage.files import replace_file
 from coordinator.ledger.storage.keys import load_key
 from coordinator.node.setup.errors import ConfigurationError, PeerRefused
 from coordinator.node.setup.home import NODE, Home
@@ -53,17 +54,11 @@ def record_issued(output: Path, organization: str, certificates: bytes) -> None:
     """Add certificates to the authority's copies. `output` is the consortium's folder."""
     path = _issued_file(output, organization)
     path.parent.mkdir(exist_ok=True)
-    _replace(path, (path.read_bytes() if path.exists() else b"") + certificates)
+    replace_file(path, (path.read_bytes() if path.exists() else b"") + certificates)
 
 
 def _issued_file(output: Path, organization: str) -> Path:
     return output / AUTHORITY / "issued" / f"{organization}.pem"
-
-
-def _replace(path: Path, content: bytes) -> None:
-    fresh = path.with_name(f"{path.name}.new")
-    fresh.write_bytes(content)
-    fresh.replace(path)
 
 
 def certificate_name(organization: str, holder: str) -> str:
@@ -107,14 +102,14 @@ def revoke(output: Path, file: Path, now: datetime.datetime) -> Path:
     serials = {read_identity(match[0], trusted).serial for match in _PEM.finditer(file.read_bytes())}
     if not serials:
         raise ConfigurationError(f"{file}: has no certificates; name a .pem file from tls or from {AUTHORITY}/issued")
-    _replace(path, make_revocations(authority, sorted(serials | Home.read_revoked(path, trusted)), now))
+    replace_file(path, make_revocations(authority, sorted(serials | Home.read_revoked(path, trusted)), now))
     return path
 
 
 def extend(output: Path, now: datetime.datetime, days: int) -> Path:
     """Renew the authority's own certificate. Return the path of this certificate, which every node needs."""
     path = output / AUTHORITY / "authority.pem"
-    _replace(path, certificate_pem(extend_authority(authority_in(output), now, days).certificate))
+    replace_file(path, certificate_pem(extend_authority(authority_in(output), now, days).certificate))
     return path
 
 

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from actors.runner.safe_files import locked_folder
+from actors.runner.locking import locked_folder
 from coordinator.consensus.signing import Ed25519Scheme
 from coordinator.ledger.machine.genesis import machine_of
 from coordinator.ledger.storage.store import Store

@@ -16,10 +16,10 @@ from typing import Any
 import grpc
 import pytest
 
-from actors.runner.safe_files import replace_file
 from benchmarks.cluster import Cluster
 from benchmarks.processes import gridaccord
 from coordinator.consensus.signing import Ed25519Signer
+from coordinator.ledger.storage.files import replace_file
 from coordinator.ledger.storage.keys import load_key
 from coordinator.node.network.access import CONNECT
 from coordinator.node.network.client import Client

@@ -1,4 +1,4 @@
-"""Locks a results folder for one process, and writes files so that a crash cannot leave them incomplete."""
+"""Locks a results folder for one process, and formats the times in its manifest."""
 
 from __future__ import annotations
 
@@ -41,16 +41,6 @@ def _lock(handle: int, folder: Path) -> None:
     except BlockingIOError:
         remedy = "stop that process or wait until it ends, and then resume"
         raise ConfigurationError(f"{folder}: another process is writing there; {remedy}") from None
-
-
-def replace_file(path: Path, data: bytes) -> None:
-    """Replace a file durably. After a crash, it has either all of its old content or all of its new content."""
-    fresh = path.with_name(path.name + ".new")
-    with fresh.open("wb") as stream:
-        stream.write(data)
-        stream.flush()
-        os.fsync(stream.fileno())
-    fresh.replace(path)
 
 
 def now_iso() -> str:
