@@ -64,7 +64,7 @@ def test_every_page_with_commands_is_read() -> None:
 def test_only_the_listed_blocks_may_be_left_out() -> None:
     left_out = Counter((block.page, block.mark) for block in ALL if block.mark)
     allowed = Counter((page, mark) for page, mark, _ in EXCEPTIONS)
-    assert not left_out - allowed, "make the block run, or add it to EXCEPTIONS with the reason"
+    assert left_out == allowed, "make the block run, or add it to EXCEPTIONS with the reason"
 
 
 @pytest.mark.parametrize("page", PAGES)

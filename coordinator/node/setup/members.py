@@ -15,7 +15,6 @@ from __future__ import annotations
 
 import base64
 import datetime
-import os
 import shutil
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from itertools import product
@@ -31,7 +30,11 @@ from coordinator.consensus.signing import Signer
 from coordinator.escrow.ledger.registration import region_section
 from coordinator.ledger.formats.envelope import ANY_CHAIN, Holder, KeyClaim, prove_possession
 from coordinator.ledger.formats.records import VALIDATOR
-from coordinator.ledger.storage.files import create_private, install_replacement, sync_folder, write_replacement
+from coordinator.ledger.storage.files import (
+    create_private,
+    replace_file,
+    sync_folder,
+)
 from coordinator.ledger.storage.keys import create_key, load_key
 from coordinator.node.setup.certificates import HOLDERS, certificate_name, write_private
 from coordinator.node.setup.errors import ConfigurationError, PeerRefused
@@ -180,9 +183,7 @@ def certify_member(authority: Authority, member: Member, now: datetime.datetime,
 def write_settings(path: Path, settings: Strict) -> None:
     """Write settings as YAML. After a crash, the file has either its old or its new content."""
     text = yaml.safe_dump(settings.model_dump(mode="json"), sort_keys=False, width=10_000)
-    with os.fdopen(write_replacement(path, text.encode())) as file:
-        os.fchmod(file.fileno(), 0o644)
-    install_replacement(path)
+    replace_file(path, text.encode())
 
 
 def add_peer(home: Home, member: Member) -> bool:
