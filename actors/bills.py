@@ -31,7 +31,7 @@ class Row:
     """The schedule and the bill of a resource in an interval. Injection is positive.
 
     `paid` is the money that the owner receives, or a negative sum if the owner pays. `metered_mwh` and `paid` are None
-    before the first bill. `estimated` is true if an estimate replaces readings that are missing or suspected.
+    before the first bill. `estimated` is true if an estimate replaces missing or suspect readings.
     `suspected` is true if the region's validators suspect that a meter shows too little.
     """
 

@@ -37,7 +37,7 @@ def revoke(
         Path,
         typer.Argument(
             metavar="PEM",
-            help="One certificate, or DIR/authority/issued/NAME.pem with all certificates of an organization.",
+            help="A certificate file. To revoke all of an organization's certificates: DIR/authority/issued/NAME.pem.",
         ),
     ],
 ) -> None:

@@ -98,7 +98,8 @@ def admit(
     organization should get a seat. A quorum of the members must run this command. The organization then gets its seat
     after the next full epoch.
 
-    If the members have different seats, all of them name the organization's seats with the same options --chain.
+    If the members do not all validate the same chains, use --chain to list the chains that the organization will
+    validate. Every member must give the same list.
     """
     new, opened = read_settings(member, Member), Home(home)
     own = _own_chains(opened, None)
@@ -112,7 +113,7 @@ def admit(
         known = await _known_chains(client)
         if unknown := sorted({*chains} - known):
             raise ConfigurationError(f"--chain: there is no chain {unknown[0]}; use {', '.join(sorted(known))}")
-        # A member needs its keys on chains without a seat too, to hold money and to carry messages to the hub.
+        # Register the keys even where the member gets no seat. It needs them to hold money and to relay to the hub.
         for name in own:
             await _register(client, opened, name, new)
         for name in chains:
@@ -133,7 +134,7 @@ def join(
     home: HomePath,
     folders: Annotated[list[Path], typer.Argument(metavar="DIR...", help="The folders from `gridaccord admit -o`.")],
 ) -> None:
-    """Add the files that one or more members sent after `admit` to the folder of your node."""
+    """Set up your node's folder with the files that other members created for you with `admit`."""
     settings = merge_first_files(home, folders)
     for verb, chains in (("validates", settings.chains), ("follows", settings.follows)):
         if chains:
@@ -303,7 +304,7 @@ async def _signal_seats(
         typer.echo(f"{chain}: a quorum agrees; after the next epoch, {len(names)} organizations vote")
     else:
         quorum = registry.committee(view, registry.CURRENT).quorum
-        typer.echo(f"{chain}: signalled; it takes effect if {quorum} organizations signal the same")
+        typer.echo(f"{chain}: signalled; it takes effect if {quorum} organizations signal the same change")
 
 
 async def _signal_version(client: Client, home: Home, chains: list[str], encoded: bytes) -> None:

@@ -24,7 +24,7 @@ _WH_PER_MWH = 1_000_000
 
 @dataclass(frozen=True, slots=True)
 class Row:
-    """An owner's certificates and consumption in one region and interval. `held_mwh` can still be sold or claimed."""
+    """An owner's certificates and consumption in one region and interval. `held_mwh` can still be sold or redeemed."""
 
     interval: str
     region: str

@@ -77,7 +77,7 @@ def outcome(
 ) -> None:
     """Show whether a transaction is final. The exit code is 0 only if the chain has carried it out.
 
-    For a payment between regions, the exit code is 0 only if the hub has decided to commit it.
+    For a payment between regions, the exit code is 0 only if the hub has decided that the payment goes through.
     """
     from coordinator.escrow.ledger.registration import is_hub
 
@@ -132,7 +132,7 @@ async def _open(client: Client, home: Home, hub: Genesis, wanted: Payment, key: 
 
 
 async def _settlements(client: Client, hub: Genesis, digest: bytes) -> list[SettlementId]:
-    """Verify the hub's receipt of a transaction, and return the settlements that the transaction opened."""
+    """Verify the hub's receipt of a transaction, and return the settlements that the transaction started."""
     from coordinator.consensus.signing import Ed25519Scheme
     from coordinator.node.api.proving import verify_receipt
     from coordinator.node.between.paying import settlements_in

@@ -219,7 +219,7 @@ def _contract_of(shown: Shown, contract: str) -> Contract:
     return _existing(RegionContracts.of(shown.state).find(bytes.fromhex(contract)), f"there is no contract {contract}")
 
 
-# Transactions, and the instructions and readings whose Merkle roots are in receipts.
+# Proofs based on receipts: transactions, instructions and readings.
 
 
 def _transaction(shown: Shown, digest: str) -> str:

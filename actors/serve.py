@@ -260,7 +260,7 @@ async def submit_once(
 
 
 async def carry_out(client: Client, home: Home, chain: str, kind: str, content: bytes, harmless: str = "") -> None:
-    """Submit a transaction, and wait until it is final. A refusal raises CallFailed, unless its code is `harmless`."""
+    """Submit a transaction, and wait until it is final. Raises CallFailed for any refusal code except `harmless`."""
     from coordinator.node.setup.errors import CallFailed
 
     reply = await submit_once(client, home, home.genesis(chain), kind, content, "")

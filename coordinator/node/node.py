@@ -98,7 +98,7 @@ class Node:
         try:
             self._trust.check(own)
         except PeerRefused as error:
-            raise ConfigurationError(f"{error}; check the clock, or run `gridaccord request` for a new one") from None
+            raise ConfigurationError(f"{error}; run `gridaccord request` to renew it, or check the clock") from None
         if own.public_key != self._signer.public_key:
             raise ConfigurationError(f"{home.path}: the certificate does not match keys/validator.key; renew it")
         self._gate = Gate(self._trust, self._metrics, self._log)
@@ -274,7 +274,7 @@ class Node:
             try:
                 reload()
             except (ServiceError, OSError, ValueError) as error:
-                text = f"the node cannot reload {name}, so correct it before a restart: {error}"
+                text = f"the node cannot reload {name}; fix this error before you restart the node: {error}"
                 self._unusable_files.append(Alert(Kind.FILE, text, name))
 
     def _refresh_certificates(self) -> None:
@@ -282,7 +282,7 @@ class Node:
             self._log.info("certificates reloaded")
 
     def _refresh_peers(self) -> None:
-        """Use the peers in `node.yaml`, if they have changed. Other settings need a restart."""
+        """Reload the peers from `node.yaml` if they have changed. Changes to other settings need a restart."""
         home = self._home.refreshed()
         if home is not self._home:
             self._home = home

@@ -66,7 +66,10 @@ class NewRegion(Record):
 
 @dataclass(frozen=True, slots=True)
 class RegionChange(Record):
-    """The change `region`. Assets that `limits` omits keep their limits. `openers`, if given, replaces the old list."""
+    """The content of a `region` signal, which changes a region's limits or openers.
+
+    An asset keeps its limit unless it is listed in `limits`. If `openers` is given, it replaces the old list.
+    """
 
     name: RegionName
     limits: Annotated[tuple[tuple[AssetName, Int64], ...], Size(0, LIMITS_MAX)] = ()
@@ -162,7 +165,7 @@ def _change_region(context: Context, content: bytes) -> None:
     for asset, amount in change.limits:
         least = max(0, exposure(books, entry.name, asset))
         if amount < least:
-            problem = f"the debts and reservations of {entry.name} are {least} micro-{asset}"
+            problem = f"the debts and reservations of {entry.name} total {least} micro-{asset}"
             raise Rejected("bad_amount", f"{problem}; choose a limit of at least this amount")
         books.put_limit(entry.name, asset, amount)
     for name in change.openers or ():

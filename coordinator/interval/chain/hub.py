@@ -8,7 +8,7 @@ interval_end  Ended: the interval, and whether it was coupled
 tie_outage    BreakerChanged: a region's number, and the new state of its breaker
 
 Change (it needs a quorum of the validators)
-coupling_rules  `CouplingChange`; it applies at once, even to the step under way
+coupling_rules  `CouplingChange`; it applies at once, even to the protocol step in progress
 
 `hub_books`, `hub_exchange`, `hub_claims`, `hub_shipments` and `hub_outages` list the module's entries in the state.
 """

@@ -649,13 +649,17 @@ def _change_rules(context: Context, content: bytes) -> None:
     before, next_gate_s = books.parameters, _next_gate_s(books)
     books.records.put(_PARAMETERS, changed(before, change).encode())
     if _next_gate_s(books) > next_gate_s:
-        remedy = f"raise `gate_closure_s` by at most {before.duration_s} s, and again after the next schedule"
+        remedy = f"raise `gate_closure_s` in steps of at most {before.duration_s} s, one step after each schedule"
         raise Rejected("bad_rules", f"the region would skip the interval at {next_gate_s} s; {remedy}")
     context.emit(NEW_RULES_EVENT, NewRules(before, books.parameters).encode())
 
 
 def _on_new_rules(context: Context, payload: bytes) -> None:
-    """Do the costly part of a change. A listener runs only for a quorum, whereas each signal runs the handler."""
+    """Hand the grid's devices over to a new operator, and delete offers beyond the new horizon.
+
+    This work is too costly for `_change_rules`, which runs for every signal. This listener runs only when a quorum has
+    signalled the change.
+    """
     books, rules = RegionIntervals(context), NewRules.decode(payload)
     if rules.after.operator != rules.before.operator:
         books.ties.hand_over(rules.before.operator, rules.after.operator)

@@ -61,8 +61,8 @@ def meters(view: View) -> Meters:
 def meters_of_owners(books: RegionIntervals, found: Mapping[tuple[str, str], Sequence[Point]]) -> Meters:
     """Return the meters in `found` that belong to the current owner of their resource.
 
-    When a resource is sold, the old meters stay registered to the seller and must be ignored. The owner of a tie-line's
-    meters changes only with the grid's operator.
+    When a resource is sold, the old meters stay registered to the seller and must be ignored. A tie-line's meters get a
+    new owner only when the grid gets a new operator.
     """
     owners = {name: resource.owner for name, resource in books.resources().items()} | books.ties.owners()
     return {name: found[name, owner] for name, owner in owners.items() if (name, owner) in found}

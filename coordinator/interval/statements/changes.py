@@ -1,7 +1,7 @@
-"""The rules of intervals that a quorum of a chain's validators can change after genesis, and their bounds.
+"""The market rules that a quorum of validators can change after genesis, and the allowed range of each value.
 
-Each record is the content of one kind of signal. A field that is None keeps its present value. `gridaccord init` uses
-the same bounds for times.
+Each record is the content of one kind of signal. If a field is None, that rule stays as it is. `gridaccord init` checks
+its time settings against the same ranges.
 """
 
 from __future__ import annotations
@@ -60,7 +60,7 @@ class CouplingChange(Record):
 
 
 def changed(rules: _Rules, change: IntervalChange | SealingChange | CouplingChange) -> _Rules:
-    """Return the rules with the values of a change. Raises Rejected if the change is empty or exceeds a bound."""
+    """Return the rules with a change applied. Raises Rejected if the change is empty or a value is out of range."""
     given = {name: value for name, value in asdict(change).items() if value is not None}
     if not given:
         raise Rejected("bad_rules", f"the change is empty; give at least one of {', '.join(asdict(change))}")

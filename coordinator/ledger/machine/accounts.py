@@ -16,7 +16,7 @@ from coordinator.ledger.formats.records import Account, Asset, Escrow, checked_a
 from coordinator.ledger.machine.view import View
 
 ROUNDING_OWNER = "rounding"
-"""Owner of the rounding account, which absorbs rounding differences. Nobody can register this name."""
+"""Owner of the rounding account, which absorbs rounding differences. No participant can register this name."""
 QUORUM = "quorum"
 """The name that stands in for the signer when a quorum makes a change. No participant can register this name."""
 

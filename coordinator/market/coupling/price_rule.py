@@ -29,7 +29,7 @@ from protos.gridaccord.v1 import coupling_pb2 as pb
 from topology.arrays import BoolArray, IntArray
 
 WITNESS_TOLERANCE_FINE = 4 << 10
-"""The witness may violate a constraint by 4 W. That is too little to hide a displacement, which is at least 16 W."""
+"""The witness may violate a constraint by 4 W. Such an error cannot hide a displacement, which is at least 16 W."""
 
 
 @dataclass(frozen=True)

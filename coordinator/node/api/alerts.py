@@ -68,7 +68,7 @@ class AlertReporter:
         self._logged: set[tuple[Kind, str]] = set()
 
     def report(self, current: Collection[Alert]) -> None:
-        """Replace the reported alerts. An alert that has ended is logged again if it returns."""
+        """Update the metrics, and log the new alerts. If a problem goes away and comes back, it is logged again."""
         for alert in current:
             if (alert.kind, alert.subject) not in self._logged:
                 self._log.warning("alert", kind=alert.kind, subject=alert.subject, reason=alert.text)
@@ -80,7 +80,7 @@ class AlertReporter:
 def certificate_alerts(own: Credentials, now: datetime.datetime) -> Iterator[Alert]:
     """Yield alerts if the certificate of the node or of the authority expires soon."""
     request = "run `gridaccord request`, and send the file to the certificate authority"
-    extend = "ask the holder of its key to run `gridaccord extend`, and copy authority.pem to the folder tls"
+    extend = "ask the holder of its key to run `gridaccord extend`; then copy authority.pem to the tls folder"
     for name, certificate, early, urgent, remedy in (
         ("the certificate", own.certificate, Kind.CERTIFICATE, Kind.CERTIFICATE_URGENT, request),
         ("the certificate authority", own.authority, Kind.AUTHORITY, Kind.AUTHORITY_URGENT, extend),
@@ -107,7 +107,7 @@ def alerts(
     free_bytes = shutil.disk_usage(folder).free
     if free_bytes < FREE_BYTES:
         problem = f"the disk has only {free_bytes / 2**30:.1f} GiB left"
-        yield Alert(Kind.DISK, f"{problem}: make room, or the node stops when it is full")
+        yield Alert(Kind.DISK, f"{problem}: make room, because a full disk stops the node")
     ahead_s = max((host.clock_ahead_s for host in hosts), key=abs, default=0.0)
     if abs(ahead_s) > _CLOCK_S:
         offset = f"{abs(ahead_s):,.0f} s {'ahead of' if ahead_s > 0 else 'behind'}"

@@ -65,7 +65,7 @@ class LedgerService:
         self._readers_of = {chain.name: chain.readers for chain in settings.chains}
 
     async def _host(self, chain_id: bytes, context: Any) -> ChainHost:
-        """Return a chain, or abort the call. The code is never NOT_FOUND, which clients would read as "not final"."""
+        """Return a chain, or abort the call. Avoid NOT_FOUND: clients take it to mean "transaction not final"."""
         host = self._hosts.get(chain_id)
         followed = self._followed.get(chain_id)
         if followed is not None:

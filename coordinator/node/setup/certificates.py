@@ -4,8 +4,8 @@ The certificate authority and the organization may keep their keys on different 
 steps. `request_all` creates new TLS keys and certificate requests, `certify_all` issues the certificates, and `install`
 stores them.
 
-The authority keeps a copy of each certificate in `issued/<organization>.pem`. It can therefore revoke certificates
-whose holder has lost them.
+The authority keeps a copy of each certificate in `issued/<organization>.pem`. It can therefore revoke a certificate
+even if the holder has lost the file.
 """
 
 from __future__ import annotations
@@ -51,7 +51,7 @@ _PEM = re.compile(rb"-----BEGIN ([A-Z ]+)-----.*?-----END \1-----\n?", re.DOTALL
 
 
 def record_issued(output: Path, organization: str, certificates: bytes) -> None:
-    """Add certificates to the authority's copies. `output` is the consortium's folder."""
+    """Save copies of issued certificates for the authority. `output` is the consortium's folder."""
     path = _issued_file(output, organization)
     path.parent.mkdir(exist_ok=True)
     replace_file(path, (path.read_bytes() if path.exists() else b"") + certificates)
@@ -101,7 +101,7 @@ def revoke(output: Path, file: Path, now: datetime.datetime) -> Path:
     path, trusted = output / AUTHORITY / "revoked.pem", certificate_pem(authority.certificate)
     serials = {read_identity(match[0], trusted).serial for match in _PEM.finditer(file.read_bytes())}
     if not serials:
-        raise ConfigurationError(f"{file}: has no certificates; name a .pem file from tls or from {AUTHORITY}/issued")
+        raise ConfigurationError(f"{file}: has no certificates; give a .pem file from tls/ or {AUTHORITY}/issued/")
     replace_file(path, make_revocations(authority, sorted(serials | Home.read_revoked(path, trusted)), now))
     return path
 
@@ -143,8 +143,8 @@ def certify_all(
     """Sign requests, and return the certificates and their identities. Raises ConfigurationError or PeerRefused.
 
     To prove membership, each request must come with the holder's current certificate. The request must have the same
-    name, roles and Ed25519 key as that certificate. With `accept_expired`, an expired certificate counts too, but a
-    revoked one never does.
+    name, roles and Ed25519 key as that certificate. With `accept_expired`, that certificate may have expired. A revoked
+    certificate is always refused.
     """
     authority = authority_in(output)
     trusted = certificate_pem(authority.certificate)
@@ -176,13 +176,14 @@ def certify_all(
 def _check_tls_key(
     request: x509.CertificateSigningRequest, issued: Path, revoked: frozenset[int], now: datetime.datetime
 ) -> None:
-    """Refuse the TLS key of a revoked or expired certificate.
+    """Refuse a request that reuses the TLS key of a revoked or expired certificate.
 
-    A thief of that key can copy its binding from the old certificate, and present the holder's current certificate.
+    Otherwise a thief who stole that key could get a new certificate. The other parts of a request are public: the
+    holder's current certificate, and the holder's signature on the stolen key (the "binding" in the old certificate).
     """
     for old in x509.load_pem_x509_certificates(issued.read_bytes()):
         if old.public_key() == request.public_key() and (old.serial_number in revoked or now > old.not_valid_after_utc):
-            raise PeerRefused("a request has the key of a revoked or expired certificate; ask for a new request")
+            raise PeerRefused("a request reuses the key of a revoked or expired certificate; ask for a new request")
 
 
 def _claims(identity: Identity) -> tuple[object, ...]:

@@ -57,7 +57,7 @@ from coordinator.node.setup.setting_errors import PROOF_FORM
 
 MEMBER = "member.yaml"
 NEXT_KEY = "keys/participant.next.key"
-"""The new key during a rotation, until all chains have accepted it."""
+"""During a key rotation, this file holds the new key until all chains have accepted it."""
 Proof = Annotated[str, Field(pattern=PROOF_FORM)]
 _Named = TypeVar("_Named", ChainSettings, PeerSettings)
 _SETUP_FILES = ("genesis.json", INTERCONNECTION, EQUIVALENTS, GRID, SECRET)
@@ -81,7 +81,7 @@ class Organization(Strict):
     @field_validator("name")
     @classmethod
     def _is_no_validator(cls, name: str) -> str:
-        """Refuse a name such as `alpha-validator`. That name is reserved for the validator of organization alpha."""
+        """Refuse a name such as `alpha-validator`, which is reserved for the validator of organization alpha."""
         if name.endswith(VALIDATOR):
             raise ValueError(f"an organization's name must not end with {VALIDATOR}")
         return name
@@ -129,9 +129,9 @@ def create_member(home: Path, organization: Organization) -> Member:
 
 
 def finish_rotation(home: Home) -> None:
-    """Make the next key the participant's key, and request certificates for it in `member.yaml`.
+    """Replace the participant key with the new key, and write new certificate requests to `member.yaml`.
 
-    The next key is renamed last, so the caller can repeat this after a crash. A copy of the old key remains.
+    The file `NEXT_KEY` is renamed last, so the call can be repeated after a crash. A copy of the old key is kept.
     """
     current, coming = home.path / "keys" / "participant.key", home.path / NEXT_KEY
     signers = {"validator": load_key(home.validator_key), "participant": load_key(coming)}
@@ -234,7 +234,7 @@ def write_first_files(home: Home, member: Member, seats: Collection[str], output
 def merge_first_files(home: Path, folders: Sequence[Path]) -> NodeSettings:
     """Add folders from `write_first_files` to a member's folder, and return its settings. Raises ConfigurationError.
 
-    If the settings of a chain or peer differ, the member's own settings count, and then those of the first folder.
+    The member keeps its existing settings for chains and peers. If folders disagree about a new one, the first wins.
     """
     name = read_settings(home / MEMBER, Member).name
     sources = [home, *folders] if (home / "node.yaml").exists() else folders

@@ -66,7 +66,7 @@ def test_only_a_quorum_raises_a_limit_and_nobody_lowers_it_below_the_debt() -> N
     assert ledgers.balances() == (START - amount, START + amount)
     assert change(ledgers.hub, "region", name="A", limits={"EUR": amount}) == ""
     assert "would owe" in pay(ledgers, 1)
-    assert "are 0 micro-EUR" in change(ledgers.hub, "region", name="B", limits={"EUR": -1})
+    assert "total 0 micro-EUR" in change(ledgers.hub, "region", name="B", limits={"EUR": -1})
     assert ledgers.hub_books().limit("A", "XYZ") == LIMIT
     ledgers.check()
 
