@@ -83,6 +83,7 @@ def certify(
         member = read_settings(requests, Member)
         by_holder = certify_member(certificates.authority_in(folder), member, now, days)
         signed, names = b"".join(by_holder.values()), [member.name]
+        certificates.check_tls_keys(folder, member.name, signed, now)
         certificates.record_issued(folder, member.name, signed)
     else:
         signed, identities = certificates.certify_all(

@@ -26,6 +26,7 @@ from actors.serve import (
     with_client,
 )
 from coordinator.consensus.signing import Signer
+from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.chain.region import RESOURCE
 from coordinator.interval.chain.region_records import NamedResource
 from coordinator.ledger.formats.envelope import ANY_CHAIN, Holder, KeyClaim, prove_possession
@@ -34,6 +35,7 @@ from coordinator.ledger.machine import registry
 from coordinator.ledger.machine.handlers import VERSION
 from coordinator.ledger.machine.state import SIGNAL, Change
 from coordinator.ledger.storage.keys import create_key, load_key
+from coordinator.node.between.paying import hub_of
 from coordinator.node.network.client import Client
 from coordinator.node.setup.errors import CallFailed, ConfigurationError
 from coordinator.node.setup.home import Home, read_settings
@@ -106,13 +108,13 @@ def admit(
     chains = chain or own
     if output is not None and output.exists():
         raise ConfigurationError(f"{output}: exists already; remove it, or choose another folder")
-    if add_peer(opened, new):
-        typer.echo(f"{opened.settings.name} now connects to {new.name} at {new.address}")
 
     async def work(client: Client, opened: Home) -> None:
         known = await _known_chains(client)
         if unknown := sorted({*chains} - known):
             raise ConfigurationError(f"--chain: there is no chain {unknown[0]}; use {', '.join(sorted(known))}")
+        if add_peer(opened, new):
+            typer.echo(f"{opened.settings.name} now connects to {new.name} at {new.address}")
         # Register the keys even where the member gets no seat. It needs them to hold money and to relay to the hub.
         for name in own:
             await _register(client, opened, name, new)
@@ -148,7 +150,8 @@ def rotate(home: HomePath, address: Address = "") -> None:
     """
 
     async def work(client: Client, opened: Home) -> None:
-        validators = await _find_validators(client, opened)
+        names = sorted(await _known_chains(client))
+        validators = {name: await _find_validator(client, opened, name) for name in names}
         new = load_key(home / NEXT_KEY) if (home / NEXT_KEY).exists() else create_key(home / NEXT_KEY)
         for name, (chain_id, at) in validators.items():
             try:
@@ -168,24 +171,44 @@ async def _known_chains(client: Client) -> set[str]:
     return {name for chain in status.chains for name in (chain.name, *chain.regions)}
 
 
-async def _find_validators(client: Client, home: Home) -> dict[str, tuple[bytes, str]]:
-    """Return the id and a validator's address for each chain of a node and for each region. Raises CallFailed."""
-    wanted = await _known_chains(client)
-    found: dict[str, tuple[bytes, str]] = {}
-    for address in (client.address, *(peer.address for peer in home.settings.peers)):
+async def _find_validator(client: Client, home: Home, chain: str) -> tuple[bytes, str]:
+    """Return a chain's id and the address of a healthy validator. Raises CallFailed.
+
+    The node's own ledgers say who the validators are, so that no other member can pose as one.
+    """
+    if chain in _own_chains(home, None):
+        return home.genesis(chain).chain_id, client.address
+    chain_id, seated = _seats_of(home, chain)
+    for peer in (peer for peer in home.settings.peers if bytes.fromhex(peer.public_key) in seated):
         try:
-            async with Client(address, home.credentials("gateway")) as other:
+            async with Client(peer.address, home.credentials("gateway")) as other:
                 status = await other.call("GetStatus", service_pb.StatusRequest())
         except CallFailed as error:
             typer.echo(f"skipped {error}", err=True)
             continue
-        for chain in status.chains:
-            if chain.name in wanted and chain.healthy and not chain.followed:
-                found.setdefault(chain.name, (chain.chain_id, address))
-        if found.keys() == wanted:
-            return found
-    missing = ", ".join(sorted(wanted - found.keys()))
-    raise CallFailed(f"no healthy validator of {missing} answers; repeat the command when all chains run")
+        if any(one.chain_id == chain_id and one.healthy for one in status.chains):
+            return chain_id, peer.address
+    raise CallFailed(f"no healthy validator of {chain} answers; repeat the command when all chains run")
+
+
+def _seats_of(home: Home, chain: str) -> tuple[bytes, tuple[bytes, ...]]:
+    """Return the id and the validators' keys of a followed chain, or of a region that the hub has registered."""
+    if any(one.name == chain for one in home.settings.follows):
+        return home.genesis(chain).chain_id, registry.committee(view_of(home, chain), registry.CURRENT).public_keys
+    hub = HubIntervals.of(view_of(home, hub_of(home).name)).escrow
+    region = hub.region(chain)
+    if region is None:
+        raise CallFailed(f"this node's ledger of the hub has no region {chain}; wait until the node has caught up")
+    return region.chain_id, hub.chains.validators(region.chain_id, hub.chains.epoch(region.chain_id)).public_keys
+
+
+def _signer_with(home: Home, public_key: bytes) -> Signer:
+    """Return the key that a chain has registered. If an earlier rotation missed the chain, this is a retired key."""
+    folder = home.path / "keys"
+    for signer in map(load_key, (folder / "participant.key", *folder.glob("retired-*.key"))):
+        if signer.public_key == public_key:
+            return signer
+    raise ConfigurationError(f"{folder}: lacks the registered key {public_key.hex()[:16]}; restore it from a backup")
 
 
 async def _rotate_on(client: Client, home: Home, chain_id: bytes, new: Signer) -> str:
@@ -201,7 +224,7 @@ async def _rotate_on(client: Client, home: Home, chain_id: bytes, new: Signer) -
         proof = prove_possession(new, ANY_CHAIN, KeyClaim(Holder.PARTICIPANT, name))
         content = pb.NewKey(public_key=new.public_key, possession=proof).SerializeToString()
         body = Transaction(name, known.next_sequence, known.height + VALID_BLOCKS, "rotate_key", content)
-        signed = sign_transaction(load_key(home.path / "keys" / "participant.key"), chain_id, body)
+        signed = sign_transaction(_signer_with(home, known.public_key), chain_id, body)
         request = service_pb.SubmitRequest(chain_id=chain_id, transaction=signed.encoded, wait=True)
         reply = await client.call("Submit", request, FINAL_WITHIN_S)
         if reply.code:

@@ -165,7 +165,7 @@ def certify_all(
         certificate = certificate_pem(certify(authority, request, now, days))
         if _claims(read_identity(certificate, trusted)) != _claims(holder):
             raise PeerRefused(f"the request of {holder.name} differs from its certificate in name, role or key")
-        _check_tls_key(request, _issued_file(output, holder.organization), revoked, now)
+        check_tls_keys(output, holder.organization, certificate, now)
         certificates.append(certificate)
         identities.append(holder)
     for holder, certificate in zip(identities, certificates, strict=True):
@@ -173,16 +173,17 @@ def certify_all(
     return b"".join(certificates), identities
 
 
-def _check_tls_key(
-    request: x509.CertificateSigningRequest, issued: Path, revoked: frozenset[int], now: datetime.datetime
-) -> None:
-    """Refuse a request that reuses the TLS key of a revoked or expired certificate.
+def check_tls_keys(output: Path, organization: str, certificates: bytes, now: datetime.datetime) -> None:
+    """Raise PeerRefused if a new certificate reuses the TLS key of a revoked or expired one.
 
     Otherwise a thief who stole that key could get a new certificate. The other parts of a request are public: the
     holder's current certificate, and the holder's signature on the stolen key (the "binding" in the old certificate).
     """
-    for old in x509.load_pem_x509_certificates(issued.read_bytes()):
-        if old.public_key() == request.public_key() and (old.serial_number in revoked or now > old.not_valid_after_utc):
+    issued, trusted = _issued_file(output, organization), certificate_pem(authority_in(output).certificate)
+    revoked = Home.read_revoked(output / AUTHORITY / "revoked.pem", trusted)
+    keys = [one.public_key() for one in x509.load_pem_x509_certificates(certificates)]
+    for old in x509.load_pem_x509_certificates(issued.read_bytes()) if issued.exists() else ():
+        if old.public_key() in keys and (old.serial_number in revoked or now > old.not_valid_after_utc):
             raise PeerRefused("a request reuses the key of a revoked or expired certificate; ask for a new request")
 
 

@@ -12,11 +12,11 @@ import pytest
 
 from actors.runner.ports import free_ports
 from coordinator.ledger.machine import registry
-from coordinator.ledger.storage.keys import load_key
+from coordinator.ledger.storage.keys import create_key, load_key
 from coordinator.node.network.client import Client
 from coordinator.node.setup.errors import CallFailed
 from coordinator.node.setup.home import Home
-from coordinator.node.setup.members import MEMBER, NEXT_KEY
+from coordinator.node.setup.members import MEMBER, NEXT_KEY, finish_rotation
 from protos.gridaccord.v1 import service_pb2 as pb
 from tests.actors.support import Ran, gridaccord
 from tests.coordinator.node.consortium_harness import HUB, Consortium
@@ -97,6 +97,10 @@ def test_an_interrupted_rotation_ends_with_one_key_on_all_chains(running: Consor
     succeed("rotate", home)
     assert registered() == {load_key(key).public_key} == {new}
     assert [load_key(file).public_key for file in home.glob("keys/retired-*.key")] == [old]
+    create_key(home / NEXT_KEY)
+    finish_rotation(Home(home))
+    succeed("rotate", home)
+    assert registered() == {load_key(key).public_key}, "chains that missed a rotation accept the retired key"
     assert "commit" in pay(running, "--wait").out
     with pytest.raises(CallFailed, match="is not registered to beta"):
         asyncio.run(read_region())

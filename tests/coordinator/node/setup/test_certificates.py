@@ -161,3 +161,11 @@ def test_a_thief_cannot_renew_an_old_tls_key_with_the_current_certificate(folder
     requests = home.credentials().certificate + request.public_bytes(Encoding.PEM)
     with pytest.raises(PeerRefused, match="key of a revoked or expired certificate"):
         certificates.certify_all(folder, requests, LATER if is_revoked else NOW + datetime.timedelta(days=500), 398)
+
+
+def test_an_old_member_file_does_not_undo_a_revocation(folder: Path) -> None:
+    member, signed = folder / "beta" / "member.yaml", folder / "signed.pem"
+    commands.certify(folder, member, signed)
+    certificates.revoke(folder, signed, NOW)
+    with pytest.raises(PeerRefused, match="key of a revoked or expired certificate"):
+        commands.certify(folder, member, signed)
