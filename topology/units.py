@@ -7,7 +7,7 @@ from __future__ import annotations
 
 W_PER_MW = 1_000_000
 RATIO_BITS = 24
-"""Conversion ratios are whole multiples of 2**-24."""
+"""A converter's ratios of output to input, such as a boiler's efficiency, are whole multiples of 2**-24."""
 
 
 def watts(power_mw: float) -> int:

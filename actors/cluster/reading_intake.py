@@ -3,7 +3,8 @@
 A batch consists of columns, each with the readings of one device. If a single column is wrong, the node refuses the
 whole batch and reports that column's device. The gateway therefore checks each column against the device's earlier
 readings before it sends the batch. If the node still refuses the batch and names a device, the gateway leaves out that
-device too. From then on, the gateway also checks that device's signatures. It normally leaves this check to the node.
+device too. From then on, the gateway also checks that device's signatures. The signatures of other devices are normally
+checked only by the node.
 """
 
 from __future__ import annotations

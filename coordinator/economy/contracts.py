@@ -1,6 +1,6 @@
 """The ledger module for contracts: payments between participants, computed from a region's bills.
 
-Agreement     contracts      a list of new contracts (`Contracts`), which begin once all parties have accepted it
+Agreement     contracts      new contracts (`Contracts`), which begin once all parties have accepted the whole list
 Transactions  end_contract   one side ends a contract after the notice period
               pay_debt       one side pays an amount that it could not afford when it was due
 Event         contracts_paid all contracts have been paid for an interval; emitted again after a corrected bill
@@ -363,7 +363,10 @@ def _put(context: Context, contract: bytes, changed: Contract) -> None:
 
 
 def _ended(context: Context, contract: Contract, until_s: int, problem: str = "") -> Contract:
-    """Return a copy of the contract that ends no later than `until_s`. If it would start later, it never applies."""
+    """Return a copy of the contract that ends no later than `until_s`.
+
+    A contract that starts after `until_s` then never applies.
+    """
     until_s = min(contract.until_s, until_s)
     problem = contract.problem if contract.problem == "unpaid" else problem
     return replace(contract, until_s=until_s, closes_s=_closes_s(context, until_s), problem=problem)
@@ -461,7 +464,10 @@ def _put_due(context: Context, interval: Interval, *, is_late: bool) -> None:
 
 @contextmanager
 def _reporting_rent(context: Context) -> Iterator[None]:
-    """Emit an event that says how much transmission rights changed the neutral account inside the `with` statement."""
+    """Emit an event with the change in the neutral account's balance during the `with` block.
+
+    Transmission rights are paid from this account.
+    """
     books = RegionIntervals(context)
     before = accounts.balance(context.view, RENT, books.parameters.asset)
     yield
@@ -603,7 +609,7 @@ def _move(context: Context, contract: bytes, found: Contract, amount: int) -> Co
     debtor, creditor = (terms.payer, terms.payee) if due > 0 else (terms.payee, terms.payer)
     missing = _transfer(context.view, asset, debtor, creditor, abs(due), _collateral(contract, debtor))
     owed = missing if due > 0 else -missing
-    # Count only the money that the creditor really received: an unpaid debt cannot be sent on to its home region.
+    # Only money that was really paid can be forwarded to the creditor's home region, so leave out what is still owed.
     payer_gain, payee_gain = min(0, owed) - min(0, found.owed) - amount, amount - max(0, owed) + max(0, found.owed)
     remittances.count(context.records, terms.payer_region, terms.payer, payer_gain)
     remittances.count(context.records, terms.payee_region, terms.payee, payee_gain)

@@ -47,7 +47,7 @@ class Prices(Record):
     `mean` is the region's mean price, and `mark` is the price for valuing forward contracts. Both are in micro-units
     per MWh. `earlier` is the previous interval's `Mark`.
 
-    `rent` is the congestion rent, and `wanted` the sum that transmission rights would get if paid in full. Both are in
+    `rent` is the congestion rent. `wanted` is the amount needed to pay all transmission rights in full. Both are in
     micro-units.
     """
 

@@ -1,8 +1,8 @@
 """The terms of a contract, and the facts about an interval that the contract's formula can use.
 
 Every contract is a payment from one participant to another, on top of the bills of the market. One side gains exactly
-what the other loses, and the contract changes neither the dispatch nor the bill of anybody else. A tariff, for example,
-refunds the market price to the customer and charges the tariff price instead.
+what the other loses, and the contract changes neither the dispatch nor the bill of anybody else. Under a tariff, for
+example, the supplier refunds the customer's market bill and charges the tariff price instead.
 
 A formula can use the named constants in `Terms.values`, and the facts below. "The resource" is the first one that the
 contract lists. Prices are in micro-units per MWh.

@@ -1,8 +1,8 @@
 """The balance rows of the clearing problem, one for each AC-connected component of the network.
 
-A balance row is the constraint that supply equals demand in a component. A step injects into the component of its bus.
-A controllable link moves power from one component to another. A step at a converter takes power from one component and
-injects it into others, at the converter's ratios.
+A balance row is the constraint that supply equals demand in a component. Each step of an offer injects power into the
+component that contains its bus. A controllable link moves power from one component to another. A step at a converter
+takes power from one component and injects it into others, at the converter's ratios.
 """
 
 from __future__ import annotations

@@ -20,8 +20,9 @@ a hash. On a chain, nobody can predict this hash when offers are made. The modul
 rule and checks it.
 
 A line limit is always displaced outwards, so that a feasible dispatch stays feasible. A displaced balance row has a
-little more or a little less demand. If the component's steps cannot follow this change, the direction is reversed. If
-they cannot follow in either direction, the row is not displaced. `balance_sign` records this choice.
+little more or a little less demand. If the component's offers cannot follow this change in demand, the row is displaced
+in the opposite direction. If they cannot follow in either direction, the row is not displaced. `balance_sign` records
+this choice.
 """
 
 from __future__ import annotations
@@ -59,9 +60,9 @@ GATE_EXTRA_W = 48
 def imbalance_price_factor(balance: ComponentBalance) -> float:
     """Return the price of an imbalance relative to the line violation price.
 
-    Suppose that heat is scarce, and that a heat pump turns 1 W of electricity into 3 W of heat. Electricity can then be
-    worth three times the penalty for missing heat. Such a price might not fit the integer format, so the factor is
-    divided by the largest conversion ratio.
+    Suppose that heat is scarce, and that a heat pump turns 1 W of electricity into 3 W of heat. The imbalance penalty
+    then sets the price of heat, and the price of electricity can be three times as high. Such a price might not fit the
+    integer format, so the factor is divided by the largest conversion ratio.
     """
     return BALANCE_PRICE_FACTOR / max(1.0, float(balance.coefficient.max(initial=1.0)))
 

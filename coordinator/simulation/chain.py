@@ -83,7 +83,7 @@ class Chain:
     # Messages.
 
     def numbers_of(self, key: bytes) -> tuple[int, ...]:
-        """Return the numbers of the nodes that hold a key in any epoch."""
+        """Return which nodes hold `key`, in this epoch or any other. Each node is given by its number."""
         if key not in self._numbers:
             application = self.application
             generations = max(state for node in self.nodes for state in node.state.registry.generations) + 1
@@ -96,7 +96,10 @@ class Chain:
         return self._numbers.get(key, ())
 
     def seat_of(self, number: int) -> int:
-        """Return the number of the node whose keys this node uses. Only a twin (`twins.py`) uses another's keys."""
+        """Return the number of the node whose keys node `number` uses.
+
+        Normally this is `number` itself. Only a twin (`twins.py`) uses another's keys.
+        """
         return number
 
     def transmit(self, node: Node, recipients: tuple[bytes, ...], message: Message, extra_ns: int = 0) -> None:

@@ -140,7 +140,7 @@ class Oracle:
         self._headers: dict[bytes, Header] = {genesis.header.digest: genesis.header}
         self._ballots: dict[tuple[int, int], Ballots] = {}
         self._proposed: dict[tuple[int, int], dict[Value, None]] = {}
-        """The proposals of each view's leader: parent view, and digest of the block."""
+        """Maps (epoch, view) to the leader's proposals. Each proposal is a pair: (parent view, block digest)."""
         self.votes: dict[tuple[int, int, int], NodeVotes] = {}
         """Votes of honest nodes by epoch, view and node."""
         self._certificates: dict[tuple[int, int], dict[VoteKind, Value]] = {}

@@ -84,7 +84,7 @@ class MarketChecks:
         )  # fmt: skip
 
     def run(self) -> None:
-        """Check every interval. If a region has no schedule for an interval, only the check `coupled` runs for it."""
+        """Check every interval. An interval in which some region has no schedule gets only the `coupled` check."""
         silent, before = silenced(self._record.events), frozenset[str]()
         for ended in self._record.hub.ended:
             now = silent.get(ended.interval.start_s * 1000, frozenset())

@@ -50,7 +50,7 @@ def check_payment(books: HubBooks, opening: Opening, height: int, signer: str = 
         if entry is None or not entry.active or entry.frozen:
             raise InvalidSettlement("H1", f"{name} is not an active region, or it is frozen; leave it out")
         if any(region == name for region, _ in debited) and not guards.may_open(signer, entry.openers):
-            remedy = f"use one of its `openers`, or let a quorum change them {_BY_QUORUM}"
+            remedy = f"submit as one of the region's `openers`, or let a quorum change that list {_BY_QUORUM}"
             raise InvalidSettlement("H1", f"{signer!r} may not debit {name}; {remedy}")
     parameters = books.parameters
     shortest, longest = parameters.window_min_blocks, parameters.window_max_blocks

@@ -54,7 +54,7 @@ END_EVENT, OUTAGE_EVENT = "interval_end", "tie_outage"
 _REGIONS_TO_BEGIN = 2
 _SPARE_ATTEMPTS = 3
 _ROUNDING_MAX = 64
-"""The sum of all transfers may differ from zero by this many micro-units per transfer, because of rounding."""
+"""The rounding error allowed per transfer, in micro-units. Apart from this error, transfers must sum to zero."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -373,8 +373,8 @@ def _apply_hub_message(books: HubIntervals, running: Running, message: HubMessag
 def _settle(books: HubIntervals, running: Running) -> None:
     """Open one settlement with all transfers of the interval, and end the interval.
 
-    If a region has set no schedule, its collateral account pays or receives its transfer. If too many settlements are
-    still open, the hub cannot open this one and tries again at the end of a later block.
+    If a region has set no schedule, the hub debits or credits the transfer to that region's collateral account. If too
+    many settlements are still open, the hub cannot open this one and tries again at the end of a later block.
     """
     agreed, parameters = books.agreement, books.parameters
     assert agreed is not None, "schedules follow an agreement"

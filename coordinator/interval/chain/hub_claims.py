@@ -1,4 +1,4 @@
-"""Repayments between a region and the hub after nettings that excluded the region.
+"""Repayments between a region and the hub, needed when a netting was settled without the region's chain.
 
 Such a netting cannot use the region's own chain. It debits or credits the region's collateral account at the hub
 instead, which leaves a balance there. The region later makes a REPAY statement, in which it agrees to settle exactly

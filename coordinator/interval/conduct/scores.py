@@ -122,9 +122,9 @@ class RegionScores:
     def _key(self, owner: str) -> bytes:
         """Return the key of a score.
 
-        If a pseudonym has been replaced, its score is stored under the new pseudonym. This method tries the given name
-        first, for the sake of clients that read a score from a proof. Such a client can see the score, but cannot look
-        up whether the pseudonym was replaced.
+        If a pseudonym has been replaced, its score is stored under the new pseudonym. This method still tries the given
+        name first, because it also runs in clients that have only a proof of one score. Such a client can see the
+        score, but cannot look up whether the pseudonym was replaced.
         """
         own = _LOST + owner.encode()
         is_own = not is_pseudonym(owner) or self.records.get(own) is not None

@@ -41,7 +41,7 @@ class Drafts:
         return self.messages.get(topic)
 
     def agrees(self, topic: Topic, message: bytes) -> bool:
-        """Return True if the validator can sign this message of another validator."""
+        """Return True if this validator can sign `message`, which another validator proposed."""
         own = self.messages.get(topic)
         return own is not None and is_same(topic.step, own, message)
 
@@ -176,7 +176,10 @@ class RegionDuty:
     # Statements on the hub.
 
     def for_hub(self, hub: View, region: View, recent: Iterable[Interval]) -> dict[Topic, bytes]:
-        """Return the messages that are due on the hub, by topic. Some are also statements on the region's own chain."""
+        """Return the messages that are due on the hub, by topic.
+
+        Some repeat a statement that is already final on the region's own chain.
+        """
         on_hub, here = HubIntervals.of(hub), RegionIntervals.of(region)
         amounts = self._amounts_to_accept(on_hub).items()
         drafts = {topic: Amount(amount).encode() for topic, amount in amounts if here.accepted(topic) == amount}

@@ -51,7 +51,7 @@ class Step(IntEnum):
     SUSPECTS = 15
     """Region, on its own chain: the meters suspected of showing too little energy, as of this interval's end."""
     SHIPMENTS = 16
-    """Region, on either chain: the next shipments from the other chain's queue."""
+    """Region: a batch of shipments. Outgoing batches go on the hub's chain, incoming ones on the region's own."""
     TOTALS = 17
     """Region, on the hub: the sums of its bills, which the hub compares with the meters of its tie-lines."""
 

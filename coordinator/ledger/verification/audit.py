@@ -324,7 +324,9 @@ class _Auditor:
         for number, (epoch, boundary) in enumerate(rows):
             header = decode_boundary(boundary).header
             if epoch != number or header.height != boundary_height(number, epoch_length) or header.height > tip:
-                reason = f"the row for epoch {epoch} should not exist, or is not about the last block of epoch {number}"
+                reason = (
+                    f"unexpected row for epoch {epoch}; the next row, if any, must be for the end of epoch {number}"
+                )
                 raise _Failure("boundaries", header.height, "epoch", reason)
 
     def _rows(self, query: str, *arguments: int) -> Iterator[tuple[Any, ...]]:

@@ -8,8 +8,8 @@ the loads' payments minus the generators' earnings in region k. Then every regio
     beta = L_k lambda_B - sum_l mu_l * row_l
 
 Here lambda and theta are the prices and the angles at the boundary buses. L_k is the region's reduced Laplacian (see
-`topology.kron`). For each flowgate l of the region, mu_l is the shadow price, and row_l gives the flow per boundary
-angle.
+`topology.kron`). For each flowgate l of the region, mu_l is the shadow price, and row_l says how its flow changes with
+the angle at each boundary bus.
 
 E_k is the value of the region's exports at boundary prices, and F_k is its compensation for loop flows: power that
 enters the region at one boundary bus and leaves at another. The region receives E_k + F_k, or pays if this sum is

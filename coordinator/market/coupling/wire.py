@@ -16,7 +16,7 @@ from topology.arrays import BoolArray, FloatArray, IntArray
 HUB = -1
 """The sender number that stands for the hub in errors."""
 FINE_BITS = 10
-"""Message fields that end in _fine are in 2**-10 of their unit."""
+"""A message field whose name ends in `_fine` holds its value multiplied by 2**10."""
 _OUTAGES = b"gridaccord/v1/topology/outages\x00"
 
 
