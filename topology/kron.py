@@ -50,9 +50,10 @@ class KronReduction:
     def bus_factors(self, boundary_rows: FloatArray) -> FloatArray:
         """Return the flow on each flowgate per injection at each bus of the region.
 
-        The argument `boundary_rows` is not the result of the method with that name. It has each flowgate's flow per W
-        injected at each boundary bus; shape (flowgates, boundary). The result has the shape (flowgates, buses). For the
-        region's own lines, the caller adds `private_rows`.
+        The argument `boundary_rows` has each flowgate's flow per W injected at each boundary bus; shape (flowgates,
+        boundary). Do not pass the output of the method `boundary_rows`, which gives flows per rad.
+
+        The result has the shape (flowgates, buses). For the region's own lines, the caller adds `private_rows`.
         """
         factors = np.empty((len(boundary_rows), self._network.bus_count))
         factors[:, self.boundary] = boundary_rows

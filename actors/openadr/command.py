@@ -71,7 +71,7 @@ def _address(listen: str, *, tls: bool) -> tuple[str, int]:
 
 
 def _programs(home: Path, clients: Mapping[str, Client]) -> list[Program]:
-    """Return the programs of the node's regions, and check that each client's bus is in one of these regions."""
+    """Return an OpenADR program for each of the node's regions. Check that the clients' buses and resources exist."""
     programs = [Program(ledger) for ledger in sorted(home.glob(f"chains/*/{LEDGER}")) if is_region(ledger)]
     if not programs:
         problem = "there is no ledger of a region; start a node that validates a region, and give its folder"

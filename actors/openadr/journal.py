@@ -1,4 +1,8 @@
-"""Stores the clients' reports, VENs or resources as JSON lines. Other programs can read the file at any time."""
+"""Stores the objects that OpenADR clients send, in a file of JSON lines.
+
+The objects are reports, resources or VENs (virtual end nodes: OpenADR's name for the customers' controllers).
+Other programs can read the file at any time.
+"""
 
 from __future__ import annotations
 

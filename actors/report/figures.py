@@ -269,7 +269,7 @@ def _congested(table: pa.Table, place: Place) -> list[list[Json]]:
 
 
 def _transfers(table: pa.Table, regions: Sequence[str]) -> Json:
-    """Return the micro-units due to each region from the others, by reason. `settled` is the amount actually paid."""
+    """Return the micro-units that each region should receive, by reason. `settled` is the amount actually paid."""
     rows = table.group_by(["party", "region", "reason", "outcome"]).aggregate([("amount_micro", "sum")]).to_pylist()
     found: dict[str, dict[str, int]] = {region: dict.fromkeys((*BETWEEN_REGIONS, "settled"), 0) for region in regions}
     for row in rows:

@@ -1,7 +1,7 @@
 """Computes the production cost of each interval from the schedules and offers on the regions' chains.
 
 Two inputs are not on the chains, and come from the run's folder. `stores.json` has the limits of stores, which are
-needed to value stored energy. Profits need the true costs of units, which are found through `scenario.yaml`.
+needed to value stored energy. `scenario.yaml` names the case that has the true costs of the units.
 """
 
 from __future__ import annotations

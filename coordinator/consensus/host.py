@@ -1,6 +1,6 @@
-"""A check for programs that run the core: records must be durable before a message that depends on them is sent.
+"""Checks that a host saves its records before it sends a message that depends on them.
 
-Data is durable once it is safe on the disk.
+A host is a program that runs the consensus core. A record is durable once it is safe on the disk.
 """
 
 from __future__ import annotations

@@ -36,7 +36,10 @@ Period = tuple[int, int]
 
 @dataclass(frozen=True, slots=True)
 class Sample(Record):
-    """The energy that a resource withdrew in an earlier interval. It is part of the baseline at `start_s`."""
+    """The energy that a resource withdrew in an interval on a day before an event.
+
+    The sample is used for the baseline of one interval of the event. That event interval begins at `start_s`.
+    """
 
     start_s: Height
     energy_wh: Int64

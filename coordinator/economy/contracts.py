@@ -1,6 +1,6 @@
 """The ledger module for contracts: payments between participants, computed from a region's bills.
 
-Agreement     contracts      new contracts (`Contracts`), which begin once all parties have accepted the whole list
+Agreement     contracts      a list of new contracts (`Contracts`); none begins until all parties have accepted the list
 Transactions  end_contract   one side ends a contract after the notice period
               pay_debt       one side pays an amount that it could not afford when it was due
 Event         contracts_paid all contracts have been paid for an interval; emitted again after a corrected bill
@@ -511,7 +511,10 @@ def _pay_due(context: Context, rules: Rules) -> int | None:
 
 
 def _repeat(context: Context, left: int, rules: Rules) -> None:
-    """Recompute payments whose month-to-date energy has changed. The contracts take turns."""
+    """Recompute later payments of the month after a bill was corrected.
+
+    This affects only contracts whose formula uses the month's energy so far. These contracts take turns.
+    """
     while left > 0 and (wanted := volumes.next_repeated(context.records)) is not None:
         key, interval, volume = wanted
         contract = key[-_ID_BYTES:]

@@ -14,7 +14,7 @@ totals/<interval>                         Totals, kept until a day after the cer
 lot/<interval><resource>                  Lot: the certificates of a unit for an interval
 held/<interval><owner> 0x00 <resource>    an owner's certificates from one lot, in 8 bytes
 used/<interval><resource>                 the energy that has been claimed for a meter, in 8 bytes
-spent/<interval><resource>                the stored energy whose certificates have been reissued, in 8 bytes
+spent/<interval><resource>                how much of a store's claim has been used up by reissues, in 8 bytes
 escrow/<interval><digest>                 certificates that wait for the reply of another region, in 8 bytes
 import/<interval><carrier>                the scheduled net import of a carrier, in 8 bytes
 imported/<interval><carrier>              the claims from other regions for that carrier, in 8 bytes
@@ -454,8 +454,8 @@ def _import(context: Context, claim: Shipment) -> Cargo:
 def _return(records: Records, refused: Shipment) -> None:
     """Give back the certificates of a refused claim.
 
-    A corrected bill may have shown that the unit got too many certificates. If the claimant owns the unit, the
-    remaining excess (`short_wh`) is deducted first.
+    A corrected bill may have shown that the unit got too many certificates. The unit's owner may still owe some of them
+    (`short_wh`). If that owner made the claim, the chain keeps those and gives back only the rest.
     """
     key = refused.interval.encode() + refused.resource.encode()
     lot = records.find(_LOT + key, Lot)

@@ -6,8 +6,8 @@ sends the money to the home region. If the party has lost, the chain asks the ho
 The party must have allowed such debits beforehand.
 
 A message between regions is called a shipment. Shipped money passes through the regions' neutral accounts, and the hub
-settles the totals once per interval. A shipment identifies the party by the name in the contract, because the other
-region would not recognize a newer pseudonym.
+settles the totals once per interval. A party may have taken a new name (a pseudonym) since it accepted the contract.
+Shipments still use the name in the contract, because the other region does not know the new one.
 
 Transaction   allow_debits   lets another region take money from the signer's account, up to a limit
 Event         remitted       the net amount that shipments added to the neutral account

@@ -168,14 +168,14 @@ def price_tolerance(*prices: IntArray) -> int:
 def highest_price_micro_per_mwh(
     price_micro_per_mwh: IntArray, width_w: IntArray, accepted_w: IntArray, *announced: IntArray
 ) -> int:
-    """Return the largest absolute value among the `announced` prices and the prices of the steps that are in use.
+    """Return the highest price in a clearing, ignoring signs. The gap's tolerance depends on this price.
 
-    A step with a positive price is in use if any of it is accepted. A step with a negative price is in use if any of
-    it is rejected. In both cases, the choice adds to the cost.
+    All `announced` prices count, such as LMPs and shadow prices. A step's price counts only if the step adds to the
+    cost. This happens when power is accepted at a positive price, or rejected at a negative price.
 
-    A step in use can cost more than every announced price. Suppose that the market needs only 5 W of an expensive step.
-    Prices are computed with slightly different demand, say 20 W less (see `flowgate_program`). A cheaper step then sets
-    the price.
+    The announced prices alone are not enough, because the market computes them for a slightly different demand (see
+    `flowgate_program`). Suppose that it accepts only 5 W of an expensive step, and computes prices for 20 W less
+    demand. A cheaper step then sets the announced price, although the expensive step adds to the cost.
     """
     in_use = np.where(price_micro_per_mwh > 0, accepted_w > 0, accepted_w < width_w)
     return max(-(-largest(*announced) >> PRICE_BITS), largest(price_micro_per_mwh[in_use]))

@@ -23,9 +23,11 @@ from topology.units import RATIO_BITS
 class ComponentBalance:
     """The balance rows as a list of matrix entries: `matrix[row[i], column[i]] = ratio[i]`.
 
-    Ratios are in 2**-24. Columns are steps, then links. A link within one component does not change its balance, and so
-    has no entry. Plain arrays are much faster here than a sparse matrix, because there are few rows and many short
-    calls. `rounding_w` is explained in `coordinator.market.sites.rounding_w`.
+    Ratios are fixed-point integers: 2**24 means 1. The matrix has a column for each step, then one for each link.
+    A link with both ends in the same component does not change any balance, so it has no entry.
+
+    Plain arrays are much faster here than a sparse matrix, because there are few rows and many short calls.
+    `rounding_w` is explained in `coordinator.market.sites.rounding_w`.
     """
 
     components: int

@@ -50,7 +50,7 @@ class ProgramArrays(NamedTuple):
 class LinearProgram:
     """Minimize cost @ x subject to row and column bounds. The solver keeps its basis, which makes the next solve fast.
 
-    Switch `presolve` off for programs with few dense rows: there it costs more time than it saves.
+    Switch `presolve` off if the program has only a few rows and they are dense. It then costs more time than it saves.
     """
 
     def __init__(
@@ -102,7 +102,11 @@ class LinearProgram:
     def add_elastic_rows(
         self, matrix: FloatArray, row_lower: FloatArray, row_upper: FloatArray, penalty: FloatArray
     ) -> None:
-        """Append dense rows that constrain the leading columns. Each row gets two slack columns with a penalty."""
+        """Append rows whose bounds may be exceeded, at a cost of `penalty` per unit.
+
+        If `matrix` has n columns, they apply to the program's first n columns. Each new row also gets two slack
+        columns, one for each bound.
+        """
         rows, columns = matrix.shape
         first = self._highs.getNumCol()
         slack = np.concatenate([penalty, penalty])

@@ -72,7 +72,11 @@ def site_matrix(network: DcNetwork, site: IntArray) -> sp.csr_matrix:
 
 
 class ConvertedSteps(NamedTuple):
-    """The steps at converters: for each W of `step[i]`, component `component[i]` gets `ratio[i]` * 2**-24 W."""
+    """The effect of converters' offer steps on the AC components of the grid.
+
+    Each step has one entry for the converter's input, and one for each output. Accepting 1 W of `step[i]` injects
+    `ratio[i] / 2**24` W into `component[i]`. The ratio is negative for the input.
+    """
 
     step: IntArray
     component: IntArray

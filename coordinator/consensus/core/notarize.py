@@ -134,8 +134,8 @@ def is_timely(state: State, header: Header, parent_view: int) -> bool:
 
     If the header's time is too far ahead, this node checks it again later in the view. The application cannot check the
     time: its verdict must be the same on all nodes, but their clocks differ. A wrong time therefore does not make the
-    block invalid; this node just withholds its notarize vote. The last block of an epoch keeps its old time when it is
-    proposed again, so this check then does not apply.
+    block invalid; this node just withholds its notarize vote. The check is skipped when the last block of an epoch is
+    proposed again, because that block keeps its old time.
     """
     if propose.digest_at(state, parent_view) == header.digest:
         return True

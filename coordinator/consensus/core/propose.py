@@ -144,7 +144,7 @@ def on_build_failed(state: State, view: int) -> None:
 
 
 def propose_again(state: State, current: Round, parent_view: int, parent: Header) -> None:
-    """R12: propose the last block of the epoch again, unless it is final. Nothing is built on it before it is final."""
+    """R12: propose the epoch's last block again if it is not final yet. No new block may follow until it is."""
     if parent.digest != state.final_digest:
         current.proposal = Proposal(state.epoch, current.view, parent_view, parent, b"")
         state.dirty = True

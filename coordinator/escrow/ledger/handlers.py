@@ -12,7 +12,9 @@ it would have overflowed an account's balance.
 
 Regions are registered after genesis, by a quorum of the hub's validators. They cannot be listed in the hub's genesis,
 because that would be circular. A chain id is the hash of a genesis document, and each region's genesis already contains
-the hub's chain id. Later, a quorum can signal the change `region` to set new limits and openers.
+the hub's chain id.
+
+A quorum can later change how much a region may owe, and who may submit payments that debit it (see `RegionChange`).
 """
 
 from __future__ import annotations

@@ -71,7 +71,7 @@ def contradicts(earlier: Verdict, later: Verdict) -> bool:
 
 
 def closable(record: HubRecord, height: int, frozen: Sequence[str] = (), grace_blocks: int = HEIGHT_MAX) -> bool:
-    """H5: the settlement is decided, and its deadline has passed, so the same OPEN cannot be opened again.
+    """H5: the settlement is decided, and its deadline has passed, so nobody can replay its OPEN message.
 
     After a COMMIT, all participants except frozen ones must also have applied the decision. The hub waits for them
     until `grace_blocks` blocks after the deadline.

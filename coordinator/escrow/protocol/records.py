@@ -139,7 +139,7 @@ class RegionTransition:
 
 @dataclass(frozen=True, slots=True, order=True)
 class Reservation:
-    """Collateral of a region that is reserved before a coupling, for the netting with this nonce."""
+    """Collateral that is set aside before a coupling, to cover a region's debt. `nonce` identifies the netting."""
 
     nonce: bytes
     region: str
@@ -149,7 +149,10 @@ class Reservation:
 
 @dataclass(frozen=True, slots=True, order=True)
 class Change:
-    """A change to one of the hub's accounts, or to the net amount that a region has received, in micro-units."""
+    """An amount to add to a balance on the hub, in micro-units.
+
+    `name` is one of the hub's own accounts, or a region. A region's balance is the money received minus the money paid.
+    """
 
     name: str
     asset: str

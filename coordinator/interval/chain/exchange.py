@@ -67,7 +67,8 @@ class TieRules(Record):
 class Exchange(Record):
     """The metered exchange of a coupled interval. The hub keeps this entry until the exchange is settled.
 
-    The current deadline is measured from the block `since`, which is None until a region has reported its readings.
+    The hub first waits for the regions' readings, and then for the regions to accept their amounts.
+    `since` says when the current wait began. It is None until the first region has reported its readings.
     `amounts` says how much each region receives, in micro-units. It is empty while the hub waits for readings.
     `accepted` lists the regions that have agreed to their amounts.
     `scheduled` lists the regions that made their SCHEDULE statement in time.

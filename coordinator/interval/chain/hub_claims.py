@@ -1,9 +1,10 @@
 """Repayments between a region and the hub, needed when a netting was settled without the region's chain.
 
-Such a netting cannot use the region's own chain. It debits or credits the region's collateral account at the hub
-instead, which leaves a balance there. The region later makes a REPAY statement, in which it agrees to settle exactly
-this balance. The hub then opens a netting between the region's neutral account and its collateral account. A region can
-make one REPAY statement per interval. It must wait while another netting on its collateral account is undecided.
+Normally, a netting debits or credits an account on the region's own chain. Some nettings bypass that chain, for example
+because the region did not answer. Such a netting uses the region's collateral account at the hub instead, which leaves
+a balance there. The region later makes a REPAY statement, in which it agrees to settle exactly this balance. The hub
+then opens a netting between the region's neutral account and its collateral account. A region can make one REPAY
+statement per interval. It must wait while another netting on its collateral account is undecided.
 
 Key                entry
 repaid/<number>    the interval in which the region made its last REPAY statement

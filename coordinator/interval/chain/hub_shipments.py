@@ -27,7 +27,7 @@ from coordinator.interval.statements.topics import Interval
 
 _SHIPPED = b"shipped/"
 _UNNETTED = hashlib.sha256(b"gridaccord/v1/escrow/shipments\x00").digest()
-"""Collateral is reserved under this nonce until the next netting."""
+"""When a region ships money, the hub reserves collateral until the next netting. This is the id of that reservation."""
 _SENT_MAX = AMOUNT_MAX // (4 * LEGS_MAX)
 """The most money that a region may send between two nettings. It keeps the total of all regions within int64."""
 _RETURNED = {Cargo.MONEY: Cargo.MONEY, Cargo.CLAIM: Cargo.REFUSED}

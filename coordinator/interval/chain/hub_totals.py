@@ -1,6 +1,8 @@
 """Compares the sums of a region's bills with the meters of its tie-lines, so that neighbours notice false bills.
 
-For example, if a region bills 5 MWh less consumption than scheduled, it must also have produced or imported 5 MWh less.
+For example, suppose a region's bills show that its customers used 5 MWh less than scheduled. If that is true, the
+region has also produced or imported 5 MWh less.
+
 Bills are private, so the region reports only two sums (TOTALS). The hub emits the event `unbilled` if the sums
 contradict the meters or never arrive. This event does not affect any payment.
 

@@ -116,7 +116,8 @@ def _on_open(context: Context, content: bytes) -> None:
     if interval != RegionIntervals(context).gate or opened.hash not in hashes:
         problem = "offers must be sealed first, and can be opened only once, just after gate closure"
         raise Rejected("not_sealed", f"offers of {owner} for {interval.start_s} s: {problem}")
-    # The signer may be an agent whom an owner has since dismissed. Ignore only the offers for that owner.
+    # The signer may be an agent for several owners. If one of them has dismissed the agent since the offers were
+    # sealed, ignore that owner's offers. The other offers still count.
     resources = {name: RegionIntervals(context).resource(name) for name, _ in opened.offers.curves}
     allowed = {name for name, resource in resources.items() if resource is not None and resource.obeys(owner)}
     curves = tuple(one for one in opened.offers.curves if one[0] in allowed)

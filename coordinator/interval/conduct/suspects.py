@@ -140,7 +140,7 @@ class RegionSuspects:
         self.records.put(_SUSPECTS + first.encode(), Finding(last, suspects).encode())
 
     def prune(self, late_s: int, now_s: int) -> None:
-        """Delete the statements that apply only to intervals that ended more than `late_s` before `now_s`."""
+        """Delete each statement that a newer one replaced more than `late_s` seconds ago."""
         for first in [first for first in self.findings() if first.start_s + late_s < now_s][:-1]:
             self.records.delete(_SUSPECTS + first.encode())
 

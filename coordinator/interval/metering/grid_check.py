@@ -210,7 +210,8 @@ class GridCheck:
         is_sudden = sudden.is_significant and sudden.energy_wh > 0
         if theft is None or is_sudden:
             calibration.learn(found, sudden, start_s)
-        # The calibration may have learned part of the theft as normal. `sudden` then underestimates the theft.
+        # Both `sudden` and `theft` estimate the stolen energy. Prefer `theft` if `sudden` is much lower, because
+        # `sudden` comes from the calibration, which may already treat some of the stolen energy as normal losses.
         return sudden if theft is None or (is_sudden and sudden.energy_wh > _AGREEING * theft.energy_wh) else theft
 
     def _calibration(self, name: str | int, found: Difference) -> Calibration:

@@ -19,7 +19,7 @@ _LEAST_SIGNIFICANCE = 5.0
 _LEAST_RATIO = 0.05
 """A meter is accused only if the missing energy is at least this share of its reading.
 
-When the households of a bus are judged together, the missing energy is divided by the feeder meter's energy instead.
+To accuse the households of a bus as a group, at least this share of the feeder meter's energy must be missing.
 """
 _LEAST_INTERVALS, _LEAST_TO_NAME, _LEAST_PER_HOUSEHOLD = 4, 24, 0.75
 """The search needs readings from at least this many intervals before it reports anything.
@@ -100,7 +100,7 @@ def find_slow_meters(readings: BusReadings, tolerances: Tolerances) -> list[Slow
         return found
     gaps, judged_wh = absent.any(axis=1), read_wh[:, judged]
     # Missing readings widen the tolerance, so a thief could hide by adding idle meters that send no readings.
-    # To prevent this, assume the smallest error for missing readings that still fits the data.
+    # To prevent this, use the narrowest tolerance that still fits the data.
     for doubt in _DOUBTS if gaps.sum() > _LEAST_TO_NAME + len(judged) else ():
         smaller = _Errors.of(feeder_wh, shown_wh, estimated_wh, tolerances, doubt)
         if _scatter(smaller.whiten(judged_wh)[gaps], smaller.whiten(difference_wh)[gaps, 0]) <= 1:

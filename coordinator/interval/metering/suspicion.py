@@ -12,9 +12,11 @@ reproduce them:
 4. If the households' total is too low but no single meter is suspected, the setting `unaccounted` says who pays.
 
 If a household's reading is missing, the unaccounted energy may simply be that household's consumption. Then only
-individually suspected meters are charged, and only up to their estimated shortfall. If one feeder meter is behind
-another, the meters behind the inner one are corrected first. Any bill that contains an estimate can be
-corrected when more readings arrive.
+individually suspected meters are charged, and only up to their estimated shortfall. Any bill that contains an estimate
+can be corrected when more readings arrive.
+
+Feeder meters can be nested: one may measure a street, and another the whole district. The street's meters are then
+corrected first.
 """
 
 from __future__ import annotations
@@ -102,7 +104,7 @@ def estimated(
     areas: Mapping[str, Sequence[str]],
     found: Suspicion,
 ) -> list[Metered]:
-    """Return the rows of a bill like `metered`, with estimates for suspected meters."""
+    """Return the rows of a bill. Unlike the function `metered`, use estimates for suspected meters."""
     believed, added = dict(increase_wh), Counter[str]()
     for feeder in sorted(areas, key=len, reverse=True):
         _estimate(believed, added, feeder, areas[feeder], found)

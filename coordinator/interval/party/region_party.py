@@ -125,8 +125,8 @@ class RegionParty:
     ) -> bytes | None:
         """Clear the market of an excluded region on its own, and return the schedule.
 
-        Under the fallback rule `held`, the region keeps its last agreed exchange. The argument `held` is the INJECT
-        message that describes this exchange. The region exchanges nothing if the argument is None, or if its offers
+        The consortium's fallback rule may tell the region to keep its last agreed exchange. In that case, `held` is the
+        INJECT message that describes this exchange. The region exchanges nothing if `held` is None, or if its offers
         cannot deliver that exchange. If the offers do not clear at all, return None and set `fault`.
         """
         for message in dict.fromkeys((held, None)):

@@ -73,8 +73,8 @@ class TieSchedule(Record):
 class Agreed(Record):
     """DECISION: no region objects. The objective and its gap (distance from the optimum) are in micro-units per hour.
 
-    `ties` lists the tie-lines in the same order as the hub's genesis. `opening` is the `RoundOpening` that activates
-    further flowgates.
+    `ties` lists the tie-lines in the same order as the hub's genesis. `opening` is an encoded `RoundOpening` message.
+    It announces further line limits (flowgates) that apply in the following intervals.
     """
 
     MAGIC: ClassVar[bytes] = b"\x02"

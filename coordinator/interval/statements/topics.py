@@ -47,7 +47,7 @@ class Step(IntEnum):
     REPAY = 13
     """Region: it agrees to settle the balance of its collateral account at the hub."""
     OUTAGE = 14
-    """Region: its end of a tie-line is open or closed from this interval on. The topic's round is a sequence number."""
+    """Region: it disconnects or reconnects a tie-line from this interval on. `Topic.round` is a sequence number."""
     SUSPECTS = 15
     """Region, on its own chain: the meters suspected of showing too little energy, as of this interval's end."""
     SHIPMENTS = 16

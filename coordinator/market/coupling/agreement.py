@@ -52,7 +52,10 @@ class PublicOutcome:
 
 @dataclass(frozen=True)
 class Agreement:
-    """The result of a round that all regions accepted, in public integers: the objective and the certified gap."""
+    """The public result of a round that all regions accepted.
+
+    The objective is proven to be within `gap_micro_per_h` of the optimum.
+    """
 
     objective: Objective
     gap_micro_per_h: int
@@ -145,8 +148,8 @@ class PublicCertificate:
     def _dearest_micro_per_mwh(self) -> int:
         """Return the highest price in the clearing, from public numbers.
 
-        Unpublished steps are left out. Each region has already checked that its LMPs justify accepting or rejecting
-        them.
+        Offer steps that a region has not published are left out. The region has already checked these steps against its
+        own prices (LMPs).
         """
         steps, displaced, announced = self.problem.step_count, self.problem.displaced, self.announced
         prices = announced.energy_price, announced.shadow_price, self.outcome.boundary_price

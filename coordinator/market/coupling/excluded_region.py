@@ -31,8 +31,8 @@ class ExcludedRegion:
     """Creates the messages of region `index`. All nodes create the same bytes.
 
     `fixed_injection_fine` is the region's fixed boundary injection, as in `IntervalInjection`. An empty array means
-    zero exchange. In an AC component that lies entirely within this region, the injection is set to zero, because no
-    other region could balance it.
+    zero exchange. An AC component (a connected part of the grid) may lie entirely within this region. No other region
+    could balance an injection there, so it is set to zero.
     """
 
     index: int

@@ -166,7 +166,10 @@ def topology_without(topology: bytes, names: Collection[str]) -> bytes:
 def step_contents(columns: Sequence[IntArray], converted: tuple[IntArray, IntArray, IntArray]) -> list[bytes]:
     """Return the bytes that represent each step in the region's Merkle tree.
 
-    `columns` are bus, price, width and component. `converted` has the step, component and ratio of each conversion.
+    `columns` has four arrays, with one entry per offer step: its bus, price, width in W and grid component.
+
+    A converter, such as a heat pump, also affects other components. `converted` has three arrays, with one entry per
+    effect: the step's index, the affected component and the conversion ratio.
     """
     rows, size = np.stack(columns, axis=1).astype(">i8").tobytes(), 8 * len(columns)
     contents = [rows[start : start + size] for start in range(0, len(rows), size)]

@@ -65,7 +65,10 @@ class LedgerService:
         self._readers_of = {chain.name: chain.readers for chain in settings.chains}
 
     async def _host(self, chain_id: bytes, context: Any) -> ChainHost:
-        """Return a chain, or abort the call. Avoid NOT_FOUND: clients take it to mean "transaction not final"."""
+        """Return the chain's host, or abort the call with UNAVAILABLE if this node does not validate the chain.
+
+        The status NOT_FOUND would mislead clients, which take it to mean that a transaction is not final yet.
+        """
         host = self._hosts.get(chain_id)
         followed = self._followed.get(chain_id)
         if followed is not None:

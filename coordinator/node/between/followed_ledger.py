@@ -68,7 +68,7 @@ def _applied(machine: Machine, state: LedgerState, block: Block) -> Applied:
 
 
 class FollowedLedger:
-    """One ledger file. All methods except `submit` and `close` run in its thread."""
+    """One ledger file with its own worker thread. Call `open` and `take` through `submit`, so that they run there."""
 
     store: Store
 

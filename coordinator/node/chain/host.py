@@ -144,7 +144,7 @@ class ChainHost:
         self._tasks: set[asyncio.Task[None]] = set()
         self._seated: frozenset[bytes] = frozenset()
         self._clocks_ahead_s: dict[bytes, tuple[float, float]] = {}
-        """For each peer's last proposal: (monotonic arrival time, this node's clock minus the proposal's timestamp)."""
+        """For each peer: when its last proposal arrived (`time.monotonic`), and how old its timestamp was then."""
         self.followers: list[Callable[[Sequence[Finalized]], None]] = []
         """Called with final blocks once they are durable, in order."""
         self.durable_state: LedgerState

@@ -66,8 +66,8 @@ class Above:
 class _Copy:
     """A decoded batch, with the results of slow computations and checks.
 
-    Whether a batch is valid depends on the readings that precede it. After each successful check, `holds_after` records
-    which readings those were, so that the same check need not run again.
+    Whether a batch is valid depends on the readings that precede it. Each time the batch passes a check,
+    `holds_after` records which readings preceded it. This avoids repeating the same check.
     """
 
     def __init__(self, batch: MeterBatch) -> None:
@@ -234,9 +234,9 @@ class BatchChecks:
     def _check(self, copy: _Copy, below: Sequence[bytes], state: LedgerState, now_s: int) -> None:
         """Check a batch against the ledger file and the batches before it. Raises InvalidReadings.
 
-        Each device's readings must be in order, so only earlier batches that share a device with this batch matter. The
-        order is not checked again if the batch passed an earlier check and the preceding readings of its devices have
-        not changed. Signatures and times are always checked.
+        Each device's readings must be in order, so only earlier batches that share a device with this batch matter.
+        Once the batch has passed, its order is checked again only if the preceding readings may have changed.
+        Signatures and times are always checked.
         """
         (committed,) = self._connection.execute("SELECT max(height) FROM reading_batches").fetchone()
         related = tuple(root for root in below if not copy.devices.isdisjoint(self._needed(root).devices))

@@ -232,9 +232,10 @@ def write_first_files(home: Home, member: Member, seats: Collection[str], output
 
 
 def merge_first_files(home: Path, folders: Sequence[Path]) -> NodeSettings:
-    """Add folders from `write_first_files` to a member's folder, and return its settings. Raises ConfigurationError.
+    """Merge `folders`, made by `write_first_files`, into a member's folder. Return the member's new settings.
 
-    The member keeps its existing settings for chains and peers. If folders disagree about a new one, the first wins.
+    The member keeps its existing settings for chains and peers. If several folders describe the same new chain or peer,
+    the first folder wins. Raises ConfigurationError.
     """
     name = read_settings(home / MEMBER, Member).name
     sources = [home, *folders] if (home / "node.yaml").exists() else folders

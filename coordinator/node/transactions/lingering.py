@@ -46,8 +46,8 @@ class Lingering:
         steps: list[Step | None] = []
         for signed in waiting:
             self._since_s = min(self._since_s, now_s)
-            # Never delay a signer that is not a validator here: it submits one transaction at a time, so the delays
-            # would add up.
+            # Only transactions from this chain's validators may linger. Other signers submit one transaction at a
+            # time, so their delays would add up.
             if len(steps) == _LINGERING_MAX or signed.transaction.signer not in committee(view, CURRENT).names:
                 return 0.0
             topic = _topic_of(signed.transaction)
