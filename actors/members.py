@@ -203,7 +203,10 @@ def _seats_of(home: Home, chain: str) -> tuple[bytes, tuple[bytes, ...]]:
 
 
 def _signer_with(home: Home, public_key: bytes) -> Signer:
-    """Return the key that a chain has registered. If an earlier rotation missed the chain, this is a retired key."""
+    """Return the private key that matches `public_key`.
+
+    Retired keys are searched too, because a chain that missed an earlier rotation still expects an old key.
+    """
     folder = home.path / "keys"
     for signer in map(load_key, (folder / "participant.key", *folder.glob("retired-*.key"))):
         if signer.public_key == public_key:

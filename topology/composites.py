@@ -33,8 +33,9 @@ class Mix(NamedTuple):
 def mix(unit: Resource, from_bus: str, area: str, points: Sequence[tuple[Output, ...]]) -> Mix:
     """Return the elements for a converter with these operating points. `unit` makes the converter's offers.
 
-    Each point has more capacity than the main converter, so only the main converter's limit binds. At market prices,
-    only a converter at its limit makes a profit, so all profit goes to `unit`.
+    Each point has more capacity than the main converter, so only the main converter's limit binds. A converter that
+    runs below its limit just breaks even at market prices. The points therefore earn nothing, and `unit` gets all
+    the profit.
     """
     if len(points) == 1:
         return Mix((Converter(unit.id, from_bus, points[0]),), (unit,))

@@ -153,9 +153,9 @@ class Output(NamedTuple):
 class Converter:
     """Turns one carrier into others: heat pump, boiler, combined heat and power, chiller, electrolyser.
 
-    It draws power at `from_bus` and feeds its `outputs`. The converter itself has no limits or costs. They are given by
-    a `Resource` that has the converter's id as its `bus`. The power of that resource is the power that the converter
-    draws.
+    It draws power at `from_bus` and feeds its `outputs`. A separate `Resource` sets the converter's limits and costs.
+    That resource's `bus` field holds the id of the converter instead of a bus. The resource's power is the converter's
+    input.
     """
 
     id: str

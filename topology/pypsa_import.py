@@ -294,7 +294,7 @@ class _Reader:
         self._add_unit("generators", name, name, row["bus"], row["carrier"] or "generator")
 
     def _add_unit(self, kind: str, name: str, unit: str, bus: str, label: str) -> None:
-        """Add the unit of a generator or converter, with its costs and series.
+        """Add the resource that represents a generator or converter, with its costs and time series.
 
         In a case with time series, the market lets units run below `min_mw`. A strict minimum (`p_min_pu`) is
         therefore stored in the series `must_take` instead.

@@ -100,7 +100,8 @@ def _before_use(store: PlannedStore, number: int, value: Value) -> Value:
 def _allowed(store: PlannedStore, number: int, value: Value) -> Value:
     """Clip the value function to the levels allowed at the end of an interval, and merge segments of equal value.
 
-    Energy above the last segment has no value: the store would fill up even without it.
+    If the segments end below the store's capacity, the remaining levels get the value 0. Extra energy is worthless at
+    these levels, because the store will fill up anyway.
     """
     least = max(value.least, store.limits_in(number).least_wh * UNITS_PER_WH)
     capacity = store.capacity_wh * UNITS_PER_WH

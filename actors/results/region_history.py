@@ -44,7 +44,7 @@ class ScheduleSet:
     height: int
     time_ms: int
     imbalance_spread: int
-    """The spread at that time. It applies to all bills of the interval."""
+    """The margin between LMP and imbalance price when the schedule was set. All bills of the interval use it."""
 
     @property
     def is_alone(self) -> bool:
@@ -76,7 +76,7 @@ class RegionHistory:
     view: View
     """The state after the last block."""
     parameters: Parameters
-    """The parameters after the blocks that have been added."""
+    """The region's parameters as of the last block passed to `add_block`."""
     resources: Mapping[str, Resource]
     offers: dict[Interval, dict[str, Curve]] = field(default_factory=dict)
     gates: dict[Interval, int] = field(default_factory=dict)

@@ -136,7 +136,8 @@ BALANCES = Table(
 )
 COUPLING = Table(
     "coupling",
-    "interval and way of coupling, if the grid has carriers besides electricity; stores and faults are left out",
+    "interval and variant (trade on or off, converters on or off), if the grid has carriers besides electricity."
+    " The variants ignore stores and faults",
     (
         _INTERVAL,
         Column("regions_coupled", _FLAG, "", "whether lines, pipes and links between regions carry energy"),

@@ -133,7 +133,8 @@ def _demand_w(coupled: CoupledInterval, site_w: IntArray) -> IntArray:
 def _priced_demand(coupled: CoupledInterval, price: FloatArray, demand_w: IntArray) -> list[list[PricedDemand]]:
     """Return the inputs of `weighted_lmp` for each bus: the LMP, weighted by the served demand.
 
-    Each unit adds an entry with a weight of 0. These entries give a region a price even if it has no demand.
+    For each unit, the LMP of its bus is also listed, with a weight of 0. This matters only if a region has no demand:
+    `weighted_lmp` then takes the plain mean of all listed LMPs.
     """
     priced: list[list[PricedDemand]] = [[] for _ in demand_w]
     for bus in np.flatnonzero((coupled.book.withdrawal_w[: len(demand_w)] != 0) | (demand_w != 0)).tolist():

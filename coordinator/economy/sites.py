@@ -50,7 +50,8 @@ class Site(Record):
     def injected(self, amount: int) -> int:
         """Return the injection into the site's own carrier.
 
-        For a converter, this is the input carrier. A heat pump only draws electricity, so its result is never positive.
+        A converter's own carrier is its input, such as electricity for a heat pump. Drawing counts as a negative
+        injection, so the result for a converter is zero or negative.
         """
         if not self.converts:
             return amount

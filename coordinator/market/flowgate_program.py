@@ -186,7 +186,8 @@ def _solve_displaced(
 def _balance_sign(program: FlowgateProgram, quantity_w: FloatArray, shift: FloatArray) -> IntArray:
     """Return the sign by which each component's displacement is multiplied.
 
-    It is 1 if there is room for the displacement, -1 if there is room only for the opposite one, and otherwise 0.
+    A displacement changes the component's demand a little. The sign is 1 if the supply can follow this change. It is -1
+    if the supply can move only in the opposite direction, and 0 if it can move in neither.
     """
     more, less = program.balance.room(quantity_w, program.lower_w, program.upper_w)
     more, less = more + program.unpublished_more_w, less + program.unpublished_less_w
@@ -206,7 +207,10 @@ class _LazySolution:
 
 
 class _LazyProgram:
-    """The program with only some of its gate rows in the solver. Two slack columns make each row elastic."""
+    """The program, with flowgates added to the solver only when they are needed.
+
+    Each row has two slack columns, one for each direction. They let a solution violate the row, at a penalty.
+    """
 
     def __init__(self, program: FlowgateProgram, likely: BoolArray | None) -> None:
         self._program = program

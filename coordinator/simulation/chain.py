@@ -96,9 +96,9 @@ class Chain:
         return self._numbers.get(key, ())
 
     def seat_of(self, number: int) -> int:
-        """Return the number of the node whose keys node `number` uses.
+        """Return which node owns the keys that the given node signs with.
 
-        Normally this is `number` itself. Only a twin (`twins.py`) uses another's keys.
+        A node normally signs with its own keys, so the result is `number`. Only a twin (`twins.py`) borrows keys.
         """
         return number
 

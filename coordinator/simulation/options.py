@@ -84,7 +84,7 @@ class Options:
     asymmetric: bool = False
     clog: float = 0.0
     crash: float = 0.0
-    """Probability per step that the node crashes between two effects."""
+    """Probability that a node crashes while it handles an event, for example between writing and sending."""
     crash_all: float = 0.0
     """Probability per DELTA_NS that all honest nodes crash."""
     torn: float = 0.0

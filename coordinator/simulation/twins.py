@@ -111,7 +111,7 @@ class TwinsChain(Chain):
         return self._scenario.seat if number == SECOND else number
 
     def passes(self, node: Node, target: int, message: Message) -> bool:
-        """Return False if the partition of the message's view separates the sender from the target.
+        """Return False if sender and target are in different groups in the message's view, and are still cut off.
 
         If the message has no view number, the sender's current view is used.
         """

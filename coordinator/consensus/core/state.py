@@ -133,7 +133,10 @@ class State:
         self.final_certificate: Certificate | None = None
         self.final_at_ns = self.now_ns
         self.floor = -1
-        """The node may vote only once a view above the floor is final. The floor is -1 unless records were lost."""
+        """The highest view in which this node may have voted before it lost its records, or -1 if it lost none.
+
+        The node does not vote again until a later view is final.
+        """
         self.blocks: dict[bytes, Block] = {}
         self.direct: dict[bytes, Certificate] = {}
         """Finalization certificates of undelivered blocks, by block digest."""

@@ -42,8 +42,8 @@ _CONTRADICTING = {
 class Item:
     """An event that one of the two chains must still receive.
 
-    For a BOUNDARY, `epoch` is the epoch that is ending. For CLOSED, `sid` is the hub's watermark. For all other kinds,
-    `sid` identifies the settlement.
+    For a BOUNDARY, `epoch` is the epoch that is ending. For CLOSED, `sid` is the watermark: the hub has closed all
+    settlements up to this id. For all other kinds, `sid` identifies the settlement.
     """
 
     region: str

@@ -18,7 +18,10 @@ from coordinator.ledger.formats.receipt import EVENTS_MAX
 
 @dataclass(frozen=True, slots=True)
 class HubParameters(Record):
-    """Parameters from the hub's genesis. A window is the number of hub blocks from an OPEN to its deadline.
+    """Parameters from the hub's genesis.
+
+    The hub aborts a settlement that is still undecided at its deadline. The settlement's window is the number of hub
+    blocks from its opening to that deadline.
 
     `payments_max` and `nettings_max` limit the number of unclosed payments and nettings. `signer_max` limits the
     unclosed payments of each submitter, so that no submitter can crowd out the others.

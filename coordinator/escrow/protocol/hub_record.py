@@ -211,7 +211,10 @@ def _excluded(books: HubBooks, record: HubRecord, height: int) -> tuple[str, ...
 
 
 def _close(books: HubBooks, height: int) -> HubTransition | None:
-    """H5: close all settlements that can be closed, and raise the watermark."""
+    """H5: close all settlements that can be closed, and raise the watermark.
+
+    The watermark is the id up to which all settlements are closed.
+    """
     grace = books.parameters.window_max_blocks
     closed = {
         record.sid: None

@@ -373,7 +373,7 @@ def _apply_hub_message(books: HubIntervals, running: Running, message: HubMessag
 def _settle(books: HubIntervals, running: Running) -> None:
     """Open one settlement with all transfers of the interval, and end the interval.
 
-    If a region has set no schedule, the hub debits or credits the transfer to that region's collateral account. If too
+    A region that has not confirmed its schedule pays or is paid through its collateral account on the hub. If too
     many settlements are still open, the hub cannot open this one and tries again at the end of a later block.
     """
     agreed, parameters = books.agreement, books.parameters

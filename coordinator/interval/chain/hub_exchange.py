@@ -3,9 +3,9 @@
 The hub settles past intervals while a later interval is under way.
 
     TIES     after the interval, a region reports its readings
-    amounts  the hub computes what each region receives or pays. It does so when all regions have reported,
-             or `patience_s` seconds after the first statement at the latest. The hub releases the collateral that it
-             reserved before the coupling, and reserves exactly the amounts that regions must pay
+    amounts  the hub computes what each region receives or pays. It waits for all regions to report, but no longer than
+             `patience_s` seconds after the first report. The hub releases the collateral that it reserved before the
+             coupling, and reserves exactly the amounts that regions must pay
     ACCEPT   a region agrees to its amount
     netting  the hub opens one settlement with all amounts. If a region has not accepted its amount, its collateral
              account pays or receives the amount instead

@@ -657,8 +657,8 @@ def _change_rules(context: Context, content: bytes) -> None:
 def _on_new_rules(context: Context, payload: bytes) -> None:
     """Hand the grid's devices over to a new operator, and delete offers beyond the new horizon.
 
-    This work is too costly for `_change_rules`, which runs for every signal. This listener runs only when a quorum has
-    signalled the change.
+    This work is too costly for `_change_rules`, which runs each time a validator requests the change. This listener
+    runs only when a quorum has requested it.
     """
     books, rules = RegionIntervals(context), NewRules.decode(payload)
     if rules.after.operator != rules.before.operator:

@@ -58,8 +58,8 @@ def _changes(missing: FloatArray, shown: FloatArray, weights: FloatArray) -> Flo
 
     A row holds the meter's readings on one side of the change (before or after it), and zeros on the other side.
 
-    `weights` is the inverse covariance of the errors of honest meters. A theft can shrink only after it has begun, so
-    the search allows a decrease only for meters already found to be slow.
+    `weights` is the inverse covariance of the errors of honest meters. The first change found for a meter must be that
+    it counts too little. Further changes for that meter may go in either direction.
     """
     found: list[FloatArray] = []
     is_slow, until = np.zeros(shown.shape[1], dtype=np.bool_), np.tri(len(shown))

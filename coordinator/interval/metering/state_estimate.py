@@ -33,7 +33,7 @@ _REMOVED = 1e-12
 
 @dataclass(frozen=True, slots=True)
 class Difference:
-    """The energy that is missing between meters in an interval, and the errors to expect from honest meters.
+    """The mismatch between meters that should agree in an interval, and the errors to expect from honest meters.
 
     The expected line losses are already subtracted from `missing_wh`. `lasting_wh` has a standard deviation for each
     persistent source of error, such as the error of a meter or the resistance of a cable. `chance_wh` is the standard

@@ -61,8 +61,8 @@ class GateClosure:
     """Data from the hub's chain at the end of the COMMIT step.
 
     `beacon` is the random seed for choosing among equally good prices. `openings` are the hub's announcements of the
-    active flowgates. `held` maps a region's number to its last agreed INJECT message. If the region is excluded, this
-    message determines its exchange.
+    active flowgates. `held` maps a region's number to its last agreed INJECT message. If the region is excluded, it
+    keeps importing or exporting the power stated in that message.
     """
 
     excluded: tuple[int, ...]

@@ -23,7 +23,7 @@ from protos.gridaccord.v1 import coupling_pb2 as pb
 _UNITS, _BITS = 2, 36
 """Two numbers match if they differ by at most `_UNITS + largest / 2**_BITS`.
 
-For a price, `largest` is the largest absolute price in the message. Other kinds of numbers work the same way.
+`largest` is the largest absolute value among the message's numbers of the same kind, such as all its prices.
 """
 _GAP_UNITS = 10**7 << PRICE_BITS
 """Tolerance for the gap of an optimality certificate: the cost of 1 W at 10 EUR/MWh.

@@ -92,8 +92,8 @@ class HistoryTree:
     def _hash(self, start: int, end: int) -> bytes:
         """Return the tree hash of the leaves from `start` to `end`.
 
-        The range must be aligned to a power of two. For example, a range of 5 to 8 leaves must start at a multiple of
-        8.
+        The range must be aligned to a power of two. For example, a range with 5, 6, 7 or 8 leaves must start at a
+        multiple of 8.
         """
         frontier = []
         while start < end:

@@ -8,8 +8,9 @@ version      switches to the next protocol version
 participants registers participants, or replaces lost keys
 frozen       freezes or unfreezes a participant
 limit        changes a limit for meter readings, such as late_limit_s
-mint, burn, credit_limit    like the transactions with these names, for assets whose issuer is `quorum`. To have such
-                            money burned, a participant first transfers it to the account `quorum`.
+mint, burn, credit_limit    do the same as the transactions with these names, but for an asset that the validators issue
+                            together (its issuer is `quorum`). They can burn a participant's money only after the
+                            participant has transferred it to the account `quorum`.
 """
 
 from __future__ import annotations
@@ -92,7 +93,8 @@ def _register_participant(context: Context, content: bytes) -> None:
     _check_participant_key(context, message.participant, message.public_key, message.possession)
     registry.add_participant(context.view, message.participant, message.public_key)
     if not is_validator:
-        # The byte allowance starts at zero. Otherwise anyone could get unlimited bytes by registering many keys.
+        # An allowance limits how many bytes a participant may submit. The new participant's allowance starts at zero.
+        # Otherwise anyone could evade the limit by registering many keys.
         registry.use_up_allowance(context.view, message.participant, context.block.height)
 
 

@@ -32,9 +32,9 @@ class BatchAuditor:
         self._batches = self._columns = self._readings = 0
         self._last_pruned: tuple[int, int] | None = None
         self.oldest_s: dict[int, int] = {}
-        """For each height: the block's time minus `late_limit_s`.
+        """The cutoff time for readings, by block height. It is the block's time minus `late_limit_s`.
 
-        Validators ignored older readings when they checked that block, so the audit must ignore them too.
+        Validators did not compare a block's readings with readings from before the cutoff, so neither does the audit.
         """
 
     def check(self, before: LedgerState, block: Block, applied: Applied) -> tuple[int, int]:

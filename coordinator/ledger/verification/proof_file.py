@@ -61,8 +61,9 @@ class NewValidators(Record):
 class Finality(Record):
     """The proof that `header` is final.
 
-    The certificate finalizes the header `certified`, which is either `header` itself or a later one. If it is a later
-    one, `history` is the Merkle path from `header` to the history root in `certified`.
+    The field `certified` holds the header that the certificate finalizes. It can be the same as `header`, or belong to
+    a later block. Each header contains a Merkle root over all earlier headers. For a later block, `history` is the
+    Merkle path from `header` to that block's root.
     """
 
     new_validators: tuple[NewValidators, ...]

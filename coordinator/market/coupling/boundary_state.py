@@ -42,8 +42,8 @@ class ComputedBoundary:
     """The boundary state that this node computed.
 
     Each angle and each price is a sum of many terms. Large terms cause large rounding errors, even if they cancel out.
-    `angle_magnitude` is therefore the largest angle that would result if all terms were positive. `price_magnitude` is
-    the same for prices.
+    The tolerance therefore depends on the sum of the terms' absolute values. `angle_magnitude` is the largest such sum
+    among the angles, and `price_magnitude` is the largest among the prices.
     """
 
     state: BoundaryState

@@ -21,9 +21,13 @@ The regions at the two ends of a tie-line share its rent equally. The rent of a 
 only if the line's limits force it to carry power.
 
 The owner of a controllable link buys power from the sending region and sells it to the receiving region, each at the
-local LMP. A phase shifter is worth -shift_flow * (lambda_from - lambda_to - mu). This value belongs to the interface
-fund if the shifter is in a tie-line, and otherwise to the shifter's region. Every amount is rounded once to
-micro-units, half to even. The rounding account receives the remainder.
+local LMP.
+
+A phase shifter adds a fixed flow, shift_flow, to its line. Let lambda_from and lambda_to be the prices at the line's
+ends, and mu its shadow price. The added flow is then worth -shift_flow * (lambda_from - lambda_to - mu). This value
+belongs to the interface fund if the shifter is in a tie-line, and otherwise to the shifter's region.
+
+Every amount is rounded once to micro-units, half to even. The rounding account receives the remainder.
 """
 
 from __future__ import annotations

@@ -68,8 +68,10 @@ class IntervalState:
         """Widen the window to include the next offer in each component.
 
         Suppose that the component's price rises (`sign` is 1) or falls (`sign` is -1). The next offer is the first one
-        whose accepted power would change. `wanted` selects the entries of `balance` to consider. `reference` has the
-        last price at each site.
+        whose accepted power would change.
+
+        Each entry of `balance` pairs a step with a component that it affects. Only the entries marked in `wanted` are
+        considered. `reference` has the last price at each site (a bus or a converter).
         """
         price, site = self.steps.price_micro_per_mwh[balance.column], self.steps.bus[balance.column]
         distance = sign * (price - reference[site]) / balance.coefficient

@@ -144,9 +144,11 @@ def _signed_displacement(problem: DisplacedProblem, result: pb.IntervalResult) -
 def _interdependent(problem: DisplacedProblem, result: pb.IntervalResult) -> BoolArray:
     """Return True for each component whose ability to absorb a displacement may depend on other components.
 
-    Only a solver could check such a component. All components with links or converters get the same answer. It is True
-    if one of them has too little room in its own published steps to absorb its displacement. It is also True if
-    `result` has an imbalance anywhere.
+    Only a solver could check such a component. A component without links or converters always gets False.
+
+    The other components all get True in either of two cases:
+    - The published steps of one such component have too little room to absorb that component's displacement.
+    - `result` has an imbalance anywhere.
     """
     balance, accepted = problem.balance, accepted_w(problem, result).astype(np.float64)
     lower, upper = (np.where(balance.joins, accepted, bound) for bound in (problem.lower_w, problem.upper_w))

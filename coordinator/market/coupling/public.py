@@ -66,7 +66,10 @@ class ActiveFlowgate:
 
     @property
     def name(self) -> str:
-        """The name that the price rule hashes. It stays the same if the grid is divided into other regions."""
+        """The flowgate's name, which does not depend on how the grid is divided into regions.
+
+        A hash of this name is used to break ties between equally good prices (see `price_rule`).
+        """
         return f"branch/{self.branch}"
 
 
@@ -197,9 +200,10 @@ class PublicNetwork:
         return [int(tie) for tie in np.flatnonzero(loaded) if int(tie) not in active]
 
     def tie_terms(self, region: int, angle: IntArray, price: IntArray, shadow_price: IntArray) -> TieTerms:
-        """Return the tie-line ends of a region for its certificate. `bus` holds positions among its boundary buses.
+        """Return the tie-line data that a region's certificate needs: one entry for each tie-line end in the region.
 
-        Flows include the phase shifters of tie-lines.
+        In the result, `bus` is an index into the region's boundary buses. The flows include the effect of phase
+        shifters in tie-lines.
         """
         public = self.interconnection
         exact = self.tie_flow_exact(angle) + multiply(

@@ -1,7 +1,8 @@
 """The data that regions have published to the hub.
 
-A region publishes some steps individually, and only totals for the rest. Both are valid for one interval. A region also
-publishes factors: the flow on a flowgate per W injected at a bus. They stay valid until the topology changes.
+A region publishes some steps of its offers individually. For the other steps, it publishes only totals. Steps and
+totals are valid for one interval. A region also publishes factors: the flow on a flowgate per W injected at a bus.
+Factors stay valid until the topology changes.
 """
 
 from __future__ import annotations

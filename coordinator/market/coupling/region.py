@@ -212,8 +212,10 @@ class RegionAgent:
 
         A carrier such as heat has few offers, so its price can jump out of the window. The region checks whether it can
         balance its part of each component, using only links and the steps in the window. If not, it adds the next offer
-        in order of price. If other regions share the component, they can move its price up or down. In that case, the
-        region also publishes the first converter offer that would respond to a rise, and the first for a fall.
+        in order of price.
+
+        If other regions share the component, they can move its price. The region then also publishes up to two offers
+        of converters. One is the first to react if the price rises. The other is the first to react if it falls.
         """
         steps, network, public = state.steps, self._region.network, self._public.interconnection
         balance = self._balance(steps)
@@ -297,7 +299,8 @@ class RegionAgent:
     def activate(self, gates: list[ActiveFlowgate]) -> None:
         """Compute the region's factors on new flowgates.
 
-        If a flowgate is one of the region's own lines, its factors also include `KronReduction.private_rows`.
+        An injection affects every flowgate through the region's boundary buses. It also affects the region's own lines
+        directly. `KronReduction.private_rows` gives this direct part.
         """
         if not gates:
             return
@@ -388,7 +391,11 @@ class RegionAgent:
         return np.asarray(cheap & ~state.published)
 
     def _unsent_factors(self) -> list[pb.FactorBlock]:
-        """Return the factors of published steps and link ends that the hub lacks, in blocks of flowgates by buses."""
+        """Return the factors that the hub needs and has not received yet.
+
+        The hub needs factors for every bus with a published step or the end of a link. Each returned block is a matrix
+        with a row per flowgate and a column per bus.
+        """
         state = self._current
         ends = np.array([end.bus for end in self._region.link_ends], dtype=np.int64)
         buses = np.unique(np.concatenate([state.steps.bus[state.order], ends]))

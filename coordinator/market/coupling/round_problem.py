@@ -22,9 +22,13 @@ from topology.arrays import FloatArray, IntArray
 class RoundProblem:
     """The problem in floats (`program`) and in integers (`displaced`).
 
-    Columns are published steps, region by region, then links. `component` has the component of each published step. A
-    converter belongs to no AC component, so its steps get a placeholder index, one past the last component. `rest_w` is
-    the rounding error in each component's fixed injection: the exact value minus the rounded one.
+    Each variable of the problem is a column. The published steps of offers come first, ordered by region. The links
+    follow.
+
+    `component` says in which AC component (connected part of the grid) each published step lies. A converter belongs to
+    no AC component, so its steps get a placeholder index, one past the last component.
+
+    `rest_w` is the rounding error in each component's fixed injection: the exact value minus the rounded one.
     """
 
     program: FlowgateProgram

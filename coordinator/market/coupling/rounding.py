@@ -80,9 +80,10 @@ def cost_preserved(problem: RoundProblem, optimum: Optimum, rounded_w: IntArray)
 
     Converters deliver fractions of a watt, so whole watts cannot balance their components exactly. If each quantity is
     rounded separately, the costs of the rounding errors add up. A small integer program finds adjustments that make
-    these costs cancel out. A component with converters may be out of balance by `_MISS_W`, or by as much as before the
-    adjustment. All other components stay balanced. If the search finds no better schedule, the function returns
-    `rounded_w` unchanged.
+    these costs cancel out. If it finds no better schedule, the function returns `rounded_w` unchanged.
+
+    The adjustments may leave a component with converters out of balance by up to `_MISS_W`. An imbalance that was
+    already larger may remain, but cannot grow. All other components stay balanced.
     """
     program, error_w = problem.program, rounded_w - optimum.quantity_w
     balance, price = program.balance, program.price_micro_per_mwh / MICRO
@@ -94,8 +95,9 @@ def cost_preserved(problem: RoundProblem, optimum: Optimum, rounded_w: IntArray)
     rows = np.vstack([balance.matrix_with_slacks()[:, free].toarray(), program.factors[:, free]])
     missed_w = np.append(balance.sums(error_w), program.factors @ error_w)
     allowed_w = np.maximum(np.abs(missed_w), _MISS_W)
-    # The checks round each converter output, so reserve half a watt per output. An extra 0.9 W is safe: the checks
-    # compute the imbalance in whole watts, and an integer below `rounding_w` + 1 is at most `rounding_w`.
+    # Validators accept an imbalance of up to `rounding_w` in a component. They count in whole watts, so any imbalance
+    # below `rounding_w` + 1 passes. We therefore allow 0.9 W more. But validators also round each converter output,
+    # which can add half a watt of error. We therefore subtract half a watt per output.
     outputs = np.bincount(balance.row, balance.coefficient % 1 != 0, balance.components)
     allowed_w[: balance.components] = np.minimum(
         allowed_w[: balance.components], balance.rounding_w + 0.9 - outputs / 2

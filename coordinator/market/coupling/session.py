@@ -1,13 +1,16 @@
 """The coupling of one interval, round by round, in one process. All messages are bytes, and every byte is counted.
 
 The coupling always ends. In each round all regions agree, or somebody objects. An objection has one of two reasons.
-Either a line is overloaded and is not a flowgate yet, or a region wrongly assumed that an unpublished step would be
-accepted or rejected. The next round includes this line or step. No line or step is removed within an interval,
-so there are at most (lines with a limit + steps + 1) rounds.
+
+* A line is overloaded and is not a flowgate yet.
+* A region guessed wrong. It publishes only some steps of its offers, and guesses which of the others will be accepted.
+
+The next round includes the overloaded line or the misjudged step. No line or step is removed within an interval. So
+there is at most one round per line with a limit, one per step, and a final one.
 Every round has a solution, because the market can shed demand, curtail fixed injections, and overload lines at a price.
 
 An outcome without objection is optimal for the whole grid. The published steps are cleared optimally, no further line
-is overloaded, and the prices confirm the assumptions about the unpublished steps. The sum of the certificates proves
+is overloaded, and the prices confirm the guesses about the unpublished steps. The sum of the certificates proves
 that the outcome is optimal.
 """
 

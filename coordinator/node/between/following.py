@@ -337,8 +337,8 @@ class FollowedChain:
         """
         height, parent, tip = block.header.height, block.header.parent_digest, self.durable_state.header
         refusal = PeerRefused(f"its block of height {height} {reason}")
-        # A child of the last final block cannot conflict with the final history. It conflicts only with other blocks
-        # that this peer has sent.
+        # If the block directly follows the last final block, it fits the final history. In that case, the peer has
+        # only contradicted blocks that it sent earlier.
         continues = height == tip.height + 1 and parent == tip.digest
         if certificate is None or continues or height > tip.height + 1:
             return refusal

@@ -19,7 +19,7 @@ _PAYLOADS_BYTES = 32 * 2**20
 class Payloads:
     """The payloads of blocks: recently used ones in memory, the others from the disk.
 
-    Consensus can need a payload again after its block is final, because all empty blocks share one payload.
+    All empty blocks share one payload. Even when one of them is final, consensus may need that payload for the next.
     """
 
     def __init__(self, read: Callable[[bytes], bytes | None]) -> None:

@@ -208,7 +208,8 @@ class Writer:
         self.index.catch_up(self.store)
 
     def _write_ledger(self, finalized: Sequence[Finalized]) -> None:
-        # Write the index first. A client that finds its sequence number used can then always look up the transaction.
+        # Write the index first. Otherwise, a client could see in the ledger that its sequence number is used, but fail
+        # to look up the transaction.
         for entry in finalized:
             self.index.add(entry.block.header.height, entry.applied.receipts)
         self.store.commit(finalized)

@@ -205,7 +205,8 @@ class RegionLedger:
     def execute(self, operations: Operations, height: int, epoch: int) -> tuple[RegionLedger, tuple[bytes, ...]] | None:
         """Execute the operations of a block. Return None if a COMMIT cannot be applied.
 
-        A COMMIT can fail in this way only if the block's parent is not final.
+        A lagging node can receive the hub's COMMIT before the block in which its own region voted YES. The COMMIT
+        cannot be applied until that vote is in the books.
         """
         ledger, events = self, list[bytes]()
         try:

@@ -1,6 +1,6 @@
-"""A hub and its regions as immutable values. They run the escrow protocol for the model and for tests.
+"""A hub and its regions as immutable values. Tests and the model checker run the escrow protocol on them.
 
-Consensus, the network and light clients are left out. The model simply assumes what they guarantee: an event can be
+Consensus, the network and light clients are left out. This module simply assumes what they guarantee: an event can be
 proved if and only if its block is final.
 """
 
