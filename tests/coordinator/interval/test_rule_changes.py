@@ -61,7 +61,7 @@ def test_only_a_quorum_raises_a_limit_and_nobody_lowers_it_below_the_debt() -> N
     assert change(ledgers.hub, "region", QUORUM[2:], name="A", limits={"EUR": START}) == ""
     assert pay(ledgers, amount) == ""
     for _ in ("undecided", "committed"):
-        assert f"are {amount} micro-EUR" in change(ledgers.hub, "region", name="A", limits={"EUR": LIMIT})
+        assert f"total {amount} micro-EUR" in change(ledgers.hub, "region", name="A", limits={"EUR": LIMIT})
         ledgers.relay()
     assert ledgers.balances() == (START - amount, START + amount)
     assert change(ledgers.hub, "region", name="A", limits={"EUR": amount}) == ""

@@ -92,7 +92,7 @@ IMPOSSIBLE = {
     "'note': must be valid Unicode of at most 4096 characters": put(parameters={"note": "x" * (2 << 20)}),
     "'half': must be valid Unicode": put(parameters={"half": "\ud800"}),
     "'name': must be valid Unicode": entry("validators", name="\udfff"),
-    "1025; name at most 1024": put(
+    "1025 entries; name at most 1024": put(
         validators=[{"name": f"v{n}", "public_key": n.to_bytes(32, "big").hex()} for n in range(1025)]
     ),
     "overflow": put(accounts=[{"owner": "bob", "asset": "EUR", "balance": 2**63 - 1, "credit_limit": 0}] * 2),

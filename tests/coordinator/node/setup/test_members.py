@@ -9,11 +9,10 @@ from pathlib import Path
 import pytest
 
 from actors.members import admit
-from coordinator.ledger.errors import StoreError
 from coordinator.ledger.storage.keys import load_key
 from coordinator.node.setup.certificates import authority_in
 from coordinator.node.setup.consortium import AssetSettings, Consortium, ConsortiumChain, create_consortium
-from coordinator.node.setup.errors import ConfigurationError, PeerRefused
+from coordinator.node.setup.errors import CallFailed, ConfigurationError, PeerRefused
 from coordinator.node.setup.home import Home, read_settings
 from coordinator.node.setup.identity import read_identity
 from coordinator.node.setup.members import MEMBER, Member, Organization, certify_member, create_member
@@ -62,7 +61,7 @@ def test_admit_leaves_no_folder_if_it_fails_so_that_it_can_be_repeated(tmp_path:
     stopped = (Organization(name="alpha", address="127.0.0.1:1"),)
     create_consortium(Consortium(name="one", organizations=stopped, chains=(CHAIN,)), tmp_path / "one", NOW)
     create_member(tmp_path / "epsilon", Organization(name="epsilon", address="127.0.0.1:2"))
-    with pytest.raises(StoreError):
+    with pytest.raises(CallFailed, match="no node answers"):
         admit(tmp_path / "one" / "alpha", tmp_path / "epsilon" / MEMBER, output=tmp_path / "files")
     assert not (tmp_path / "files").exists()
 
