@@ -144,8 +144,8 @@ def _tried(one: ContractTerms, views: list[View]) -> tuple[Terms, list[tuple[Int
 def _prices(books: RegionIntervals, terms: Terms, interval: Interval) -> tuple[Prices, dict[str, int]]:
     """Return the prices of a past interval.
 
-    All transmission rights are paid from the interval's congestion rent. The field `wanted` is the total amount due to
-    their holders. If `terms` describe a new right, this function adds the amount that would be due for it.
+    All transmission rights are paid from the interval's congestion rent. `Prices.wanted` is the amount needed to pay
+    all rights in full. If `terms` describe a new right, this function adds that right's payment to `wanted`.
     """
     prices = RegionContracts.of(books.context.view).prices(interval)
     if prices is None:
@@ -194,7 +194,8 @@ def connect(
 ) -> None:
     """Propose to connect a resource to the grid, or to change its owner or limits. The grid's operator must agree.
 
-    If the resource exists already, omitted options keep their values. Setting both limits to 0 takes it out of service.
+    If the resource exists already, omitted options keep their values. Setting both limits to 0 takes the resource out
+    of service.
     """
     opened = Home(home)
     name = _region(opened, chain)

@@ -327,7 +327,7 @@ def _pipe(row: _Row, bus_of: Mapping[str, Bus]) -> Branch:
 
 
 def _link_parts(row: _Row, bus_of: Mapping[str, Bus]) -> Iterable[Mix]:
-    """Return the elements of a link. A link with invalid limits is left unchanged, for validation to report."""
+    """Return the grid elements that model a link. A link with invalid limits is kept whole; validation reports it."""
     link, efficiency = _link(row), row.number("efficiency", 1.0)
     if efficiency == 1 or link.min_mw > link.max_mw:
         return [Mix((), (), links=(link,))]

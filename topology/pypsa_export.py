@@ -1,4 +1,4 @@
-"""Writes a case as a PyPSA network, so that a study can continue there. PyPSA has to be installed.
+"""Writes a case as a PyPSA network, so that a study can continue in PyPSA. PyPSA has to be installed.
 
 The network uses the same linear model as the market, so `n.optimize()` finds the same dispatch as `gridaccord clear`.
 """

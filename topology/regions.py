@@ -136,8 +136,8 @@ class RegionGrid:
     """The private part of a cut, for the owner of region `index`: its network and its boundary buses.
 
     `boundary` holds positions among the region's own buses, in the published order. `buses`, `branches` and
-    `converters` hold positions in the uncut network. These positions are used to combine the regions' results, and are
-    never sent to other regions.
+    `converters` hold positions in the uncut network. Positions in the uncut network are used to combine the regions'
+    results, and are never sent to other regions.
     """
 
     index: int

@@ -36,8 +36,8 @@ def connect(address: str | None, own_cpus: int | None = None) -> None:
     If the cluster is already running, its workers get a copy of this source code, because their machines may have a
     different version installed. Raises ConnectionError if the cluster does not answer.
 
-    In a new local cluster, workers import the installed package instead, which saves several seconds. This cluster has
-    `own_cpus` logical CPUs, by default one for each core. `ray.shutdown` stops it.
+    In a new local cluster, workers import the installed package instead, which saves several seconds. The local cluster
+    has `own_cpus` logical CPUs, by default one for each core. `ray.shutdown` stops it.
     """
     os.environ.update({name: os.environ.get(name, value) for name, value in _ENVIRONMENT.items()})
     chosen = address or os.environ.get("RAY_ADDRESS") or OWN_CLUSTER
@@ -87,7 +87,7 @@ def connected(address: str | None) -> Iterator[None]:
     connect(address)
     take_back_signals()
     try:
-        # Ray prints a message when a process is killed. Send it to stderr, because stdout is reserved for the result.
+        # Ray prints a message when a process is killed. Send the message to stderr: stdout is only for the result.
         with redirect_stdout(sys.stderr):
             yield
     finally:

@@ -73,6 +73,7 @@ class FalseBilling:
         return None if due is None else replace(due, rows=tuple(map(self._falsified, due.rows)))
 
     def _falsified(self, row: Metered) -> Metered:
-        # Do not falsify estimated readings, or the validators would keep correcting the bill.
+        # Leave estimates for missing readings unchanged. The honest billing code recomputes each estimate, and would
+        # keep correcting a bill that shows a different value.
         is_false = row.energy_wh < 0 and not row.substituted
         return replace(row, energy_wh=round(row.energy_wh * self._factor)) if is_false else row

@@ -151,7 +151,7 @@ class Strategic(Bidder):
         return max(cost.fixed_w, min(0, cost.fixed_w + sum(step.width_w for step in cost.steps)))
 
     def operate(self, number: int, power_w: int, price: int) -> None:
-        """Run the interval, and tell the strategy its price, power and profit. Raises FleetError."""
+        """Run the interval, and tell the strategy the resulting price, power and profit. Raises FleetError."""
         self.offer(number)
         earned = profit(self._honest.offer(number), power_w, per_mwh(price)) * self._hours
         result = Result(self._start(number), per_mwh(price), power_w / W_PER_MW, earned)
@@ -175,7 +175,7 @@ class Strategic(Bidder):
 
 
 def _signed_steps(curve: Curve) -> Steps:
-    """Return the steps of a curve as (MW, price) pairs. The power is positive for selling and negative for buying."""
+    """Return a curve's offer steps as (MW, price) pairs. The power is positive for selling and negative for buying."""
     found, start_w = [], curve.fixed_w
     for width_w, price in curve.steps:
         bought_w = min(width_w, max(0, -start_w))
@@ -208,7 +208,7 @@ def _problem(steps: Steps, unit: Unit) -> str:
 
 
 def _in_whole_numbers(steps: Steps) -> tuple[Step, ...]:
-    """Return the steps in whole watts and micro-units, sorted by price.
+    """Return the offer steps in whole watts and micro-units, sorted by price.
 
     Rounding each step separately would let the errors add up, so this function rounds the cumulative power instead.
     """

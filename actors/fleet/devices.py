@@ -3,7 +3,7 @@
 One meter measures the injection of a resource. A second meter measures its withdrawal. A load can instead consist of
 many households, each with its own meter.
 
-Each household has a share of the load, which changes in every interval (see `households`). Its energy is rounded to
+A household's share of the load changes in every interval (see `households`). Each household's energy is rounded to
 whole watt-hours. The first household gets the rounding remainder, so that the readings add up to the load exactly.
 As a cross-check, the grid's operator measures the whole load with a feeder meter.
 """

@@ -1,8 +1,8 @@
 """Dispatch instructions, and the rules that decide whether a device obeys them.
 
 A region's chain emits one `dispatch` event for each interval, with the Merkle root of the instructions to all
-resources. The gateway sends each fleet a dispatch order. It contains a proof that the event is final, and the fleet's
-instructions with their Merkle paths. The fleet verifies the proof once, and then each path.
+resources. The gateway sends each fleet a dispatch order. The order contains the fleet's instructions, their Merkle
+paths, and a proof that the event is final. The fleet verifies the proof once, and then each path.
 
 A device accepts only one instruction per interval. The instruction must be for the next interval, and its power must be
 within the device's offer.

@@ -49,7 +49,7 @@ class Lie(IntEnum):
 class Lying:
     """A fault in which some household meters send false readings, in the intervals that start in [from_s, until_s).
 
-    `share_ppm` is the share of household meters that lie, in millionths. Each of them picks one entry of `lies` and
+    `share_ppm` is the share of household meters that lie, in millionths. Each lying meter picks one entry of `lies` and
     sticks to it. `shown_per_mille` applies to slow meters: at 500, they show half of the energy.
     """
 
@@ -71,9 +71,9 @@ class Lying:
 class Late:
     """A fault in which some household meters deliver readings late, in the intervals that start in [from_s, until_s).
 
-    `share_ppm` is the share of household meters that are late, in millionths. They are chosen at random for each
-    interval. A meter delivers its late readings together with the next reading that is on time. No meter is late in the
-    last interval of the plan, so no reading is lost.
+    `share_ppm` is the share of household meters that are late, in millionths. The late meters are chosen at random for
+    each interval. A meter delivers its late readings together with the next reading that is on time. No meter is late
+    in the last interval of the plan, so no reading is lost.
     """
 
     share_ppm: int
@@ -102,8 +102,8 @@ class PlannedStrategy:
 class PlannedResource:
     """A unit or a load with one offer for each interval.
 
-    `curves` has these offers. If the unit has a `strategy`, `curves` only describes its true cost, and the strategy
-    makes the actual offers.
+    `curves` has these offers. If the unit has a `strategy`, `curves` only describes the unit's true cost, and the
+    strategy makes the actual offers.
 
     `injected` is true if the resource has a meter for injection. `withdrawn` is the number of its meters for
     withdrawal. If there are several, each belongs to a household. If `feeder` is true, a feeder meter also measures the

@@ -27,7 +27,8 @@ A store can have a strategy too. `unit.cost` then holds the offer that the store
 
 Each unit has its own instance of the class, which can keep anything in its attributes. For random choices, use
 `unit.random`: the offers are then the same whether the run uses one process or Ray. When an interrupted run is resumed,
-it creates new instances and repeats all earlier calls of `offer` and `operate`. This restores their attributes.
+it creates new instances and repeats all earlier calls of `offer` and `operate`. Repeating the calls restores each
+instance's attributes.
 """
 
 from __future__ import annotations
@@ -78,7 +79,7 @@ class Unit:
     hours: float
     """Length of the interval."""
     cost: Steps
-    """The available power in steps, with its true cost. Units without a strategy offer these steps."""
+    """The available power as offer steps, each at its true cost. Units without a strategy offer these steps."""
     fixed_mw: float
     """Power that the unit injects at any price, in addition to its offer. Negative power is withdrawal."""
     past: Sequence[Result]

@@ -39,7 +39,7 @@ class Gateway:
     def __init__(
         self, settings: GatewaySettings, folder: Path, state: Path, log: Log, *, has_new_keys: bool = False
     ) -> None:
-        """If `has_new_keys` is set, create a new key for every meter that does not sign its own readings.
+        """If `has_new_keys` is set, create a new key for every meter whose readings the gateway signs.
 
         Raises ConfigurationError, StoreError.
         """

@@ -57,7 +57,8 @@ class Offering:
         An owner pays a penalty if it seals offers and does not open them. The offers are therefore saved before they
         are sealed, so that the gateway can still open them after a crash.
 
-        Invalid offers are left out. Otherwise the chain would refuse the valid ones too.
+        Invalid offers are left out. All offers are opened together, so one invalid offer would make the chain refuse
+        them all.
         """
         resources, curves = self._ledger.resources(), dict[str, Curve]()
         for name, device in self._devices.items():

@@ -1,4 +1,4 @@
-"""The configuration file of a gateway. Paths in it are relative to the folder that contains it."""
+"""The configuration file of a gateway. All paths are relative to this file's folder."""
 
 from __future__ import annotations
 

@@ -24,7 +24,11 @@ _FILTERS = ("programID", "eventID", "clientName", "venName", "resourceName", "ve
 
 @dataclass(frozen=True, slots=True)
 class Request:
-    """A client's request. `bus` may be empty. The client sees the demand response events for its `resources`."""
+    """A client's request.
+
+    The client sees the prices for `bus`, or the programs of all regions if `bus` is empty. The client also sees the
+    demand response events for `resources`.
+    """
 
     client: str
     bus: str

@@ -264,8 +264,8 @@ def _flow_rows(record: RunRecord, outcome: IntervalOutcome) -> Iterator[Row]:
 def _tie_rows(record: RunRecord, ended: EndedInterval, outcome: IntervalOutcome, cleared: set[Row]) -> Iterator[Row]:
     """Yield a row for each tie-line in an interval.
 
-    If the meters at the two ends of a line disagree, a region may be cleared of blame. This happens if its reading
-    fits the other readings in its grid. `cleared` lists these cases as (time, region, tie-line).
+    If the meters at the two ends of a line disagree, a region may be cleared of blame. A region is cleared if the
+    reading at its end fits the other readings in its own grid. `cleared` lists these cases as (time, region, tie-line).
     """
     grid, start = record.study.grid, _start_ms(outcome.interval)
     rents = tie_rents(record.folder.public, ended)

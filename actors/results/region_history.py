@@ -86,8 +86,8 @@ class RegionHistory:
     recovered_micro: int = 0
     """The net sum that owners paid to the neutral account, apart from their bills.
 
-    It includes money that made up the account's deficits, and penalties for sealed offers that were never opened. It
-    also includes payments for transmission rights and for contracts between regions.
+    The sum includes money that covered the account's deficits, and penalties for sealed offers that were never opened.
+    It also includes payments for transmission rights and for contracts between regions.
     """
     applied: set[SettlementId] = field(default_factory=set)
     """The settlements for which this chain has applied the hub's decision."""

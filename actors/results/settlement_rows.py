@@ -73,7 +73,7 @@ def _leg_rows(netting: Netting) -> Iterator[Row]:
 
 
 def _owner_rows(interval: Interval, region: RegionHistory) -> Iterator[Row]:
-    """Yield a row for each owner, with the sum of its credits from the latest versions of the bills."""
+    """Yield a row with each owner's total credit. Only the latest version of each bill counts."""
     sums: dict[str, int] = {}
     for name, amount in credits(region, interval).items():
         owner = region.resources[name].owner

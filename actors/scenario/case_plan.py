@@ -55,7 +55,7 @@ class FleetParameters:
     """Settings of the fleets that are not part of the case.
 
     `meters` is the total number of meters. Each unit and each store gets one or two. The rest are spread evenly over
-    the loads. Each load has one feeder meter, and its other meters belong to households.
+    the loads. If a load has more than two meters, one is a feeder meter. The others belong to households.
 
     `flexible_per_mille` is the share of each load that customers give up at high prices. `willingness_micro_per_mwh`
     lists these prices in ascending order. With three prices, customers give up a third of that share at each price.

@@ -2,8 +2,8 @@
 
 A household has one meter for its demand and its solar panels. If the panels produce too little, the household buys the
 rest. If they produce too much, it offers the surplus at a price of 0. It gives up a part of its demand when energy is
-expensive. During a demand response event, it also earns a premium for using less, so it gives up demand at lower
-prices.
+expensive. During a demand response event, the household also earns a premium for using less. The price at which it
+gives up demand then falls by that premium.
 """
 
 from __future__ import annotations

@@ -54,7 +54,7 @@ class Devices(Strict):
     """The meters of a run, and the demand that customers can give up."""
 
     meters: Annotated[int, Field(ge=1, le=1_000_000)] = 3_000
-    """Number of meters in all regions. Each unit and store has one or two. The remaining meters measure households."""
+    """Number of meters in all regions. Each unit and store has one or two meters. The rest measure households."""
     flexible_share: Share = 0.05
     """Share of the demand at each bus that customers give up when energy is expensive."""
     fleets: Annotated[int, Field(ge=1, le=1024)] = 1

@@ -1,8 +1,8 @@
 """Computes the price of an area as a demand-weighted average LMP. All commands, tables and pages use this price.
 
 Each LMP is weighted by the demand that is served at that price. A battery that charges does not count as demand. If an
-area has no demand, its price is the unweighted mean over its units and loads. If the area has no units or loads either,
-it has no price. The page docs/reference/output.md describes the same rule.
+area has no demand, its price is the unweighted mean of the LMPs at its units and loads. If the area has no units or
+loads either, it has no price. The page docs/reference/output.md describes the same rule.
 """
 
 from __future__ import annotations

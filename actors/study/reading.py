@@ -133,8 +133,8 @@ def _demand_w(coupled: CoupledInterval, site_w: IntArray) -> IntArray:
 def _priced_demand(coupled: CoupledInterval, price: FloatArray, demand_w: IntArray) -> list[list[PricedDemand]]:
     """Return the inputs of `weighted_lmp` for each bus: the LMP, weighted by the served demand.
 
-    For each unit, the LMP of its bus is also listed, with a weight of 0. This matters only if a region has no demand:
-    `weighted_lmp` then takes the plain mean of all listed LMPs.
+    For each unit, the LMP of its bus is also listed, with a weight of 0. These extra entries matter only if a region
+    has no demand: `weighted_lmp` then takes the plain mean of all listed LMPs.
     """
     priced: list[list[PricedDemand]] = [[] for _ in demand_w]
     for bus in np.flatnonzero((coupled.book.withdrawal_w[: len(demand_w)] != 0) | (demand_w != 0)).tolist():
@@ -223,8 +223,8 @@ def _dispatch(
     """Return the dispatch of every unit.
 
     The market reports curtailed and shed power only per bus, so this function divides both among the bus's units.
-    It divides curtailed power in proportion to their fixed injections, and shed power in proportion to their inflexible
-    demand (`sheddable_w`).
+    It divides curtailed power in proportion to the units' fixed injections, and shed power in proportion to their
+    inflexible demand (`sheddable_w`).
     """
     position = coupled.cut.network.site_ids.index
     curtailed = {bus: power / int(coupled.book.injection_w[position(bus)]) for bus, power in curtailed_w.items()}

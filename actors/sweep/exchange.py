@@ -39,7 +39,7 @@ class Exchange(Protocol):
     """Clears intervals in order of time."""
 
     def clear(self, interval: Interval, steps: Sequence[StepTable]) -> Cleared:
-        """Clear an interval. `steps` has one table for each region."""
+        """Clear an interval. `steps` has one table of offer steps for each region."""
 
 
 class Coupled:

@@ -47,7 +47,10 @@ def foresight(
     resources: Mapping[str, Resource],
     prices_micro_per_mwh: Mapping[str, Sequence[int]],
 ) -> Foresight:
-    """Solve all intervals in one program, with all regions coupled. The prices determine the value of stored energy.
+    """Solve all intervals in one program, with all regions coupled.
+
+    `prices_micro_per_mwh` has a series of prices for each store. The mean of a series determines the value of the
+    energy that is left in the store at the end.
 
     Raises SolverError if no proven optimum is found.
     """

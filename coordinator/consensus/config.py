@@ -15,12 +15,13 @@ class Config:
     """Settings of a chain and of a node. Everything but `delta_ns` and `epoch_length` has a default.
 
     Timeouts depend on an assumed network delay. This delay starts at `delta_ns`. While views keep ending without a
-    final block, it grows by the ratio `growth` per view, up to `delta_cap_ns`. Blocks are at least
+    final block, the delay grows by the ratio `growth` per view, up to `delta_cap_ns`. Blocks are at least
     `minimum_interval_ns` apart. A leader without transactions proposes an empty block after `heartbeat_ns`.
 
     A node does not wait for a leader that has been silent for `skip_timeout_ns`. If nothing becomes final for
-    `standstill_ns`, the node sends its messages again. If either of these two settings is 0, it is computed from the
-    other delays. This software supports the protocol versions from `lowest_version` to `highest_version`.
+    `standstill_ns`, the node sends its messages again. Leave `skip_timeout_ns` or `standstill_ns` at 0 to have it
+    computed from `delta_ns` and `pause_ns`. This software supports the protocol versions from `lowest_version` to
+    `highest_version`.
     """
 
     delta_ns: int

@@ -1,7 +1,7 @@
 """Effects: requests from the core to its host. Each type states what the host must do.
 
 Some effects must be durable (safe on the disk) before the host sends anything. One sync may cover several of them.
-`host.DurabilityCheck` checks this order:
+A step is the handling of one input to the core. `host.DurabilityCheck` checks the following order:
 
     Persist, Deliver    durable before the next Broadcast or Send, and at the latest at the end of the step
     Broadcast, Send     only when all earlier Persist and Deliver effects are durable

@@ -1,8 +1,8 @@
 """The journal: records that let a validator resume after a restart, without contradicting its earlier votes.
 
 To avoid contradictions, it would be enough to record the votes. The journal also holds certificates and the
-application's verdicts on blocks. These matter if all validators restart at once, because nobody would otherwise
-remember the blocks that are notarized but not final yet.
+application's verdicts on blocks. These extra records matter if all validators restart at once. Without them, nobody
+would remember the blocks that a quorum has accepted (notarized) but that are not final yet.
 
 Each record can be decoded on its own. The host's storage adds lengths and checksums, and removes an incomplete last
 record. If a record in the middle is corrupt, votes are lost. Do not replay the records after the corrupt one. Instead,
@@ -44,7 +44,7 @@ class CertificateRecord:
 
 @dataclass(frozen=True, slots=True)
 class CertifiedRecord:
-    """The application's verdict on a block: whether it is valid. The block's payload is durable."""
+    """The application's verdict on a block: whether it is valid. The block's payload is safely on disk."""
 
     header: Header
     ok: bool

@@ -27,8 +27,8 @@ _FORMAT = struct.Struct(">40s32sQQQ32s")
 class VoteKind(enum.IntEnum):
     """The kinds of votes, with their numbers in the encoding.
 
-    A validator votes to notarize a block that it accepts, to nullify a view that it gives up, and to finalize a
-    notarized block.
+    NOTARIZE accepts a proposed block. NULLIFY gives up a view. FINALIZE asks to make a block final, after a quorum has
+    notarized the block.
     """
 
     NOTARIZE = 1

@@ -4,9 +4,9 @@ The baseline is the mean energy that the resource withdrew at the same time of d
 days. These are the last qualifying days before the event was announced, so the customer cannot raise the baseline after
 hearing of the event. If a day's reading is missing, its energy counts as 0.
 
-A day qualifies if the resource took part in the market and the contract's payer called no event for it that day. Events
-of other payers do not disqualify a day. Otherwise a friend of the customer could call events on days of low
-consumption. Those days would drop out of the mean, and the baseline would rise.
+A day qualifies if the resource took part in the market and the contract's payer called no event for that resource on
+that day. Events of other payers do not disqualify a day. If they did, a friend of the customer could call events on
+days of low consumption. Those days would drop out of the mean, and the baseline would rise.
 
 If late readings correct one of the days, the mean must be computed again. By then, the chain may have deleted the bills
 of the other days. The chain therefore keeps a copy of each day's energy, called a sample.
@@ -38,7 +38,7 @@ Period = tuple[int, int]
 class Sample(Record):
     """The energy that a resource withdrew in an interval on a day before an event.
 
-    The sample is used for the baseline of one interval of the event. That event interval begins at `start_s`.
+    `start_s` is not the time of the sample. It is the start of the later interval whose baseline uses this sample.
     """
 
     start_s: Height

@@ -47,11 +47,12 @@ How an interval begins and ends
     region that makes no statement within `step_s` seconds of the start of a step. It also excludes a region that sends
     an unusable message or still objects in the last round. If the COMMIT step is already over, the other regions
     start again from COMMIT, in a new "attempt". Each region can make one attempt fail, so the hub allows as many
-    attempts as there are regions. It allows a few more in case its own validators do not agree in time.
+    attempts as there are regions. A few extra attempts are allowed, because an attempt also fails if the hub's
+    validators do not agree in time.
 
-    An excluded region clears its own market. `party/fallback.py` decides how much it then exports or imports. In the
-    next interval, this region gets a shorter deadline for COMMIT, so that it cannot keep holding up the others. No
-    region can delay payments: if a region sets no schedule, its collateral account pays or receives its transfer.
+    An excluded region clears its own market. `party/fallback.py` decides how much the region then exports or imports.
+    In the next interval, this region gets a shorter deadline for COMMIT, so that it cannot keep holding up the others.
+    No region can delay payments: if a region sets no schedule, its collateral account pays or receives its transfer.
 
 Restarts
     A validator that restarts computes the same messages as the others, because the chains hold all the history that it

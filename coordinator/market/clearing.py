@@ -15,7 +15,7 @@ from topology.dc import DcNetwork
 
 @dataclass(frozen=True)
 class Problem:
-    """The clearing problem of one interval: a network, the steps that can be accepted on it, and the market rules."""
+    """The clearing problem of one interval: a network, the offer steps at its buses, and the market rules."""
 
     network: DcNetwork
     steps: StepTable
@@ -26,7 +26,7 @@ class Problem:
 class Clearing:
     """The outcome of an interval in integers, which the regions agree on and anyone can verify.
 
-    * accepted_w     per step
+    * accepted_w     the accepted power per offer step
     * angle          per bus, in 2**-40 rad
     * price          LMP per bus, in 2**-20 micro-units per MWh (d cost / d demand; usually positive)
     * shadow_price   per branch, on the same scale (d cost / d limit): positive if the lower flow limit
@@ -34,8 +34,8 @@ class Clearing:
     * link_w         per controllable link, positive from its from-end to its to-end
     * violation_w    per branch: how far the flow exceeds its limit (`MarketRules` says when this is allowed)
 
-    LMP = energy price of the bus's component + sum over branches of shadow price * sensitivity. The sensitivity is the
-    flow on the branch per W injected at the bus.
+    LMP = energy price of the bus's AC component + sum over branches of shadow price * sensitivity. The sensitivity is
+    the flow on the branch per W injected at the bus.
     """
 
     accepted_w: IntArray
@@ -65,8 +65,8 @@ def rounded_balanced(
 
     Group g must sum to `target_w[g]`. The rounding remainder goes first to the quantities farthest from their bounds.
     At equal distance, the earlier quantity comes first. A quantity that is exactly at a bound is changed only if its
-    group would otherwise miss the target by more than `slack_w[g]`. Raises RoundingError if the bounds leave too little
-    room.
+    group would otherwise miss the target by more than `slack_w[g]` (default 0). A smaller miss is tolerated. Raises
+    RoundingError if the bounds leave too little room.
     """
     rounded = np.clip(np.rint(quantity_w).astype(np.int64), low_w, high_w)
     slacks = np.zeros_like(target_w) if slack_w is None else slack_w

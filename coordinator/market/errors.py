@@ -29,7 +29,8 @@ class CertificateError(ValueError):
     """A clearing that fails a check.
 
     `condition` is the name of the check, such as "balance" (see `coordinator.market.certificate`). `element` is the
-    bus, line or step that fails it. `region` is the number of the region whose message caused the failure, or -1.
+    bus, line or offer step that fails the check. `region` is the number of the region whose message caused the failure,
+    or -1.
     """
 
     def __init__(self, condition: str, element: str, problem: str, region: int = -1) -> None:

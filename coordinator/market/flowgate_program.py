@@ -4,20 +4,21 @@
                                   gate_min <= base_g + factors_g . x <= gate_max
                                   x_min <= x <= x_max
 
-Here x is the power of each step and each controllable link, and base is the injection or flow that is fixed. This is
-flow-based market coupling with nodal prices. The hub solves the problem over the steps that regions have published so
-far; the central reference solves it over all steps.
+Here x is the power of each offer step and each controllable link, and base is the injection or flow that is fixed. This
+is flow-based market coupling with nodal prices. The hub solves the problem over the offer steps that regions have
+published so far; the central reference solves it over all offer steps.
 
 Flowgate rows are elastic: a flow may exceed its limit, but the excess costs the line violation price.
 
-Supply and demand may be out of balance, but only while unpublished steps could make up the difference. An imbalance
-costs ten times the line violation price, or less if there are converters. This penalty then sets the component's energy
-price. The regions see that their unpublished steps would be used at such a price, and publish them in the next round.
+Supply and demand may be out of balance, but only while unpublished offer steps could make up the difference. An
+imbalance costs ten times the line violation price, or less if there are converters. This penalty then sets the
+component's energy price. The regions see that their unpublished offer steps would be used at this extreme price, and
+publish them in the next round.
 
 The prices are the duals of this problem, but they are often not unique. To select one set of prices, the problem is
 solved again with each right-hand side shifted ("displaced") by a few watts. `displacements_w` derives these shifts from
-a hash. On a chain, nobody can predict this hash when offers are made. The module `coupling.price_rule` explains the
-rule and checks it.
+a hash. On a chain, nobody can predict this hash when offers are made. The module `coupling.price_rule` explains this
+price rule and checks it.
 
 A line limit is always displaced outwards, so that a feasible dispatch stays feasible. A displaced balance row has a
 little more or a little less demand. If the component's offers cannot follow this change in demand, the row is displaced
@@ -61,8 +62,9 @@ def imbalance_price_factor(balance: ComponentBalance) -> float:
     """Return the price of an imbalance relative to the line violation price.
 
     Suppose that heat is scarce, and that a heat pump turns 1 W of electricity into 3 W of heat. The imbalance penalty
-    then sets the price of heat, and the price of electricity can be three times as high. Such a price might not fit the
-    integer format, so the factor is divided by the largest conversion ratio.
+    then sets the price of heat, and the price of electricity can be three times as high. Such a high price might
+    overflow the integers that store prices. `BALANCE_PRICE_FACTOR` is therefore divided by the largest conversion
+    ratio.
     """
     return BALANCE_PRICE_FACTOR / max(1.0, float(balance.coefficient.max(initial=1.0)))
 
@@ -90,7 +92,7 @@ class FlowgateProgram:
     """The public problem. Quantities in W, prices in micro-units per MWh, factors dimensionless.
 
     `factors` has shape (gates, columns). `row_names` lists the balance rows, then the flowgates ("gates" for short).
-    Unpublished steps could raise each component's injection by `unpublished_more_w`, or lower it by
+    Unpublished offer steps could raise each component's injection by `unpublished_more_w`, or lower it by
     `unpublished_less_w`. Each region reports at most `ROOM_W` for either value.
     """
 
@@ -164,8 +166,9 @@ def _solve_displaced(
 ) -> tuple[_LazySolution, IntArray]:
     """Return the optimum of the displaced problem, and the sign of each component's displacement.
 
-    If a displacement keeps a component from balancing, its sign is reversed. If that fails too, the displacement is
-    dropped. Linked components depend on each other, so their signs change together.
+    If a displacement keeps a component from balancing, the displacement is reversed. If that fails too, the
+    displacement is dropped. Components that are joined by links or converters depend on each other, so their signs
+    change together.
 
     `short` marks components that do not balance even without a displacement: 1 for too little power, -1 for too much.
     These components are always displaced in the direction that makes their imbalance larger.
@@ -275,7 +278,7 @@ class _LazyProgram:
         self._model.set_column_upper(len(self._program.price_micro_per_mwh), upper)
 
     def unable_to_balance(self, imbalance_w: FloatArray) -> BoolArray:
-        """Return True for components that do not balance and that no unpublished step could balance."""
+        """Return True for components that do not balance and that no unpublished offer step could balance."""
         program = self._program
         too_little = (imbalance_w < -LAZY_TOLERANCE_W) & (program.unpublished_more_w == 0)
         too_much = (imbalance_w > LAZY_TOLERANCE_W) & (program.unpublished_less_w == 0)

@@ -50,7 +50,7 @@ class ProgramArrays(NamedTuple):
 class LinearProgram:
     """Minimize cost @ x subject to row and column bounds. The solver keeps its basis, which makes the next solve fast.
 
-    Switch `presolve` off if the program has only a few rows and they are dense. It then costs more time than it saves.
+    Switch `presolve` off if the program consists of a few dense rows. Presolving then costs more time than it saves.
     """
 
     def __init__(
@@ -104,8 +104,8 @@ class LinearProgram:
     ) -> None:
         """Append rows whose bounds may be exceeded, at a cost of `penalty` per unit.
 
-        If `matrix` has n columns, they apply to the program's first n columns. Each new row also gets two slack
-        columns, one for each bound.
+        `matrix` has the new rows' coefficients. If it has fewer columns than the program, the remaining coefficients
+        are zero. Each new row also gets two slack columns, one for each bound.
         """
         rows, columns = matrix.shape
         first = self._highs.getNumCol()

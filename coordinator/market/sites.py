@@ -62,7 +62,10 @@ def electric_shares(network: DcNetwork) -> dict[str, float]:
 
 
 def site_matrix(network: DcNetwork, site: IntArray) -> sp.csr_matrix:
-    """Return the (buses, steps) matrix that turns accepted power into bus injections. `site` has each step's site."""
+    """Return the matrix that turns the accepted power of offer steps into bus injections.
+
+    The matrix has a row for each bus and a column for each offer step. `site` holds the site of each offer step.
+    """
     buses, steps = network.bus_count, len(site)
     at_site = sp.csr_matrix((np.ones(steps), (site, np.arange(steps))), (len(network.site_ids), steps))
     if not network.conversions.ids:
@@ -74,7 +77,7 @@ def site_matrix(network: DcNetwork, site: IntArray) -> sp.csr_matrix:
 class ConvertedSteps(NamedTuple):
     """The effect of converters' offer steps on the AC components of the grid.
 
-    Each step has one entry for the converter's input, and one for each output. Accepting 1 W of `step[i]` injects
+    Each offer step has one entry for the converter's input, and one for each output. Accepting 1 W of `step[i]` injects
     `ratio[i] / 2**24` W into `component[i]`. The ratio is negative for the input.
     """
 
@@ -95,7 +98,10 @@ def component_at_sites(component: IntArray, components: int, network: DcNetwork)
 
 
 def converted_steps(network: DcNetwork, site: IntArray, component: IntArray) -> ConvertedSteps:
-    """Return the components and ratios of the steps at converters. `site` is per step, and `component` per bus."""
+    """Return the components and ratios of the offer steps at converters.
+
+    `site` holds the site of each offer step. `component` holds the AC component of each bus.
+    """
     conversions = network.conversions
     if not conversions.ids:
         return NO_CONVERTED_STEPS

@@ -8,7 +8,7 @@ nodes share the result. At the end of the run, all blocks are executed again fro
 result.
 
 The registry at the end of epoch e determines the validators of epoch e + 2. During epoch e + 1, each header holds the
-hash of these validators in `next_validators_root`.
+hash of the validators of epoch e + 2 in `next_validators_root`.
 """
 
 from __future__ import annotations

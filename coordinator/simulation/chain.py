@@ -96,7 +96,7 @@ class Chain:
         return self._numbers.get(key, ())
 
     def seat_of(self, number: int) -> int:
-        """Return which node owns the keys that the given node signs with.
+        """Node `number` may sign with another node's keys. Return the number of the keys' owner.
 
         A node normally signs with its own keys, so the result is `number`. Only a twin (`twins.py`) borrows keys.
         """
@@ -125,7 +125,7 @@ class Chain:
     # Reports from the nodes.
 
     def stepped(self, node: Node, core: Core, label: str, effects: int) -> None:
-        """Count a completed step, write its trace line, and run the oracle's checks."""
+        """Count a step of a node's consensus core, write its trace line, and run the oracle's checks."""
         self.events += 1
         self.world.events += 1
         state = core.state

@@ -39,10 +39,13 @@ def metering_points(registered_by: Mapping[str, str], owners: Mapping[str, str])
 class Street:
     """The readings of a feeder meter and of the households' meters behind it, in one interval.
 
-    `feeder_wh` and `shown_wh` are the energy that these meters show, or None without a reading. `check_wh` has the
-    energy that accredited check meters show. `missing` says how much energy each suspected meter hides, relative to
-    its reading. For example, a meter that shows 80 Wh instead of 100 Wh has 20/80 = 1/4. `is_short` is true if the
-    validators have found that the households' total is too far below the feeder meter's reading.
+    `feeder_wh` is the energy that the feeder meter shows. `shown_wh` has the energy that each household's meter shows.
+    None means that there is no reading. `check_wh` has the energy that accredited check meters show.
+
+    `missing` says how much energy each suspected meter hides, relative to its reading. For example, a meter that shows
+    80 Wh instead of 100 Wh hides 20 Wh, so its entry is 20/80 = 1/4.
+
+    `is_short` is true if validators have found that the households' total is too far below `feeder_wh`.
     """
 
     feeder_wh: int | None

@@ -133,7 +133,8 @@ def _claimed(region: RegionHistory, imported: Sequence[Shipment]) -> Iterator[_M
     A consumer claims a certificate to show that its energy was renewable. It may claim no more than its meter shows.
     Together, consumers may claim no more from other regions than this region was scheduled to import.
 
-    A store claims certificates while it charges. Later it may reissue at most that amount, minus its losses.
+    A store claims certificates while it charges. When it discharges, it may get new certificates (a reissue) for at
+    most the claimed energy, minus its losses.
     """
     claimed_wh, reissued_wh, imported_wh = Counter[_Place](), Counter[_Place](), Counter[_Place]()
     for _, use in region.certificate_uses:

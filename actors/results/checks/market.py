@@ -98,8 +98,8 @@ class MarketChecks:
     def _coupled(self, ended: EndedInterval, silent: Collection[str]) -> None:
         """Check that every region took part in the coupling, unless the scenario silenced it.
 
-        A silenced region is also excused in the next interval. The hub then waits only briefly for it, and may exclude
-        it again.
+        A silenced region is also excused in the next interval. This is because the hub waits only briefly for a region
+        that was just silent, and may exclude the region again.
 
         The check needs the run's event log to know which regions were silent. A node's folder has no such log, so the
         check is skipped there.

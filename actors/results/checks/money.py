@@ -32,7 +32,7 @@ _ROUNDING_MAX = 64
 
 
 class MoneyChecks:
-    """The money checks of one run. `run` goes through its regions and intervals."""
+    """The money checks of one run. Call the method `run` to check all regions and intervals."""
 
     def __init__(self, record: RunRecord) -> None:
         self._record = record

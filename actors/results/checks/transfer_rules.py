@@ -79,7 +79,8 @@ def _loop_flow(public: PublicNetwork, outcome: PublicOutcome, region: int) -> Fr
     """Return the payment to a region for power that flows through its grid from one boundary bus to another.
 
     At each boundary bus, the flow into the region's boundary equivalent is multiplied by the LMP. These products are
-    added up. Then each of the region's flowgates reduces the sum by its shadow price times its flow.
+    added up. For each of the region's flowgates, shadow price times flow is then subtracted. Both kinds of flow are
+    computed from the angles at the boundary buses alone.
     """
     buses = public.interconnection.boundary_of(region)
     price, angle = outcome.boundary_price[buses].tolist(), outcome.boundary_angle[buses].tolist()
@@ -107,7 +108,7 @@ def _micro(worth: Fraction | int, duration_s: int) -> int:
 def tie_schedules(
     public: PublicNetwork, outcome: PublicOutcome, ties_out: Collection[str]
 ) -> dict[str, tuple[int, int]]:
-    """Return each tie-line's scheduled power in W, and the price at which deviations from it are settled.
+    """Return each tie-line's scheduled power in W, and the price at which deviations from the schedule are settled.
 
     The power of a tie-line out of service is 0.
     """

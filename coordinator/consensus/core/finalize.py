@@ -98,7 +98,8 @@ def adopt_final_proposal(state: State, digest: bytes) -> None:
 def is_range_needed(state: State, gap: int) -> bool:
     """Return True if so many headers are missing that this node should request a whole range.
 
-    Return False once that request has failed too often. The node then fetches the headers one by one, newest first.
+    Return False once the request for the range has failed too often. The node then fetches the headers one by one,
+    newest first.
     """
     request = state.requests.get(("range", tail(state).height + 1))
     return gap > _WALKED_BLOCKS and (request is None or request.attempts < _RANGE_ATTEMPTS)

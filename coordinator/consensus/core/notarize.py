@@ -132,10 +132,10 @@ def vote(state: State) -> None:
 def is_timely(state: State, header: Header, parent_view: int) -> bool:
     """Return True if the header's time is close enough to this node's clock.
 
-    If the header's time is too far ahead, this node checks it again later in the view. The application cannot check the
-    time: its verdict must be the same on all nodes, but their clocks differ. A wrong time therefore does not make the
-    block invalid; this node just withholds its notarize vote. The check is skipped when the last block of an epoch is
-    proposed again, because that block keeps its old time.
+    If the header's time is too far ahead, this node repeats the check later in the view. The application cannot check
+    the time: it must reach the same verdict on every node, but each node has its own clock. A wrong time therefore does
+    not make the block invalid; this node just withholds its notarize vote. The check is skipped when the last block of
+    an epoch is proposed again, because that block keeps its old time.
     """
     if propose.digest_at(state, parent_view) == header.digest:
         return True

@@ -107,7 +107,7 @@ def template(state: State, view: int, parent: Header) -> Build:
 def on_built(state: State, built: Built) -> None:
     """Accept the block that the application built. Send and store its payload at once.
 
-    The vote waits until the payload is durable. Raise LocalMisuse if the block is not as requested.
+    This node votes for the block only once the payload is on disk. Raise LocalMisuse if the block is not as requested.
     """
     current = state.rounds.get(built.view)
     if built.view != state.view or current is None or not current.building or current.my_nullify:
@@ -144,7 +144,7 @@ def on_build_failed(state: State, view: int) -> None:
 
 
 def propose_again(state: State, current: Round, parent_view: int, parent: Header) -> None:
-    """R12: propose the epoch's last block again if it is not final yet. No new block may follow until it is."""
+    """R12: propose the epoch's last block again if it is not final yet. New blocks must wait until it is final."""
     if parent.digest != state.final_digest:
         current.proposal = Proposal(state.epoch, current.view, parent_view, parent, b"")
         state.dirty = True

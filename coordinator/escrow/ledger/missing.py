@@ -103,7 +103,7 @@ def _boundaries(
 
 
 def _decisions(hub: HubLedger, region: RegionLedger, name: str) -> Iterator[Item]:
-    """Yield OPENs, decisions and the watermark.
+    """Yield the hub's events that the region lacks: opened settlements, decisions, and the watermark (see `Item`).
 
     A region that voted YES needs the decision even after the hub has closed the settlement.
     """

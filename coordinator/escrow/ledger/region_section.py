@@ -3,9 +3,9 @@
     {"region": "north", "hub_chain_id": "<hex>", "hub_epoch_length": 1000, "hub_validators": ["<hex>", ...],
      "limits": {"EUR": 5000000}, "openers": ["utility"]}
 
-`limits` say how much the region may owe the others, in micro-units of each asset. They also limit how far its neutral
-account may fall below zero. `openers` lists who may send the hub a payment that debits the region.
-The hub's validators register the limits and openers (`registration.py`).
+`limits` say how much the region may owe other regions, in micro-units of each asset. They also limit how far the
+region's neutral account may fall below zero. `openers` lists who may send the hub a payment that debits the region. The
+hub's validators register the limits and openers (`registration.py`).
 """
 
 from __future__ import annotations

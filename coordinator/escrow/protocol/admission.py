@@ -5,8 +5,8 @@ In each asset, the collateral of a region limits what the region may owe:
     net debit so far + debits of undecided settlements + collateral reserved for couplings  <=  limit
 
 Before a coupling, the hub reserves collateral for the netting that will follow. The sum above must not include this
-money twice. For example, if 100 EUR are reserved and the netting debits 120 EUR, it adds only 20 EUR to the undecided
-debits.
+money twice. For example, if 100 EUR are reserved and the netting debits 120 EUR, only the remaining 20 EUR count as an
+undecided debit.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """The interfaces through which the rules read the state of the hub and of a region: their books.
 
-The ledger, the simulator and the model checker implement them. The rules only read the books. They return a
-`HubTransition` or `RegionTransition`, which the books apply as a whole.
+The ledger, the simulator and the model checker implement these interfaces. A rule never writes to the books. Instead,
+it returns a `HubTransition` or `RegionTransition`, which the books apply as a whole.
 """
 
 from __future__ import annotations
@@ -101,10 +101,16 @@ class HubBooks(Protocol):
         """Return the ids of the settlements that are not closed, ascending."""
 
     def due(self, height: int) -> Iterable[SettlementId]:
-        """Return the settlements to abort at the end of this block. The result may list other undecided ones too."""
+        """Return the settlements to abort at the end of this block.
+
+        The result may also list undecided settlements that are not due yet.
+        """
 
     def closing(self, height: int) -> Iterable[SettlementId]:
-        """Return the settlements to close at the end of this block. The result may list other decided ones too."""
+        """Return the settlements to close at the end of this block.
+
+        The result may also list decided settlements that cannot be closed yet.
+        """
 
     def position(self, region: str, asset: str) -> int:
         """Return the net amount that a region has received by committed settlements."""

@@ -17,7 +17,7 @@ class RegionHalted(Contradiction):
     """A hub event contradicts this region's state.
 
     If both the event and the state are final, one of the chains has more faulty validators than it tolerates. The
-    region must then stop, and its operators must compare the proofs, because no rule can repair this.
+    region must then stop, and its operators must compare the proofs, because no rule can resolve the contradiction.
 
     If the region's state is not final, the contradiction may be temporary: a slow node can receive the hub's decision
     before it receives the block in which its own region voted YES. The node then processes the event again later.

@@ -38,7 +38,7 @@ def comes_from(chain_id: bytes, expected: bytes) -> bool:
 
 
 def same_opening(open_digest: bytes, expected: bytes) -> bool:
-    """H2, P2: the event is about exactly this OPEN, not about a settlement with the same id on another fork."""
+    """H2, P2: the event is about the expected OPEN message. A fork could reuse the id for another settlement."""
     return open_digest == expected
 
 
@@ -92,7 +92,7 @@ def may_open(signer: str, openers: Sequence[str]) -> bool:
 
 
 def below(sid: SettlementId, watermark: SettlementId | None) -> bool:
-    """P1: the hub has closed this settlement."""
+    """P1: the hub has closed this settlement. All settlements with ids up to `watermark` are closed."""
     return watermark is not None and sid <= watermark
 
 

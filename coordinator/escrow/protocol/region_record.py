@@ -1,8 +1,8 @@
 """A region's side of the escrow protocol: the rules P1 to P3 of `coordinator.escrow` as pure functions.
 
 Each function reads the region's state (the books) and returns the changes to write. `moment` is the region's block that
-is being executed. No rule reads a clock. After a YES, the money stays locked until the region receives the hub's
-decision (P3).
+is being executed. No rule reads a clock. After the region votes YES on a settlement, the money stays locked until the
+region receives the hub's decision (P3).
 """
 
 from __future__ import annotations
@@ -72,7 +72,8 @@ def on_hub_event(books: RegionBooks, proven: ProvenEvent, moment: Moment) -> Reg
 def prepare(books: RegionBooks, sid: SettlementId, opening: Opening, moment: Moment) -> RegionTransition:
     """P1: vote YES and lock the debits, or vote NO.
 
-    If funds are short, the region votes NO at once. If it waited, two settlements could block each other.
+    If funds are short, the region votes NO at once. If the region waited for funds instead, two settlements could each
+    wait for money that the other one has locked.
     """
     content = opening.open
     if not guards.comes_from(content.hub_chain_id, books.hub_chain_id):

@@ -49,7 +49,8 @@ class TieRules(Record):
     metered exchange are unknown at first, so the hub reserves a flat amount (`collateral`, in micro-units) from each
     region. Once the payments are known, the hub reserves exactly what each region owes.
 
-    Nobody is billed for line losses. `unbilled_per_mille` is the share of a region's energy that its bills may omit.
+    Nobody is billed for line losses, so the net energy in a region's bills differs from its tie-line readings.
+    `unbilled_per_mille` is the allowed difference, in thousandths of the energy that passes through the region.
     """
 
     lines: tuple[TieLine, ...]

@@ -57,8 +57,8 @@ class Parameters(Record):
 
     In each step the hub waits `step_s` seconds for a region before it excludes the region. A region that was excluded
     from the last interval gets only `absent_s` seconds for its COMMIT statement. If `holds` is true, an excluded region
-    keeps importing or exporting as in its last coupled interval. Otherwise it exchanges nothing. `collateral` is
-    reserved for each region before the coupling, in micro-units.
+    keeps importing or exporting as in its last coupled interval. If `holds` is false, an excluded region exchanges
+    nothing. `collateral` is reserved for each region before the coupling, in micro-units.
 
     If several prices are equally good, a seed determines the choice. Normally the seed is the digest of the block that
     ends the COMMIT step, which nobody can predict while making offers. Simulations set `price_seed` instead, so that

@@ -246,7 +246,8 @@ def _on_acceptance(exchanges: Exchanges, exchange: Exchange, number: int, messag
 def _settle(exchanges: Exchanges, exchange: Exchange) -> None:
     """Open the netting of an exchange.
 
-    If too many settlements are still open, this fails, and the hub tries again at the end of a later block.
+    If too many settlements are still open, the netting cannot be opened. The hub then tries again at the end of a later
+    block.
     """
     books, parameters = exchanges.books, exchanges.books.parameters
     escrow, asset, due = books.escrow, parameters.asset, zip(parameters.regions, exchange.amounts, strict=True)

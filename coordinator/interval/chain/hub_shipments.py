@@ -50,8 +50,9 @@ def forward(books: HubIntervals, number: int, message: bytes) -> None:
     reachable = {name for name in regions if name != sender and takes_part(escrow.region(name))}
     sent = escrow.reserved(_UNNETTED, sender, asset)
     free = escrow.limit(sender, asset) - exposure(escrow, sender, asset)
-    # Leave enough collateral for the next interval. The region may send only half of what remains, because each sum
-    # needs collateral twice: once now, and once more when the region repays the hub.
+    # Leave enough collateral for the next interval. The region may send money worth only half of the remaining
+    # collateral. The money becomes a debt to the hub. While the region repays this debt, both the debt and the
+    # repayment need collateral.
     most = min(_SENT_MAX, sent + max(0, free - sent - books.parameters.collateral - collateral(books)) // 2)
     for shipment in channel(books, number).receive(message):
         amount = shipment.amount if shipment.cargo is Cargo.MONEY else 0

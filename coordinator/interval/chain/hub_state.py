@@ -15,8 +15,8 @@ class Running(Record):
     """The current interval.
 
     `waiting_for` is the current step, which began in the block `since`. `gate_height` is the height of the block that
-    ended the first COMMIT step; it does not change in later attempts. The digest of that block is the random seed for
-    choosing among equally good prices. `excluded` lists the numbers of the excluded regions.
+    ended the first COMMIT step. This height does not change in later attempts. The digest of that block is the random
+    seed for choosing among equally good prices. `excluded` lists the numbers of the excluded regions.
     """
 
     interval: Interval
@@ -65,8 +65,8 @@ class Running(Record):
 class Session(Record):
     """A series of coupled intervals with the same regions and topology. `age` is the number of completed intervals.
 
-    Flowgates stay active during a session. The chain stores the announcements that activated them, so a validator that
-    restarts can read them.
+    Flowgates stay active during a session. The chain stores the announcements that activated the flowgates, so a
+    validator that restarts can find out which ones are active.
     """
 
     age: Uint32

@@ -81,7 +81,7 @@ def expect(books: HubIntervals, rules: TieRules, exchange: Exchange, stated: Map
 
 
 def _inflow(region: str, rules: TieRules, exchange: Exchange, readings: Mapping[tuple[str, str], int]) -> Inflow | None:
-    """Return the inflow of a region, or None if one of its tie-lines has no reading at either end."""
+    """Return the inflow of a region, or None if both readings are missing for one of its tie-lines."""
     least_wh = most_wh = energy_wh = 0
     for line, tie in zip(rules.lines, exchange.ties, strict=True):
         signs = {end: 1 if end == region else -1 for end in (line.from_region, line.to_region)}

@@ -1,14 +1,15 @@
 """Charges the owners of resources for a deficit in a region's neutral account.
 
 The neutral account receives the payments of other regions and pays the region's bills. If metered energy differs from
-the schedule, the account may pay more than it receives. This module keeps its own running balance, `position`. It adds
-an interval's income and payments as soon as the interval is billed, even if the other regions have not paid yet.
+the schedule, the account may pay more than it receives. This module keeps its own running balance, `position`. An
+interval's income and payments enter this balance as soon as the interval is billed, even if the other regions have not
+paid yet.
 
 The module checks the balance after the first bill of each interval. If the deficit exceeds `threshold`, the owners pay
 all of it. Each owner's share is proportional to the energy that its resources injected or withdrew in that interval.
 
-A surplus stays on the account and covers later deficits. It is the congestion rent of the region's lines. Holders of
-transmission rights are paid from this rent, and the event `rent_paid` reports how much they got.
+A surplus stays on the account and covers later deficits. This surplus is the congestion rent of the region's lines.
+Holders of transmission rights are paid from this rent, and the event `rent_paid` reports how much they got.
 
 An owner who does not open a sealed offer owes a penalty. This penalty counts as income only if it is paid at once.
 Otherwise owners with empty accounts could fake a surplus by running up penalties that they never pay.
@@ -52,7 +53,7 @@ _THRESHOLD, _RECEIVED, _POSITION = b"threshold", b"received/", b"position"
 
 
 def _on_dispatch(context: Context, payload: bytes) -> None:
-    """Store what other regions owe this region for its new schedule. This is zero if it cleared its own market."""
+    """Store what other regions owe this region for its new schedule: zero if the region cleared its own market."""
     interval, books = Dispatch.decode(payload).interval, RegionIntervals.of(context.view)
     amount = books.escrow.expected_amount(books.nonce(interval), NEUTRAL, books.parameters.asset)
     set_sum(context.records, _RECEIVED + interval.encode(), amount or 0)

@@ -128,9 +128,9 @@ class Position(Record):
 
     Bills go to `owner`, who owned the resource when the offer was made. `available_w` is the highest injection that was
     offered. `version` is 0 until the first bill, and rises with each correction. `credited` is the net amount credited
-    to the owner so far, in micro-units. `distrust_per_mille` is the penalty for a low score. It applies only if
-    readings are missing (see `substitute_w`). This penalty and `imbalance_spread` do not change once the schedule is
-    made.
+    to the owner so far, in micro-units. `distrust_per_mille` is the penalty for a low score, that is, for unreliable
+    delivery in the past. The penalty applies only if readings are missing (see `substitute_w`). This penalty and
+    `imbalance_spread` do not change once the schedule is made.
     """
 
     power_w: Int64

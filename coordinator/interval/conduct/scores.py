@@ -1,7 +1,8 @@
 """The score of each owner: the share of its energy that is delivered, measured and paid as agreed, in thousandths.
 
 Each resource also has a score, so an owner can see which resources perform badly. Unpaid bills lower only the owner's
-score. If readings are missing, the resource is billed by its schedule, with a penalty if either score is low.
+score. A resource with missing readings is billed by its schedule. A penalty is added if the resource or its owner has a
+low score.
 
 The score is a weighted mean over past days. A day's weight shrinks by 10% with each day that passes, so an owner can
 regain a good score. The mean cannot be recomputed from bills, because old bills are deleted. The chain therefore keeps
@@ -122,9 +123,9 @@ class RegionScores:
     def _key(self, owner: str) -> bytes:
         """Return the key of a score.
 
-        If a pseudonym has been replaced, its score is stored under the new pseudonym. This method still tries the given
-        name first, because it also runs in clients that have only a proof of one score. Such a client can see the
-        score, but cannot look up whether the pseudonym was replaced.
+        If a pseudonym has been replaced, its score is stored under the new pseudonym. This method looks up the
+        replacement only if the given name has no score. The order matters for a client that holds only the proof of one
+        score, because that client cannot look up replacements.
         """
         own = _LOST + owner.encode()
         is_own = not is_pseudonym(owner) or self.records.get(own) is not None

@@ -32,11 +32,11 @@ class Substitute(IntEnum):
     """The energy for which a suspected meter is billed."""
 
     FEEDER = 1
-    """Its reading, plus a share of the unaccounted energy (the gap between the feeder meter and the households)."""
+    """The meter's reading, plus a share of the unaccounted energy (feeder meter minus all household meters)."""
     SCHEDULE = 2
     """The schedule, as if the reading were missing."""
     READING = 3
-    """Its reading."""
+    """The meter's reading, unchanged."""
 
 
 class Bearer(IntEnum):
@@ -54,7 +54,7 @@ class SuspectRules(Record):
 
     Validators look for slow meters every `period_s` seconds, in the readings of the last `window_s` seconds.
     `losses_per_mille` is the allowance for line losses between a feeder meter and its households. If an `accredited`
-    participant has installed a check meter, bills use that meter's readings instead of those of the suspected meter.
+    participant has installed a check meter, bills use the check meter instead of the suspected meter.
     `tolerance_per_mille` is the accuracy class of the operator's meters. `resistance_per_mille` is the usual ratio of
     resistance to reactance in the grid.
     """

@@ -165,7 +165,7 @@ class Billing:
     def _rows(
         self, view: View, interval: Interval, own: Meters, positions: Mapping[str, Position]
     ) -> tuple[list[Metered], list[Metered]]:
-        """Return the energy that the meters show, and the energy to bill, which uses estimates for suspects."""
+        """Return the metered energy and the energy to bill. The bill uses estimates for meters suspected of theft."""
         areas = behind(self._feeders, own)
         found = suspicion(view, interval, areas)
         others = [*areas, *(() if found is None else (name + CHECK for name in found.checked))]

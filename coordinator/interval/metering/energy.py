@@ -20,8 +20,8 @@ marked as substituted. If the score of the resource or its owner is low, the ass
 
 The operator of the grid can install a feeder meter, `<name>.feeder`, which measures the total of several meters.
 
-The registers of a tie-line are named like those of a resource, with the tie-line's name instead of `<resource>`. They
-count the energy that the tie-line injects into this region's grid, and the energy that it withdraws.
+The registers of a tie-line are named like those of a resource, with the tie-line's name instead of `<resource>`. The
+register `injected` counts this region's imports over the tie-line, and `withdrawn` counts its exports.
 """
 
 from __future__ import annotations

@@ -164,7 +164,7 @@ class GridCheck:
         return [*found, *self._with_silent_meters(increase_wh)]
 
     def _with_silent_meters(self, increase_wh: Mapping[str, int]) -> Iterator[Misfit]:
-        """Yield a misfit for each feeder where only some households have readings. The others could hide a theft."""
+        """Yield a misfit for each feeder where only some households have readings. Silent meters can hide a theft."""
         for place in self.places:
             shown_wh = [increase_wh[name] for name in place.households if name in increase_wh]
             if 0 < len(shown_wh) < len(place.households) and (own_wh := place.energy_wh(increase_wh)):

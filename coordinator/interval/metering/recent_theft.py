@@ -17,7 +17,8 @@ _INTERVALS, _CHANGES = 48, 8
 _LIMIT = 4.0
 """A theft is reported if it reaches this many standard deviations.
 
-The standard deviation is computed from the tolerances in genesis. Honest meters usually stay well within them.
+The standard deviation is computed from the tolerances in genesis. Honest meters usually stay well within these
+tolerances.
 """
 _TINY, _LEAST_VARIANCE = 1e-9, 1e-3
 _ENDED = 8.0
@@ -58,8 +59,8 @@ def _changes(missing: FloatArray, shown: FloatArray, weights: FloatArray) -> Flo
 
     A row holds the meter's readings on one side of the change (before or after it), and zeros on the other side.
 
-    `weights` is the inverse covariance of the errors of honest meters. The first change found for a meter must be that
-    it counts too little. Further changes for that meter may go in either direction.
+    `weights` is the inverse covariance of the errors of honest meters. For each meter, the search first accepts only a
+    period in which the meter counts too little. Further changes for that meter may go in either direction.
     """
     found: list[FloatArray] = []
     is_slow, until = np.zeros(shown.shape[1], dtype=np.bool_), np.tri(len(shown))

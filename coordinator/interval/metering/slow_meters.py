@@ -24,9 +24,9 @@ To accuse the households of a bus as a group, at least this share of the feeder 
 _LEAST_INTERVALS, _LEAST_TO_NAME, _LEAST_PER_HOUSEHOLD = 4, 24, 0.75
 """The search needs readings from at least this many intervals before it reports anything.
 
-Judging the households' total requires `_LEAST_INTERVALS`. Accusing a single meter requires `_LEAST_TO_NAME`, or more on
-a large feeder: 100 households need 75 intervals (`_LEAST_PER_HOUSEHOLD`). With fewer intervals, the wrong meter could
-be accused.
+Judging the households' total requires `_LEAST_INTERVALS`. Accusing a single meter requires `_LEAST_TO_NAME` intervals.
+It also requires `_LEAST_PER_HOUSEHOLD` intervals for each household on the feeder, such as 75 for 100 households. With
+fewer intervals, the wrong meter could be accused.
 """
 _UNEVEN_LOSSES = 0.8
 _DOUBTS = (0.03, 0.1, 0.25, 0.5, 0.75)
@@ -125,8 +125,8 @@ class _Errors:
     """The expected errors of the difference between the feeder meter and the households.
 
     `chance_wh` is the standard deviation of the independent error in each interval. Other errors, such as a meter's
-    calibration error, are common to all intervals. Each column of `directions` is a pattern over time that such errors
-    produce. `whiten` scales each pattern down by its factor in `kept`.
+    calibration error, are common to all intervals. Each column of `directions` is a pattern over time that these common
+    errors produce. `whiten` scales each pattern down by its factor in `kept`.
     """
 
     chance_wh: FloatArray

@@ -18,7 +18,8 @@ from topology.arrays import FloatArray
 _LIMIT, _LIMIT_AGAIN, _AGAIN_S = 4.5, 2.0, 86_400
 """The size at which a residual is significant, in standard deviations.
 
-The normal threshold is `_LIMIT`. Once a residual reaches it, that place gets the lower `_LIMIT_AGAIN` for a day.
+The normal threshold is `_LIMIT`. Once the residual at a place reaches `_LIMIT`, the threshold for that place drops to
+`_LIMIT_AGAIN` for a day.
 """
 _DECISIVE = 9.0
 """The evidence that is needed to blame one of two conflicting readings.

@@ -5,10 +5,11 @@ The search uses floats, so the chain cannot repeat it. Instead, a quorum of vali
 reproduce them:
 
 1. The reading of an accredited check meter replaces that of the suspect, and is final.
-2. Without a check meter, the setting `substitute` applies. If it is `schedule`, the suspect's reading counts as
-   missing. If it is `reading`, the reading is billed as it is.
-3. If it is `feeder`, the suspects also pay for the unaccounted energy: the feeder meter's energy, minus losses and
-   minus all readings behind that meter. Each suspect's share is proportional to its own estimated shortfall.
+2. Without a check meter, the setting `substitute` applies. With `substitute: schedule`, the suspect's reading counts as
+   missing. With `substitute: reading`, the reading is billed as it is.
+3. With `substitute: feeder`, the suspects pay for their readings and for the unaccounted energy. Unaccounted energy is
+   the feeder meter's energy, minus losses and minus all readings behind that meter. Each suspect's share is
+   proportional to its own estimated shortfall.
 4. If the households' total is too low but no single meter is suspected, the setting `unaccounted` says who pays.
 
 If a household's reading is missing, the unaccounted energy may simply be that household's consumption. Then only

@@ -19,7 +19,7 @@ from topology.dc import DcNetwork
 
 @dataclass(frozen=True, slots=True)
 class Offered:
-    """A region's offers as a table of steps. The arrays have one entry per offer, in the order of the offers."""
+    """A region's offers as a table of offer steps. The arrays have one entry per offer, in the order of the offers."""
 
     network: DcNetwork
     table: TabulatedBook
@@ -31,7 +31,7 @@ class Offered:
 def offered(
     offers: Mapping[str, Curve], resources: Mapping[str, Resource], network: DcNetwork, rules: MarketRules
 ) -> Offered:
-    """Return the offers as a table of steps.
+    """Return the offers as a table of offer steps, each with an amount of power and a price.
 
     An offer is impossible if its bus is not in the region's grid, or if it would run a converter in reverse. Such an
     offer is replaced by an empty one, so that the other offers can still be cleared.
@@ -61,7 +61,7 @@ def known_prices(
     """Return the price at each site (bus or converter) in micro-units per MWh.
 
     `prices` has the price of each resource, in 2**-20 micro-units per MWh. A site without a known price gets the mean
-    of the others. Return None if no price is known.
+    price of the other sites. Return None if no price is known.
     """
     if not prices:
         return None

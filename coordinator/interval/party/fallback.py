@@ -4,7 +4,8 @@
 carry the loop flows of the other regions.
 
 `held`: the region keeps importing or exporting as in its last coupled interval. The other regions rely on this
-exchange, so the region must include it when it clears its own market. Meters at its tie-lines show the actual exchange.
+exchange, so the excluded region must include the exchange when clearing its own market. Meters at its tie-lines show
+the actual exchange.
 """
 
 from __future__ import annotations

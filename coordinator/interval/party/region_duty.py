@@ -26,7 +26,7 @@ _AloneKey = tuple[Interval, bytes | None, tuple[str, ...]]
 TieRows = Callable[[Interval, bool], Sequence[Metered] | None]
 """A function that returns the energy at a region's tie-lines in an interval, or None while readings are missing.
 
-If the second argument is True, it returns the available rows even if some tie-lines still lack readings.
+If the second argument is True, the function returns the available rows even if some tie-lines still lack readings.
 """
 
 
@@ -107,8 +107,8 @@ class RegionDuty:
     def _attempt_of(self, on_hub: HubIntervals, here: RegionIntervals) -> Topic | None:
         """Return the COMMIT topic of the hub's current attempt.
 
-        The region may close a gate before the hub begins that interval. In that case, return the topic of the first
-        attempt. Return None if there is no interval to couple.
+        The region may close the gate of an interval that the hub has not begun yet. If the hub is between intervals,
+        return the topic of that interval's first attempt. Return None if there is no interval to couple.
         """
         running, gate, last = on_hub.running, here.gate, on_hub.last
         if running is not None:

@@ -2,7 +2,7 @@
 
 Discrete choices must be identical: published offers, accepted power, votes and flowgates. Results of linear algebra may
 differ in their last digits. If that is the only difference, a validator signs the other validator's message, but keeps
-its own numbers for later steps.
+its own numbers for the later steps of the interval.
 """
 
 from __future__ import annotations

@@ -1,12 +1,12 @@
 """Statements: messages about an interval that a quorum of a chain's validators has signed.
 
 moment     measures waiting times by a chain's blocks
-topics     the subject of a statement: interval, step, attempt and round
+topics     the subject of a statement: interval, protocol step, attempt and round
 signed     a message with the signatures of a quorum
 schedules  statements of a region on its own chain: offers, schedules and metered energy
 sealed     offers that stay secret until the gate is closed
 decisions  statements of the hub's validators
 outages    statements about tie-lines that are out of service
-shipments  money and certificates on their way to another region
+shipments  money and certificates of origin on their way to another region
 changes    the rules that a quorum can change after genesis
 """

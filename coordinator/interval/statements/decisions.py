@@ -51,7 +51,7 @@ class Blamed(Record):
 class Transfer(Record):
     """The amount that a region or a link's owner receives for the interval, in micro-units.
 
-    If the amount is negative, the region or owner pays. Owners are paid on the hub's chain.
+    If the amount is negative, the region or owner pays. Owners of controllable links are paid on the hub's chain.
     """
 
     name: str

@@ -111,7 +111,7 @@ def claim_nonce(interval: Interval, topology: bytes, asset: str, region: str) ->
 
 
 def agreed_nonce(topic: Topic, topology: bytes, asset: str, region: str) -> bytes:
-    """Return the nonce of the netting to which a region agrees with an ACCEPT or REPAY."""
+    """Return the nonce of the netting that a region's ACCEPT or REPAY statement approves."""
     if topic.step is Step.ACCEPT:
         return exchange_nonce(topic.interval, topology, asset)
     return claim_nonce(topic.interval, topology, asset, region)

@@ -104,7 +104,7 @@ class Genesis:
 
     @property
     def secret(self) -> bytes:
-        """The secret from which salts are derived. Anyone who has the genesis document can compute it."""
+        """The secret from which the state tree derives its salts. Anyone with the genesis document can compute it."""
         return hashlib.sha256(b"gridaccord/salts" + self.encoded).digest()
 
     @property

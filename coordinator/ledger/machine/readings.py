@@ -1,4 +1,4 @@
-"""Meter readings. Devices sign them and nodes store them. The chain stores only their hash.
+"""Meter readings. Devices sign them and nodes store them. The chain stores only a hash of the readings.
 
 A reading gives a meter's register (its energy counter) and clock time at the end of an interval. A column holds
 consecutive readings of one device, under one signature. A batch contains the columns of many devices. The chain

@@ -235,8 +235,8 @@ def exclude_validator(view: View, name: str, remaining_min: int) -> bool:
     """Remove a validator from the committee of the epoch after next.
 
     Return False if the validator is not on that committee, or if fewer than `remaining_min` validators would remain.
-    A removal also deletes all pending requests for a new committee, because they might bring the validator back. The
-    other validators can send their requests again.
+    A removal also deletes all pending requests for a new committee, because a request might still list the removed
+    validator. The other validators can send their requests again.
     """
     pending = committee(view, PENDING)
     if name not in pending.names or len(pending.members) <= remaining_min:
@@ -261,7 +261,7 @@ def signal(view: View, signer: str, kind: str, change: bytes, time_ms: int) -> b
 
     A validator's new signal replaces its previous signal of the same kind. Each signal is valid for 30 days. Suppose
     that three of four validators have signalled, so the change is made. If the fourth validator's signal arrives later,
-    it is ignored. Otherwise it would count as a request to repeat the change.
+    it is ignored. Without this rule, the late signal would count as a request to repeat the change.
     """
     current = committee(view, CURRENT)
     if signer not in current.names:
@@ -286,8 +286,8 @@ def signal(view: View, signer: str, kind: str, change: bytes, time_ms: int) -> b
 class _Signal(Record):
     """A validator's request for a change.
 
-    If `is_made` is set, the record is only a marker: the others made the change without this validator. Its late signal
-    will be ignored.
+    If `is_made` is set, the record is only a marker: a quorum made the change before this validator asked for it. If
+    the validator still signals the change, that late signal is ignored.
     """
 
     change: Hash

@@ -404,7 +404,7 @@ class Machine:
                 except (Rejected, DecodeError) as error:
                     view.tree = before
                     code = error.code if isinstance(error, Rejected) else MALFORMED
-                    # The event leaves out the error's text: all releases of the software must produce the same event.
+                    # Omit the error's text. It may differ between releases, but all nodes must emit the same event.
                     emitted.append(Event(LISTENER_FAILED, f"{module.name}: {code}".encode()))
         return emitted
 

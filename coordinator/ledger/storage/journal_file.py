@@ -3,12 +3,12 @@
 A record must be on the disk before the node sends a message that depends on it. Every vote therefore waits for the
 journal, so an append must be fast: it is one write at the end of the file, and one fsync. Each append writes one frame:
 a group of records with a checksum. If a crash leaves the last frame incomplete, the whole frame is dropped. This is
-safe, because the node had not sent the messages that depend on it.
+safe, because the node had not sent the messages that depend on that frame.
 
 Any other damage raises JournalCorrupt. The journal's votes are then lost, and the node must rejoin: it stops voting
-until the chain has passed every view in which it may have voted. The sign guard (`sign_guard.py`) still has the lost
-votes, and refuses conflicting ones. When the journal is long, the node rewrites it with only the records that it still
-needs.
+until the chain has passed every view in which it may have voted. The sign guard (`sign_guard.py`) keeps a second record
+of the votes, and refuses to sign any vote that conflicts with them. When the journal is long, the node rewrites it with
+only the records that it still needs.
 """
 
 from __future__ import annotations

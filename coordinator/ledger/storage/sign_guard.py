@@ -13,8 +13,8 @@ block, and the guard forgets the votes at or below the floor.
 
 Each vote is written to the guard and to the journal before it is sent. At that moment only the journal is forced to the
 disk (fsync). The guard's file is synced later, with the next final block (`sync`). When a node starts, it copies any
-missing votes from the journal to the guard. A killed process therefore loses no vote. A power failure loses a vote only
-if the journal is lost too.
+missing votes from the journal to the guard. A killed process therefore loses no vote. A power failure can erase the
+guard's unsynced votes, but they are restored unless the journal is lost too.
 
 The file begins with the chain's id, the public key and the floor. The votes follow, each with a checksum.
 Incomplete votes at the end are dropped. Any other damage, or a missing file, raises GuardCorrupt, and the node does
@@ -107,7 +107,7 @@ class SignGuard(ClosableFile):
 
     @property
     def floor(self) -> Round:
-        """The guard refuses all votes at or below this round."""
+        """The guard refuses all votes up to and including this (epoch, view) pair."""
         return self._floor
 
     def votes(self) -> tuple[Vote, ...]:
@@ -237,7 +237,7 @@ def _is_torn(record: bytes, place: int) -> bool:
     """Return whether a record is incomplete: it is cut short, or its end was never written and contains only zeros.
 
     Only the checksum at the record's end is tested for zeros. If the checksum spans two disk sectors, a crash may have
-    lost just the second one. In that case, only the part in the second sector is tested.
+    lost just the second sector. In that case, only the part in the second sector is tested.
     """
     sector = SECTOR_SIZE - place % SECTOR_SIZE
     end = record[max(_RECORD.size, sector) :] or record[_RECORD.size :]

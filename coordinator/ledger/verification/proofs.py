@@ -2,7 +2,7 @@
 
     1. A certificate proves that a block is final.
     2. That block's history (the Merkle tree of all earlier headers) contains the header of the event's block.
-    3. A Merkle path links that header to a receipt.
+    3. A Merkle path links the header of the event's block to a receipt.
     4. The receipt contains the event.
 
 A verifier checks these steps in order, and must know the validators of the certificate's epoch. Step 2 is skipped if
@@ -155,8 +155,8 @@ def verify_receipt(header: Header, encoded: bytes, count: int, inclusion: Sequen
 def prove_finality(store: Store, height: int, certified_from: int = 0) -> tuple[Certificate, Header, tuple[bytes, ...]]:
     """Prove that the block at `height` is final.
 
-    Return a certificate, the header that it finalizes, and the Merkle path from the block to that header. The header is
-    at height `certified_from` or above. Raises InvalidProof if there is no such certificate yet.
+    Return a certificate, the header that it finalizes, and the Merkle path from the block to that header. The finalized
+    header is at height `certified_from` or above. Raises InvalidProof if there is no such certificate yet.
     """
     first = max(height, certified_from)
     certified_height = store.certified_from(first)

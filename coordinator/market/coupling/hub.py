@@ -5,8 +5,8 @@ anyone can check the tie-lines, the gap and the prices. The hub knows only the p
 
 If several nodes run the hub together, one of them announces the result (`clear`, `boundary_state`). The others adopt
 the result after checking it (`adopt`, `adopt_state`), so that all nodes have the same state. `tally` then gives the
-same result on all of them, because it uses agreed integers. Only one input can differ slightly between machines: the
-flow caused by phase shifters in tie-lines. The module `adoption` allows for this difference.
+same result on all of them, because it computes with the agreed integers. Only one input can differ slightly between
+machines: the flow caused by phase shifters in tie-lines. The module `adoption` allows for this difference.
 """
 
 from __future__ import annotations
@@ -93,8 +93,9 @@ class Hub:
         that closes the gate. If several prices are optimal, a hash of the beacon and the interval decides between them
         (see `price_rule`).
 
-        The regions in `silent` do not take part. `excluded_region` creates their messages. Controllable links that end
-        in these regions carry nothing in this interval, because nobody publishes the links' effect on flowgates.
+        The regions in `silent` do not take part. The module `excluded_region` creates stand-in messages for them.
+        Controllable links that end in these regions carry nothing in this interval, because nobody publishes the links'
+        effect on flowgates.
         """
         self._interval = interval
         regions = self._public.interconnection.region_count
@@ -187,7 +188,7 @@ class Hub:
     def _store_submission(self, region: int, message: pb.IntervalSubmission) -> None:
         """Check that a submission matches the hash of the region's offers from gate closure, and store it."""
         publishes_nothing = region in self._must_publish and len(message.bus) == 0
-        expect(not publishes_nothing, region, "it objected because of unpublished steps, so it must now publish them")
+        expect(not publishes_nothing, region, "it objected that offers were missing, but sent none; publish them")
         expect(message.round == self._round, region, f"the submission is for round {message.round}, not {self._round}")
         self._published[region].take(message, len(self.gates), self._public.component_count)
         for block in message.factors:
@@ -242,7 +243,7 @@ class Hub:
     def _check_sums(self, region: int, injection_fine: IntArray) -> None:
         """Check that a region's boundary injections add up to its scheduled net export in each AC component.
 
-        The scheduled net export is fixed injection + accepted steps + net inflow over controllable links.
+        The scheduled net export is fixed injection + accepted offer steps + net inflow over controllable links.
         """
         public, columns = self._public, self._problem.steps_of(region)
         balance = self._problem.displaced.balance
@@ -261,7 +262,8 @@ class Hub:
     def _check_loadings(self, region: int, injection_w: FloatArray) -> None:
         """Check the flow that a region's boundary injection causes on the flowgates of others.
 
-        The hub can also compute this flow from the region's submission and its accepted steps. Both values must match.
+        The hub can also compute this flow from the region's submission and its accepted offer steps. Both values must
+        match.
         """
         foreign = [i for i, gate in enumerate(self.gates) if gate.owner != region]
         if not foreign:
@@ -287,7 +289,8 @@ class Hub:
         """Count the regions' votes, decide whether another round is needed, and activate new flowgates.
 
         Lines and tie-lines become flowgates when they are overloaded or nearly full. Nearly full lines are added even
-        if all regions accept the result. This avoids objections in the next interval.
+        if all regions accept the result. The hub then respects their limits from the start of the next interval, so no
+        region has to object.
         """
         balanced = self._announced.balanced
         parsed = self._parsed(pb.Vote, votes)
@@ -304,7 +307,7 @@ class Hub:
             raise CertificateError(
                 "balance",
                 "interconnection",
-                "all steps are published and supply still does not meet demand; "
+                "all offer steps are published and supply still does not meet demand; "
                 "check the minimum flows of controllable links",
             )
         prices = self._link_end_prices(parsed)

@@ -1,8 +1,8 @@
 """The data that regions have published to the hub.
 
-A region publishes some steps of its offers individually. For the other steps, it publishes only totals. Steps and
-totals are valid for one interval. A region also publishes factors: the flow on a flowgate per W injected at a bus.
-Factors stay valid until the topology changes.
+An offer step is an amount of power with a price. A region publishes some of its offer steps individually. For the other
+steps, it publishes only totals. Steps and totals are valid for one interval. A region also publishes factors: the flow
+on a flowgate per W injected at a bus. Factors stay valid until the topology changes.
 """
 
 from __future__ import annotations
@@ -34,9 +34,9 @@ MAXIMUM_BUSES = 1 << 17
 class Published:
     """The data that one region has published for the interval.
 
-    It consists of single steps, in order of publication, and the latest totals for the unpublished steps.
-    At gate closure, the region put all its steps into a Merkle tree, and sent the tree's `root` and `size`. Every step
-    that it publishes must be in that tree.
+    The data consists of single offer steps, in order of publication, and the latest totals for the unpublished steps.
+    At gate closure, the region put all its steps into a Merkle tree, and sent the tree's `root` and `size`. Every
+    published step must be in that tree.
     """
 
     region: int
@@ -56,27 +56,27 @@ class Published:
 
     @property
     def count(self) -> int:
-        """Number of steps published so far."""
+        """Number of offer steps published so far."""
         return sum(len(part) for part in self.bus)
 
     @property
     def buses(self) -> IntArray:
-        """The pseudonym of each step's bus."""
+        """The pseudonym of each offer step's bus."""
         return _joined(self.bus)
 
     @property
     def prices(self) -> IntArray:
-        """The price of each step in micro-units per MWh."""
+        """The price of each offer step in micro-units per MWh."""
         return _joined(self.price)
 
     @property
     def widths(self) -> IntArray:
-        """The width of each step in W."""
+        """The width of each offer step in W."""
         return _joined(self.width)
 
     @property
     def components(self) -> IntArray:
-        """The component of each step's bus.
+        """The AC component of each offer step's bus.
 
         A converter belongs to no AC component, so its steps get a placeholder index, one past the last component.
         """
@@ -84,7 +84,7 @@ class Published:
 
     @property
     def conversions(self) -> ConvertedSteps:
-        """The components and conversion ratios of the published steps at converters."""
+        """The components and conversion ratios of the published offer steps at converters."""
         return joined_conversions(self.converted)
 
     def copy(self) -> Published:
@@ -128,7 +128,7 @@ class Published:
         self.unpublished_less_w = np.minimum(integers(message.unpublished_less_w), ROOM_W)
 
     def _converted(self, message: pb.IntervalSubmission, components: int) -> ConvertedSteps:
-        """Return the conversion entries. Each must refer to a step at a converter and to a known component."""
+        """Return the conversion entries. Each must refer to an offer step at a converter and to a known component."""
         columns = (message.converted_step, message.converted_component, message.converted_ratio)
         expect(len({*map(len, columns)}) == 1, self.region, "the lists about converters differ in length")
         converted = ConvertedSteps(*(integers(column, self.region) for column in columns))

@@ -24,7 +24,7 @@ from coordinator.node.setup.metrics import NodeMetrics
 _CERTIFICATE_DAYS = 60
 _URGENT_DAYS = 14
 _CLOCK_S = 5.0
-"""The node warns if its clock is off by more than this. If it is off by 10 s, validators refuse each other's blocks."""
+"""The node warns if its clock is off by more than this. At an offset of 10 s, validators refuse each other's blocks."""
 BLOCKED_BLOCKS = 100
 """A transaction that waits for more than this many blocks counts as blocked."""
 _CLEARING_S = 60

@@ -1,9 +1,9 @@
 """Receives batches of readings from gateways, checks and stores them, and records their hashes on the chain.
 
-The transaction that records a batch's hash (its Merkle root) is called a commitment. The node signs it with its
-validator key, as the participant `<organization>-validator`. A caller can send one batch at a time, and the total size
-of all uploads in progress is limited. The node's own organization is exempt from the size limit, so that slow uploads
-by others cannot block its readings.
+The transaction that records a batch's hash (its Merkle root) is called a commitment. The node signs the commitment with
+its validator key, as the participant `<organization>-validator`. A caller can send one batch at a time, and the total
+size of all uploads in progress is limited. The node's own organization is exempt from the size limit, so that slow
+uploads by others cannot block its readings.
 """
 
 from __future__ import annotations

@@ -25,7 +25,7 @@ class NotFound(LookupError):
 
 
 class Queries(StoreThread[TransactionIndex]):
-    """Answers queries from the durable ledger. All methods except `submit` and `close` run in its thread."""
+    """Answers queries from the durable ledger. All methods except `submit` and `close` run in the query thread."""
 
     def __init__(self, writer: Writer, name: str, signer: Signer) -> None:
         super().__init__(writer, "read", lambda store: TransactionIndex(store.path.with_name("index.sqlite")))

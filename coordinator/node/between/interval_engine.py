@@ -43,7 +43,7 @@ from coordinator.node.setup.errors import ServiceError
 from coordinator.node.setup.log import Log
 
 SIGNATURE_CHANNEL = hashlib.sha256(b"gridaccord/v1/letters").digest()
-"""A reserved chain id for signature messages. It lets them share the connections that the chains use."""
+"""A reserved chain id for signature messages. The id lets these messages share the connections that the chains use."""
 _IDLE_S = 0.5
 _PATIENCE_DELAYS = 2
 _MESSAGES_MAX, _MESSAGES_BYTES_MAX = 1_024, 16 * 2**20
@@ -267,8 +267,8 @@ class IntervalEngine:
     def _follow_for_hub(self, seat: RegionSeat) -> None:
         """Update the statements that the region must send to the hub.
 
-        The hub learns of a region's new validators with a delay. It accepts signatures only from the validators that it
-        already knows.
+        The hub learns of a region's new validators with a delay. The statements must therefore be signed by the
+        validators that the hub already knows.
         """
         hub, region = self._hub_state.view, seat.side.host.durable_state.view
         chains = HubIntervals.of(hub).escrow.chains

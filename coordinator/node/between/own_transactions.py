@@ -1,8 +1,8 @@
 """Signs and submits the node's own transactions, and waits until they are final.
 
 Each transaction gets the next free sequence number. A transaction becomes void if it expires or another transaction
-uses its sequence number. The node then signs a new copy, but only after a final block on its disk shows that the first
-copy is void. The transaction therefore cannot be carried out twice.
+uses its sequence number. The node then signs a new copy, but only after a final block on the node's disk shows that the
+first copy is void. The transaction therefore cannot be carried out twice.
 
 This guarantee does not survive a restart: a caller may then submit a transaction that is already in a block. Callers
 must therefore submit only transactions that are safe to repeat.
@@ -57,7 +57,7 @@ class Transactions(ABC):
     ) -> Outcome:
         """Sign and submit a transaction. Return its outcome once it is final and on this node's disk.
 
-        `before_again` runs before the transaction is signed again. It can raise an error to prevent that.
+        `before_again` runs before the transaction is signed again. If it raises an error, no new copy is signed.
         Raises InvalidTransaction or ServiceError.
         """
         for _ in range(_ATTEMPTS):

@@ -95,7 +95,8 @@ def _parameters(hub: Genesis) -> HubParameters:
 def _window_blocks(parameters: HubParameters) -> int:
     """Return the default number of hub blocks within which the regions must vote.
 
-    It is the same as for a netting, unless that would leave too little time for the OPEN to enter a block.
+    A payment normally gets as many blocks as a netting. However, some blocks pass before the OPEN enters a block, and
+    the hub refuses an OPEN whose deadline is too near. The window is therefore extended if necessary.
     """
     wanted = max(parameters.netting_window_blocks, parameters.window_min_blocks + _INCLUSION_BLOCKS)
     return min(wanted, parameters.window_max_blocks)

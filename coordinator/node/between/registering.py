@@ -47,7 +47,7 @@ def _has_to_signal(hub: FinalChain, region: Registration, validator: str) -> boo
 
 
 async def _signal(own: Transactions, region: Registration, log: Log) -> bool:
-    """Ask the hub to register a region. Return False if it refuses for any reason other than `name_taken`."""
+    """Ask the hub to register a region. Return False if the hub refuses for any reason other than `name_taken`."""
     try:
         receipt = (await own.submit("escrow_region", region.content)).receipt
     except (InvalidTransaction, ServiceError) as error:

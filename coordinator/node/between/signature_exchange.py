@@ -1,6 +1,6 @@
 """Collects validators' signatures on statements by exchanging messages between nodes. It does no I/O itself.
 
-Validators take turns. One of them drafts a statement and asks the others to sign it. Each of them replies with a
+Validators take turns. One of them drafts a statement and asks the others to sign it. Each of the others replies with a
 signature if it finds the draft correct. Once a quorum has signed, the validator that asked submits the statement.
 """
 

@@ -17,7 +17,7 @@ class Agenda:
     """The topics that need a statement now, and the validators that sign those statements.
 
     The validators in `ring` take turns submitting statements. `others` lists a region's validators that have no seat on
-    the hub. They submit a statement to the hub only after everyone in `ring` has had a turn.
+    the hub. A validator in `others` submits a statement to the hub only after everyone in `ring` has had a turn.
     """
 
     author: Author

@@ -84,8 +84,8 @@ class Application:
             self._changed()
         block, applied = await self._build_in_thread(parent, candidates, effect.time_ms)
         if len(committed_roots(applied.receipts)) != _batches_of(candidates):
-            # A selected batch did not get into the block. The checks of later batches relied on its readings,
-            # so those batches may now be invalid. Build the block again without any batches.
+            # A selected batch did not get into the block. Later batches were checked against the omitted readings,
+            # so the later batches may now be invalid. Build the block again without any batches.
             without = [one for one in candidates if one.transaction.kind != READINGS]
             block, applied = await self._build_in_thread(parent, without, effect.time_ms)
         self._built(effect, started, block, applied)

@@ -1,13 +1,13 @@
 """Writes the files of one chain in separate threads, so that the event loop never waits for the disk.
 
-A `Batch` holds the writes of several steps of the core, and the messages that may be sent afterwards. A batch is
+A `Batch` holds writes that the consensus core has asked for, and the messages that may be sent afterwards. A batch is
 written in this order:
 
 1. Votes go to the sign guard, a file that keeps the node from signing conflicting votes. This write is not synced.
 2. Final blocks, if there are any, go to the ledger.
 3. All records, including the votes, go to the journal together with the payloads.
 
-The messages are sent once the ledger and the journal are durable. Without final blocks, this takes only one sync.
+The messages are sent once the ledger and the journal are durable. A batch without final blocks needs only one sync.
 
 A crash between these writes is harmless. If the node crashes after the first write, the guard may hold a vote that was
 never sent. At the next start, the core gets this vote back and signs nothing that conflicts with it. If the node

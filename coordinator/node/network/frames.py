@@ -77,8 +77,8 @@ class Outbox:
         """Return the next frame, or None if no message waits.
 
         Small messages, such as votes, go first. Parts of long messages come next, and transactions last. Requests and
-        replies about meter readings have a separate queue. One of them is added to each frame that has no small
-        messages.
+        replies about meter readings have a separate queue. One entry of that queue is added to each frame that has no
+        small messages.
         """
         frame, size = pb.Frame(), 0
         while self._small and size < SMALL_BYTES and len(frame.messages) < _MESSAGES_PER_FRAME:

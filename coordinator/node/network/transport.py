@@ -2,8 +2,9 @@
 
 The node that is dialed identifies the caller by the certificate of the connection. The dialer cannot do the same,
 because gRPC does not show it the server's certificate. gRPC only guarantees that the consortium issued the certificate
-for the right key. It does not check the role, or whether the certificate is revoked. To check these itself, the dialer
-sends a random challenge. The other node replies with its certificate and a signature over the challenge.
+for the right key. gRPC does not check the certificate's role, or whether the certificate is revoked. The dialer needs
+the certificate for these two checks, so it sends a random challenge. The other node replies with its certificate and a
+signature over the challenge.
 """
 
 from __future__ import annotations

@@ -3,8 +3,8 @@
 For each batch, the chain gets a transaction that contains the Merkle root of the readings. A validator that receives
 the transaction fetches the batch from the node that signed the transaction. The validator proposes the transaction only
 once it has the batch. Before it votes for a block, it stores the block's batches and checks them against the readings
-in earlier blocks. Until then it does not vote, and the view may time out. It never declares a block invalid because of
-missing or wrong readings, since other validators may have a correct copy.
+in earlier blocks. Until then it does not vote, and the view may time out. The validator never declares a block invalid
+because of missing or wrong readings, since other validators may have a correct copy.
 """
 
 from __future__ import annotations
@@ -181,8 +181,8 @@ class Batches:
     ) -> list[SignedTransaction]:
         """Return the candidate transactions that the next block may include.
 
-        If a batch is left out, its transaction stays in the queue. The node tries it again after more readings have
-        become final.
+        If a batch is left out, its transaction stays in the queue. The node tries to include the transaction again
+        after more readings have become final.
         """
         above = await self._ancestors(parent.header.digest)
         selected = await self._in_thread(self._checks.select, above, parent, candidates, time_ms)
@@ -198,7 +198,7 @@ class Batches:
         self._note(applied.state.header, tuple(committed_roots(applied.receipts)), is_ready=True)
 
     def note_delivered(self, header: Header, receipts: Sequence[Receipt]) -> None:
-        """Remember a delivered final block. If this node has not checked it, its batches may be missing."""
+        """Remember a delivered final block. The block's batches may be missing if this node has not checked it."""
         if header.digest not in self._above:
             self._note(header, (), is_ready=not committed_roots(receipts))
 
@@ -275,7 +275,7 @@ class Batches:
     async def _ancestors(self, digest: bytes) -> Sequence[Above]:
         """Return the batches of this block and its ancestors. Skip blocks that are already in the ledger file.
 
-        Wait until this node has all of them.
+        Wait until this node has all of these batches.
         """
         while True:
             found = []

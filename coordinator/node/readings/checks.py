@@ -1,8 +1,8 @@
 """Decodes and stores batches of readings, and checks their signatures and order. This slow work has its own thread.
 
 The root of a batch covers its readings, but not their signatures. A peer can therefore send a copy that matches the
-root but has wrong signatures. This does not make the block invalid. The node drops the copy and fetches a new one from
-another validator.
+root but has wrong signatures. A bad copy does not invalidate the block that refers to the batch. The node drops the
+copy and fetches a new one from another validator.
 """
 
 from __future__ import annotations
@@ -234,9 +234,9 @@ class BatchChecks:
     def _check(self, copy: _Copy, below: Sequence[bytes], state: LedgerState, now_s: int) -> None:
         """Check a batch against the ledger file and the batches before it. Raises InvalidReadings.
 
-        Each device's readings must be in order, so only earlier batches that share a device with this batch matter.
-        Once the batch has passed, its order is checked again only if the preceding readings may have changed.
-        Signatures and times are always checked.
+        The order of readings is checked separately for each device, so only earlier batches that share a device with
+        this batch matter. Once the batch has passed, its order is checked again only if the preceding readings may have
+        changed. Signatures and times are always checked.
         """
         (committed,) = self._connection.execute("SELECT max(height) FROM reading_batches").fetchone()
         related = tuple(root for root in below if not copy.devices.isdisjoint(self._needed(root).devices))

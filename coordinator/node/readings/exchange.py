@@ -33,7 +33,7 @@ PostFrame = Callable[[bytes, pb.Frame], bool]
 
 @dataclass(frozen=True, slots=True)
 class Wanted:
-    """A batch to fetch. If its transaction is in a block, it is at index `place` of the block at `height`."""
+    """A batch to fetch. Once in a block, the batch's transaction is at index `place` of the block at `height`."""
 
     commitment: ledger_pb2.ReadingsCommitment
     height: int = 0

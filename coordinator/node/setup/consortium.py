@@ -21,7 +21,7 @@ settings of a chain with a `role`.
 
 An organization can create its own keys. In that case, leave it out of `organizations`, and list the path of its
 `member.yaml` under `members`. For such an organization, `init` writes a folder that contains no keys. The organization
-copies these files into the folder that holds its keys.
+copies the files from there into the folder that holds its keys.
 
 An organization may validate a region but not the hub. Its node then follows the hub: it reads and verifies the hub's
 blocks, but does not vote. `init` gives the node the hub's genesis file and the public part of the grid. `init` also

@@ -1,10 +1,10 @@
-"""Creates the keys of a consortium's member, and the public file that identifies it to the other members.
+"""Creates the keys of a consortium's member, and the public file that introduces this member to the others.
 
 An organization makes its keys itself. The file `member.yaml` in its folder contains only public data:
 
     name: epsilon
     address: "10.0.0.5:7100"
-    validator_key, participant_key       the public keys of the organization's two participants
+    validator_key, participant_key       public keys: one for voting, one for the organization's transactions
     validator_proof, participant_proof   signatures, which prove that the organization has both keys
     requests                             requests for TLS certificates
 

@@ -6,8 +6,8 @@ share a block:
 - Proofs of settlements, and the first version of each bill. The next step of the interval does not depend on them.
 - Statements that regions send to the hub. The hub must wait for the last region's statement anyway.
 
-The rule affects only the time at which a leader proposes. If it proposes a block for another reason, it includes the
-lingering transactions too. Validators therefore need not agree on the rule.
+Lingering changes only the timing of a leader's block, so validators need not agree on which transactions linger. A
+leader that proposes a block for another reason includes the lingering transactions too.
 """
 
 from __future__ import annotations

@@ -31,7 +31,8 @@ AFTER_GAP_MAX, AFTER_GAP_BYTES = 256, 2**20
 class Mempool:
     """Waiting transactions by signer and sequence number. They stay here until they are final.
 
-    The queue holds a transaction back while its batch of readings is missing or not valid yet.
+    A transaction may refer to a batch of meter readings. The queue holds the transaction back while that batch is
+    missing or not valid yet.
     """
 
     def __init__(

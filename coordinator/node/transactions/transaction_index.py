@@ -1,4 +1,4 @@
-"""Finds final transactions by digest. The index is a file beside the ledger; if it is deleted, the node rebuilds it."""
+"""Finds final transactions by digest. The index is a file beside the ledger. The node rebuilds a deleted index."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from coordinator.ledger.storage.store import Store
 
 
 class TransactionIndex:
-    """Maps a transaction's digest to its block's height and its index in that block.
+    """Maps a transaction's digest to the height of its block and the transaction's place in that block.
 
     Writes are not synced to disk, because the ledger can restore any rows that a crash loses.
     """

@@ -145,7 +145,7 @@ class Interchain:
     # The run.
 
     def run(self) -> Outcome:
-        """Run both phases. A failure is reported in the outcome rather than raised."""
+        """Run with faults, then heal the network and let all settlements end. A failure is returned, not raised."""
         return self._outcome(*failure_of(self._phases))
 
     def _phases(self) -> None:
@@ -292,7 +292,7 @@ class Interchain:
         self._submit(self.hub, OPEN + seal(replace(content, authorisations=signatures)).encoded)
 
     def _net(self) -> None:
-        """Submit a netting. Tell most regions which amount to expect (EXPECT), so that they accept it."""
+        """Submit a netting. Tell most regions which amount to expect (EXPECT), so that they accept the netting."""
         nonce, legs = self._nonce(), self._legs(NEUTRAL, 2)
         for leg in legs:
             if self.world.rng.random() < 0.85:
