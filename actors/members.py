@@ -115,7 +115,7 @@ def admit(
             raise ConfigurationError(f"--chain: there is no chain {unknown[0]}; use {', '.join(sorted(known))}")
         if add_peer(opened, new):
             typer.echo(f"{opened.settings.name} now connects to {new.name} at {new.address}")
-        # Register the keys even where the member gets no seat. It needs them to hold money and to relay to the hub.
+        # Even without a seat on a chain, the member needs registered keys there to hold money and to relay to the hub.
         for name in own:
             await _register(client, opened, name, new)
         for name in chains:
@@ -174,7 +174,7 @@ async def _known_chains(client: Client) -> set[str]:
 async def _find_validator(client: Client, home: Home, chain: str) -> tuple[bytes, str]:
     """Return a chain's id and the address of a healthy validator. Raises CallFailed.
 
-    The node's own ledgers say who the validators are, so that no other member can pose as one.
+    The list of validators comes from this node's own ledgers, so no other member can pose as a validator.
     """
     if chain in _own_chains(home, None):
         return home.genesis(chain).chain_id, client.address

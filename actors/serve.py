@@ -212,7 +212,7 @@ async def submit_once(
     once. If that transaction was refused or has expired, the call signs a new one.
 
     Reusing a `key` with different content is an error. But some content, such as a signed payment, differs on every
-    attempt. In that case, pass a `purpose` that stays the same. It is compared instead of the content.
+    attempt. In that case, pass a `purpose` that stays the same. The call then compares `purpose`, not the content.
     """
     from coordinator.ledger.formats.transaction import Transaction, sign_transaction
     from coordinator.ledger.storage.files import replace_file

@@ -33,8 +33,8 @@ class Mix(NamedTuple):
 def mix(unit: Resource, from_bus: str, area: str, points: Sequence[tuple[Output, ...]]) -> Mix:
     """Return the elements for a converter with these operating points. `unit` makes the converter's offers.
 
-    Each point has more capacity than the main converter, so only the main converter's limit binds. A converter that
-    runs below its limit just breaks even at market prices. The points therefore earn nothing, and `unit` gets all
+    Each point has more capacity than the main converter, so no point ever reaches its own limit. At market prices, a
+    converter makes a profit only when it runs at its limit. The points therefore earn nothing, and `unit` gets all
     the profit.
     """
     if len(points) == 1:
@@ -51,8 +51,8 @@ def mix(unit: Resource, from_bus: str, area: str, points: Sequence[tuple[Output,
 def lossy_link(link: ControllableLink, efficiency: float, tail: Bus, head: Bus) -> Iterator[Mix]:
     """Yield the elements for each direction of a link from `tail` to `head`. Limits apply at the sending end.
 
-    The converter has more capacity than the link. Only the link's limit binds, so the link's owner gets the congestion
-    rent.
+    The converter that deducts the losses has more capacity than the link. Only the link's limit binds, so the link's
+    owner gets the congestion rent.
     """
     back = replace(link, id=link.id + BACK, from_bus=link.to_bus, min_mw=-link.max_mw, max_mw=-link.min_mw)
     for one, fed in ((link, head), (back, tail)):

@@ -32,7 +32,7 @@ Convention = Literal["pglib", "matpower"]
 UNLIMITED_W = 1 << 50
 """A flow limit of this size means no limit."""
 SUSCEPTANCE_LIMIT_W_PER_RAD = 1 << 46
-"""Above this value the integer certificate of a result could overflow.
+"""If a branch's susceptance exceeded this limit, the integer certificate of a result could overflow.
 
 On a base of 100 MVA, the limit corresponds to a reactance of about 1e-6 per unit.
 """
@@ -317,8 +317,8 @@ def _integers(values: object) -> IntArray:
 class PowerTransferFactors:
     """Power transfer distribution factors (PTDF), computed row by row from one sparse factorization.
 
-    The reference of each component is its first bus. No dense bus-by-bus matrix is ever formed, so the factors take
-    little memory.
+    The first bus of each AC component is its reference bus. No dense bus-by-bus matrix is ever formed, so the factors
+    take little memory.
     """
 
     def __init__(self, network: DcNetwork) -> None:

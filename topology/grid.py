@@ -40,9 +40,10 @@ LINK_LOSSES = "link losses"
 def resource_name(prefix: str, element: str, longest: int = 38) -> str:
     """Return the name that an element has in a run.
 
-    Ledgers allow names of 48 characters. `longest` is lower, because the names of meters are built from this name.
-    PyPSA's ids are often too long or contain unsupported characters, such as spaces. Such a name is shortened if
-    necessary, and those characters become underscores. A short hash is appended to keep the name unique.
+    Ledgers allow names of 48 characters. `longest` is lower, to leave room for the longer meter names that are built
+    from the result. PyPSA's ids are often too long or contain unsupported characters, such as spaces. Long names are
+    shortened, and unsupported characters become underscores. Every changed name ends in a short hash, which keeps it
+    unique.
     """
     name = prefix + element
     plain = re.sub(r"[^A-Za-z0-9._:-]", "_", name)

@@ -85,7 +85,8 @@ class RayBackend:
             log = (self._logs / f"{name}.log").absolute()
             self._validators[name] = host.options(**options).remote(str(home.absolute()), str(log))
         regions = await asyncio.gather(*(self._region(part, here) for part in parts))
-        # If a fleet started late, the hub would exclude its region from the first interval.
+        # Wait for all fleets. A late fleet would delay its region's offers, and the hub would then exclude the region
+        # from the first interval.
         fleets = [actor for of_region in self._fleets.values() for actor in of_region]
         await asyncio.gather(*(actor.__ray_ready__.remote() for actor in (*self._validators.values(), *fleets)))
         return {part.region: cast("RegionGateway", region) for part, region in zip(parts, regions, strict=True)}

@@ -2,7 +2,7 @@
 
 A batch consists of columns, each with the readings of one device. If a single column is wrong, the node refuses the
 whole batch and reports that column's device. The gateway therefore checks each column against the device's earlier
-readings before it sends the batch. If the node still refuses the batch and names a device, the gateway leaves out that
+readings and leaves out the columns that fail. If the node still refuses the batch, the gateway leaves out the reported
 device too. From then on, the gateway also checks that device's signatures. The signatures of other devices are normally
 checked only by the node.
 """
@@ -71,8 +71,8 @@ class ReadingIntake:
     def sift(self, columns: Sequence[SignedColumn]) -> tuple[tuple[SignedColumn, ...], list[RefusedReading]]:
         """Return the columns to send, and the devices that are left out.
 
-        This method does not check whether readings are on time; the chain does that. The local clock cannot be used for
-        this, because a run may simulate a day that is years in the past.
+        This method does not check whether readings are on time; the chain does that. The local clock is useless for
+        that check, because a run may simulate a day that is years in the past.
         """
         passed, refused = [], []
         for signed in columns:

@@ -140,10 +140,10 @@ def stored_price(prices_micro_per_mwh: Sequence[int], store: PlannedStore) -> in
     """Return the value of a stored MWh in micro-units, based on the mean of these prices.
 
     For a battery, this is the revenue from selling the MWh at the mean price, after losses. Some stores, such as heat
-    pumps, cannot sell their energy. For them, it is the cost of storing another MWh at the mean price.
+    pumps, cannot sell their energy. For these stores, the value is the cost of storing another MWh at the mean price.
 
     Stores call this function with their forecasts, to value the energy left at the end of a run. The result tables also
-    use it, but pass the prices from `actors.scenario.forecast`, which have no random error.
+    call the function, but pass the prices from `actors.scenario.forecast`, which have no random error.
     """
     mean = store.charging_price(sum(prices_micro_per_mwh) // max(1, len(prices_micro_per_mwh)))
     if any(limits.discharge_w for limits in store.limits):

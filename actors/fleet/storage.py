@@ -170,8 +170,8 @@ def offer(store: PlannedStore, number: int, value: Value, stored: int, duration_
     cases. It pays any price for energy that its owner needs. It offers the power of its solar panels at a price of 0.
     It never offers more power than it can sustain for the whole interval.
 
-    A store that burns fuel fills its heat tank while it injects electricity. Its price is the cost of the fuel, less
-    the value of this heat.
+    A store that burns fuel fills its heat tank while it injects electricity. The price of its offer is the cost of the
+    fuel minus the value of the stored heat.
     """
     limits, left = store.limits_in(number), left_after_use(store, number, stored)
     sold, bought = _sold(store, number, value, left, duration_s), _bought(store, number, value, left, duration_s)

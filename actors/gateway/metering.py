@@ -178,7 +178,7 @@ class Metering:
     def _is_wrong(self, signed: SignedColumn, reason: str) -> bool:
         """Return whether this reading caused the node's refusal.
 
-        It did if `reason` mentions its interval, or if it was signed with an old key.
+        The reading is to blame if it was signed with an old key, or if `reason` mentions the reading's interval.
         """
         is_signed = signed.envelope.is_signed_by(self._keys[signed.column.device], self._chain_id, Ed25519Scheme())
         return not is_signed or f"interval at {signed.column.start_s} s" in reason

@@ -37,7 +37,7 @@ class SunSpecSettings(Strict):
     device_id: Annotated[int, Field(ge=0, le=255)] = 1
 
     def connect(self, folder: Path) -> Inverter:
-        """Return the adapter. Many inverters accept only one connection, so metering and control share it."""
+        """Return the adapter. Metering and control share it, because many inverters accept only one connection."""
         return _inverter(self)
 
 

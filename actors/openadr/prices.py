@@ -26,7 +26,7 @@ _UNITS = "KWH"
 
 @dataclass(frozen=True, slots=True)
 class Program:
-    """The OpenADR program of a region. It reads the region's ledger, even while a node writes to it.
+    """The OpenADR program of a region. It can read the region's ledger file even while a node writes to that file.
 
     In OpenADR, a program is a series of events. Each interval's price is one event. Methods with a `bus` argument use
     the price at that bus. If `bus` is empty, they use the region's average price.

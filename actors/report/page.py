@@ -1,4 +1,4 @@
-"""The page of a report: one HTML file with its style, scripts and data, which needs no network."""
+"""The page of a report: one HTML file with its style, scripts and data. The page works offline."""
 
 from __future__ import annotations
 

@@ -47,8 +47,8 @@ def _injections(
 ) -> Iterator[tuple[int, str, str, float]]:
     """Yield the bus, role, kind and MW of each injection.
 
-    A converter can have several operating points (ways to run), each of which is a separate resource. Their injections
-    all get the converter's `kind`, so that they are added up as one device.
+    A converter can have several operating points (ways to run), each of which is a separate resource. The injections of
+    these resources all get the converter's `kind`, so the tables show them as one device.
     """
     ends = _ends(network)
     fed = ((one.kind, bus) for one in region.resources.values() for bus, ratio in ends.get(one.bus, ()) if ratio > 0)

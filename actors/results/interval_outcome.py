@@ -1,8 +1,9 @@
 """The outcome of an interval on the whole grid: prices, flows and shadow prices, from schedules and agreements.
 
-Flows are the DC power flow of all schedules over the tie-lines in service. Prices follow from the energy price and the
-shadow prices of active limits (`LMP = energy + sum of shadow price * sensitivity`). If a region cleared its own market,
-this module repeats that clearing to get the region's prices.
+Flows come from a DC power flow of all schedules on the whole grid, without the tie-lines that are out of service.
+Prices follow from the energy price and the shadow prices of active limits:
+`LMP = energy + sum of shadow price * sensitivity`.
+If a region cleared its own market, this module repeats that clearing to get the region's prices.
 """
 
 from __future__ import annotations
@@ -34,8 +35,8 @@ _FIXED = float(MICRO << PRICE_BITS)
 class IntervalOutcome:
     """An interval's outcome, with a value for each bus or branch of the whole grid. Prices are per MWh, power in W.
 
-    `derived_price` is the LMP as computed from the energy price and the shadow prices. `price` is the same, except at
-    buses with a resource, where it is copied from the schedule.
+    `derived_price` is the LMP as computed from the energy price and the shadow prices. At buses with a resource,
+    `price` is copied from the schedule. At all other buses, `price` equals `derived_price`.
 
     `energy` is the energy price: the LMP at the first bus of each AC component. A region that cleared its own market
     has its own energy price.

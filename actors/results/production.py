@@ -45,7 +45,8 @@ def true_costs(run: Path) -> Costs | None:
         return {}
     if scenario.config_hash != RunFolder(run).manifest().get("config_hash"):
         return None
-    # Leave out user-defined stores: the folder may be untrusted, so their code must not run. They have no costs anyway.
+    # Leave out user-defined stores, because they would run code from a folder that may be untrusted.
+    # These stores have no costs anyway.
     own = {store.resource for store in scenario.own_stores}
     others = [one.model_copy(update={"units": tuple({*one.units} - own)}) for one in scenario.strategies]
     scenario = scenario.model_copy(update={"own_stores": (), "strategies": tuple(others)})

@@ -57,7 +57,7 @@ class ChainFile:
 
 
 def read_ledger(path: Path) -> View:
-    """Return the state after the last block of a ledger, even if a node writes to it meanwhile. It is not verified."""
+    """Return the unverified state after a ledger's last block. A node may write to the ledger meanwhile."""
     with reading(path) as connection:
         return read_view(connection)
 
@@ -76,7 +76,7 @@ class _StoredState(StateTree):
         return None if row is None else bytes(row[0])
 
     def items(self, prefix: bytes = b"", after: bytes | None = None) -> Iterator[tuple[bytes, bytes]]:
-        """Yield the entries whose key starts with a prefix, sorted by key. If `after` is set, start after it."""
+        """Yield the entries whose key starts with a prefix, sorted by key. Start after the key `after`, if given."""
         first = prefix if after is None else after + b"\0"
         for key, value in self._connection.execute(
             "SELECT key, value FROM state WHERE key >= ? ORDER BY key", (first,)

@@ -115,7 +115,7 @@ CARRIERS = Table(
         _REGION,
         _CARRIER,
         Column("unit", _TEXT, "", "the carrier's unit of measure: MWh, unless the case sets another, such as m3"),
-        Column("mwh_per_unit", _REAL, "MWh", "MWh in one such unit; all other tables use MW and MWh"),
+        Column("mwh_per_unit", _REAL, "MWh", "MWh in one unit of measure; all other tables use MW and MWh"),
         Column(
             "price_eur_per_unit", _REAL, "EUR/unit", "demand-weighted average LMP; the plain mean if there is no demand"
         ),
@@ -157,9 +157,9 @@ OFFERS = Table(
         _RESOURCE,
         _BUS,
         _KIND,
-        Column("step", _WHOLE, "", "number of the step, in order of price; step 0 is the fixed injection"),
-        Column("power_mw", _REAL, "MW", "power of the step; in step 0, a negative power is a fixed withdrawal"),
-        Column("price_eur_per_mwh", _REAL, "EUR/MWh", "price of the step; null for the fixed injection"),
+        Column("step", _WHOLE, "", "number of the offer step, in order of price; step 0 is the fixed injection"),
+        Column("power_mw", _REAL, "MW", "power of the offer step; in step 0, a negative power is a fixed withdrawal"),
+        Column("price_eur_per_mwh", _REAL, "EUR/MWh", "price of the offer step; null for the fixed injection"),
     ),
 )
 DISPATCH = Table(
@@ -204,7 +204,7 @@ TIE_LINES = Table(
             "MWh",
             "energy that from_region exported on this line, according to its own meter; null if there is no reading",
         ),
-        Column("metered_to_mwh", _REAL, "MWh", "the same energy, as metered by to_region"),
+        Column("metered_to_mwh", _REAL, "MWh", "energy that to_region imported on this line, by its own meter"),
         Column("disputed", _FLAG, "", "whether the two readings differ by more than the agreed tolerance"),
         Column(
             "disputed_eur",
@@ -360,7 +360,7 @@ SUSPECTS = Table(
 )
 SCORES = Table(
     "scores",
-    "owner of resources in a region, and each of its resources",
+    "owner in a region; each resource of the owner also has a row",
     (
         _REGION,
         _OWNER,

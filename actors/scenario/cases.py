@@ -143,7 +143,7 @@ def interval_offers(
     """Return the offers of all units in service, with prices that follow from the costs in the case.
 
     The series `available` limits the power that a unit offers. The series `must_take` gives the power that a unit
-    injects at any price. If that value is zero or missing, the unit must still inject its minimum power, unless
+    injects at any price. If `must_take` is zero or missing, the unit must still inject its minimum power, unless
     `relax_minimum` is set. Any further power is offered in steps. Raises OfferError, which names the unit.
     """
     cost_of = {cost.resource: cost for cost in case.costs}

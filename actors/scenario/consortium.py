@@ -48,7 +48,7 @@ def owner_of(scenario: Scenario, regions: Sequence[str], region: str) -> str:
 def _of_households(
     scenario: Scenario, region_of_bus: Mapping[str, str], owners: Mapping[str, str]
 ) -> list[ExtraResource]:
-    """Return the resources of households. The organization that owns the region's units bids on their behalf."""
+    """Return the resources of households. The organization that owns the region's units bids for the households."""
     found = []
     for group in scenario.households:
         kinds = {LOAD: HOUSEHOLD, **({BATTERY: "battery"} if group.battery_kwh else {})}
@@ -99,7 +99,7 @@ def _other_participants(scenario: Scenario, region_of_bus: Mapping[str, str], re
 
 
 def _public_key(scenario: Scenario, participant: str) -> str:
-    """Return the key of a household or a community. It follows from the seed, like the meters' keys."""
+    """Return the key of a household or a community. Like the meters' keys, it is derived from the seed."""
     return Ed25519Signer(drawn(scenario.seed, "", "account", participant, 32)).public_key.hex()
 
 

@@ -39,7 +39,7 @@ class ScenarioMarket:
         return list(self.plans)
 
     def expected_prices(self) -> dict[str, tuple[int, ...]]:
-        """Return the prices that each store would expect without errors in its forecast."""
+        """Return the prices that each store would expect if its forecast had no random error."""
         resources = [one for plan in self.plans.values() for one in plan.resources]
         return prices_of_stores(self.case, self.parameters, resources)
 

@@ -4,8 +4,8 @@ batteries: [{name: hill, bus: lake, power_mw: 50, energy_mwh: 200}]
 vehicles: [{name: depot, bus: mill, power_mw: 6, energy_mwh: 24, used_mwh: 16, arrives: 18, leaves: 7}]
 
 All of them are stores: they can withdraw energy now and use it later. Each class here defines the keys for one kind of
-device. Its method `planned` describes the device as a `PlannedStore`, and all other modules use only this description.
-Users can write such a class too, and list it under `own_stores`.
+device. The method `planned` describes the device as a `PlannedStore`, and all other modules use only this description.
+Users can write their own subclass of `Store`, and list it under `own_stores`.
 """
 
 from __future__ import annotations
@@ -45,7 +45,7 @@ class Store(Strict):
     """A device that plans ahead."""
 
     kind: ClassVar[str] = "storage"
-    """The kind of device in tables and in the report. The names of resources begin with it."""
+    """The kind of device in tables and in the report. It is also the prefix of the device's resource name."""
     careless_price: ClassVar[int] = 0
     """If `plans_ahead` is false, the device assumes this constant price, in micro-units per MWh."""
 
@@ -72,7 +72,7 @@ class Store(Strict):
         return self
 
     def planned_for(self, measure: Measure, intervals: Sequence[Interval]) -> PlannedStore:
-        """Return the plan of the device at a bus with this carrier. Raises FleetError."""
+        """Return the plan of the device at a bus whose carrier is `measure.carrier`. Raises FleetError."""
         return self.at_carrier(measure).planned(intervals)
 
     def store(

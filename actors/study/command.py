@@ -217,7 +217,7 @@ def convert(
     else:
         claim_folder(target)
     if pypsa or target.suffix == NETCDF:
-        market_intervals(content, str(case))  # PyPSA needs a value at every time, too.
+        market_intervals(content, str(case))  # Rejects time series with gaps, which PyPSA cannot use either.
         warnings += write_pypsa(content, target)
     else:
         write_csv_folder(content, target)

@@ -51,9 +51,9 @@ class BusPrice:
 class BranchFlow:
     """The flow on a branch, positive if it leaves `from_bus`.
 
-    A branch has a limit for each direction. If one of them binds, `limit_mw` is that limit. Otherwise it is the limit
-    in the direction of the flow. None means unlimited. `shadow_price` is the saving per hour if the limit were 1 MW
-    higher.
+    A branch has a limit for each direction. `limit_mw` is the limit that binds. If neither binds, `limit_mw` is the
+    limit in the direction of the flow. None means unlimited. `shadow_price` is the saving per hour if the limit were
+    1 MW higher.
     """
 
     id: str

@@ -325,7 +325,7 @@ def show_summary(name: str, summary: RunSummary, asset: str, warnings: Sequence[
             "shed": _total(summary.shed_mwh),
             "violated": _total(summary.violation_mwh),
             "commitment": f"{commitment.note}; {commitment.below_minimum_unit_hours:g} of "
-            f"{commitment.running_unit_hours:g} running unit-hours below the published minimum, "
+            f"{commitment.running_unit_hours:g} unit-hours of operation were below the published minimum, "
             f"{commitment.ramp_breaches} ramp breaches",
         },
     )

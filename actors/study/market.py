@@ -1,4 +1,4 @@
-"""The market of all regions in one process. `clear`, `couple` and sweeps use it."""
+"""The market of all regions in one process. Sweeps and the commands `clear` and `couple` use it."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ class RegionalMarket:
         return self._session.setup_traffic.total
 
     def couple(self, interval: Interval, steps: Sequence[StepTable]) -> Outcome:
-        """Couple one interval. `steps` has one table for each region.
+        """Couple one interval. `steps` has one table of offer steps for each region.
 
         Raises RoundLimitError, CertificateError, SolverError.
         """

@@ -105,7 +105,7 @@ class Study:
         return CentralReference(solution.objective_micro_per_h / MICRO, solution.seconds)
 
     def _offered(self, interval: MarketInterval) -> tuple[list[Offer], OfferBook, list[TabulatedBook]]:
-        """Return all offers, their book, and a table of steps for each region."""
+        """Return all offers, their book, and a table of offer steps for each region."""
         offers, rules = _offers(self.case, interval, self.settings), self._market.rules
         book = _book(self.case, interval, offers, rules)
         regions = range(len(self._cut.regions))

@@ -81,8 +81,8 @@ class MarketDay:
     """The results of all intervals of a combination.
 
     `stored_mwh` is the energy in all batteries at the end. `stored_value` is the value of the energy that all stores
-    gained since the start, according to `actors.fleet.production.stored_price`. `foresight` is None if the study does
-    not ask for it.
+    gained since the start, according to `actors.fleet.production.stored_price`. `foresight` has the lowest cost that
+    is possible if all intervals are known in advance. It is None unless the study asks for this comparison.
     """
 
     intervals: tuple[IntervalFigures, ...]

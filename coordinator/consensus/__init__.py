@@ -46,8 +46,8 @@ Rules
     R1   view_entry.enter
          A validator never goes back to an earlier view. On entering a view, it sets two deadlines. The proposal must
          arrive within pause + 2 delta, where the pause is the longest time that a leader may wait (R13). The view must
-         end within pause + 3 delta. If either deadline is missed, the validator votes to nullify the view. If the
-         leader has been silent lately while a quorum was active, the validator casts that vote at once.
+         end within pause + 3 delta. If either deadline is missed, the validator votes to nullify the view. The
+         validator votes to nullify at once if it has recently heard from a quorum, but not from the leader.
     R2   propose.try_propose
          The leader builds on the latest usable block. A block is usable if it is final, or if it is notarized and
          certified. Every view between that block's view and the current view must be nullified. The leader requests
@@ -63,9 +63,9 @@ Rules
          view. If the application certifies the block, the validator votes to finalize it and enters the next view. A
          validator that has already voted to nullify the view moves on without a finalize vote. If the application
          rejects the block, the validator votes to nullify the view, and nobody builds on the block. A later leader may
-         need a notarized block as its parent. The application therefore checks such blocks even after the validator has
-         left their view or voted to nullify it. The check is no longer needed once that view, or a later one, has a
-         final block.
+         need a notarized block as its parent. The application therefore checks a notarized block even if the validator
+         has left the block's view, or has voted to nullify that view. The check is no longer needed once that view, or
+         a later one, has a final block.
     R5   finalize.apply_certificate
          Once a view is nullified, the validator enters the next view. If the nullified view also has a notarized block,
          the application still checks that block (R4).
@@ -105,8 +105,8 @@ Safety, if at most f validators are faulty
     5. If block b is final in view v, every block notarized in a later view is b or descends from b. To see this, follow
        the later block's parents backwards. This path skips only nullified views (step 4). View v is not nullified (step
        1), so the path must reach v. The only block notarized in v is b (step 2). Any two final blocks are therefore on
-       the same chain. The argument also covers a block that is proposed again (R12): treat its earlier proposal as its
-       parent. Such a block is still delivered only once.
+       the same chain. The argument also holds if a block is proposed again (R12). The path then leads from the new
+       proposal to the earlier proposal of that block. A repeated block is still delivered only once.
     By the same argument, an epoch has exactly one last block, and the next epoch builds on that block.
 
 Liveness, once the network delay is bounded

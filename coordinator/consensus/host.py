@@ -1,6 +1,7 @@
 """Checks that a host saves its records before it sends a message that depends on them.
 
-A host is a program that runs the consensus core. A record is durable once it is safe on the disk.
+A host is a program that runs the consensus core. In each step, the core handles one event and returns effects: actions
+for the host to carry out. A record is durable once it is safe on the disk.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
 """A light client: it tracks a chain's validators from genesis on, using one header and one certificate per epoch.
 
 It trusts the validators of genesis, and assumes that fewer than a third of each epoch's validators are faulty. It needs
-only the last block of each epoch. If two certificates finalize different blocks of the same height, it reports the
-validators that signed both.
+only the last block of each epoch. If two certificates finalize different blocks of the same height, the client reports
+the validators that signed both.
 """
 
 from __future__ import annotations
@@ -66,7 +66,7 @@ class LightClient:
     def advance(self, header: Header, certificate: Certificate, next_validators: ValidatorSet) -> None:
         """Learn the validators of the next epoch from the last block of the newest known epoch.
 
-        Raise InvalidCertificate unless the certificate finalizes that block and its header contains the hash of
+        Raise InvalidCertificate unless the certificate finalizes that block and `header` contains the hash of
         `next_validators`.
         """
         if header.epoch != self.epoch:

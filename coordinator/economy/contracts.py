@@ -23,10 +23,10 @@ volume/, again/, turn     see `volumes`
 
 To "pay a contract" is to compute its amount for an interval and move that money between its two sides. When a bill is
 corrected, only the difference is paid. The balances end up as if the readings had been right from the start. Each block
-pays a limited number of contracts, which bounds its execution time. The clock for contracts advances at each gate
-closure; the timestamps of blocks play no part.
+pays a limited number of contracts, which bounds the block's execution time. The clock for contracts advances at each
+gate closure; the timestamps of blocks play no part.
 
-A contract lists one or more resources. If the first of them gets a new owner, the contract ends.
+A contract lists one or more resources. If its first resource gets a new owner, the contract ends.
 """
 
 from __future__ import annotations

@@ -4,7 +4,7 @@
 
 A formula has numbers, names, `+ - * / %`, comparisons, `&& || !`, and `a ? b : c`. Division drops the remainder, as in
 CEL: -7 / 2 is -3. There are no loops, no calls and no fractions. So a formula gives the same result on every machine,
-and its length limits the time that it takes. CEL fails if an intermediate result exceeds 64 bits; here only the final
+and a short formula cannot run for long. CEL fails if an intermediate result exceeds 64 bits; here only the final
 result must fit.
 
 The text is checked once and becomes a Python function, because a chain evaluates thousands of formulas per interval.
@@ -95,7 +95,7 @@ class _Part:
 class _Parser:
     """Translates a formula to a Python expression.
 
-    The expression contains only numbers, known names, operators and the two functions above.
+    The expression contains only numbers, known names, operators and calls of `_divide` and `_remainder`.
     """
 
     def __init__(self, formula: str, names: frozenset[str]) -> None:

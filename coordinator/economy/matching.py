@@ -1,5 +1,6 @@
-"""The matching score: the share of an owner's consumption that is covered by certificates from the same interval.
+"""The matching score: the share of an owner's consumption that is covered by certificates of origin.
 
+A certificate counts only if its energy was produced in the same interval as the consumption.
 Each score is stored in a single entry, so `gridaccord prove` can prove the score without revealing any meter data.
 
 Key                         entry
@@ -66,7 +67,8 @@ def count(records: Records, owner: str, interval: Interval, *, used_wh: int | No
 def forget(records: Records, final_s: int) -> None:
     """Delete a limited number of old monthly sums.
 
-    A sum is kept for `_MONTHS_KEPT` months after its bills become final. Bills are final up to `final_s`.
+    A sum is kept for `_MONTHS_KEPT` months after the bills of its month become final.
+    Bills are final up to `final_s`.
     """
     first, keys = _month(final_s, _MONTHS_KEPT), (key for key, _ in records.items(_MONTH))
     for key in islice(takewhile(lambda key: key < first, keys), _FORGOTTEN_MAX):

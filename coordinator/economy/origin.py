@@ -21,9 +21,9 @@ imported/<interval><carrier>              the claims from other regions for that
 site/<name>                               see `sites`
 matched/, month/                          see `matching`
 
-If a holder claims certificates for a meter in another region, they go into escrow. The meter's region accepts such
-claims until they add up to its scheduled import for the interval. The certificates stay in escrow until that region
-replies, so they cannot be used in both regions.
+If a holder claims certificates for a meter in another region, the certificates go into escrow. The meter's region
+accepts such claims until they add up to its scheduled import for the interval. The certificates stay in escrow until
+that region replies, so they cannot be used in both regions.
 
 Late readings can show that a unit produced less than its first bill said. A part of each lot is therefore held back
 from the owner as a reserve. If the unit got too many certificates, the chain takes them back: first from the reserve,
@@ -455,7 +455,7 @@ def _return(records: Records, refused: Shipment) -> None:
     """Give back the certificates of a refused claim.
 
     A corrected bill may have shown that the unit got too many certificates. The unit's owner may still owe some of them
-    (`short_wh`). If that owner made the claim, the chain keeps those and gives back only the rest.
+    (`short_wh`). If that owner made the claim, the chain keeps the owed certificates and gives back only the rest.
     """
     key = refused.interval.encode() + refused.resource.encode()
     lot = records.find(_LOT + key, Lot)

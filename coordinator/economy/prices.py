@@ -22,7 +22,7 @@ _DAY_S = 86_400
 class Mark(Record):
     """The price at which forward contracts are valued in the interval at `start_s`, in micro-units per MWh.
 
-    The region has one mean price per interval. `price` averages these over the previous day (UTC). Days without
+    The region has one mean price per interval. `price` is the average of yesterday's mean prices (UTC). Days without
     schedules are skipped. On the very first day, `price` is the mean price of the first interval.
 
     `total` adds up today's mean prices so far, and `count` counts them. Tomorrow's `price` is `total // count`.

@@ -1,4 +1,4 @@
-"""Changes a participant's pseudonym. Its money, credit, debts, score and record of missed payments carry over.
+"""Changes a participant's pseudonym. The participant keeps its money, credit, debts, score and missed-payment count.
 
 The old and the new pseudonym must both accept the agreement `new_pseudonym`. From then on, bills and contracts under
 the old pseudonym use the new one's account. Only those who read the region's chain can link the two pseudonyms.

@@ -7,7 +7,7 @@ The party must have allowed such debits beforehand.
 
 A message between regions is called a shipment. Shipped money passes through the regions' neutral accounts, and the hub
 settles the totals once per interval. A party may have taken a new name (a pseudonym) since it accepted the contract.
-Shipments still use the name in the contract, because the other region does not know the new one.
+Shipments still use the name in the contract, because the other region does not know the pseudonym.
 
 Transaction   allow_debits   lets another region take money from the signer's account, up to a limit
 Event         remitted       the net amount that shipments added to the neutral account
@@ -73,7 +73,8 @@ def count(records: Records, region: str, party: str, gain: int) -> None:
 def ship(context: Context, most: int) -> None:
     """Send shipments to the home regions of up to `most` parties.
 
-    If a party has gained money, send it home. If it has lost money, ask its home region to debit its account.
+    If a party has gained money, send the gain to its home region. If the party has lost money, ask the home region to
+    debit the party's account.
     """
     books, received = RegionIntervals(context), 0
     for key, _ in islice(context.records.items(_ABROAD), most):

@@ -40,7 +40,7 @@ class Volume(Record):
 def count(records: Records, contract: bytes, terms: Terms, interval: Interval, energy_wh: int) -> tuple[int, int]:
     """Add the energy of an interval. Return what was injected and withdrawn earlier in the same month.
 
-    If this changes the totals and a later interval has already been paid, mark that interval for recomputation.
+    If this changes the totals and a later interval has already been paid, mark the later one for recomputation.
     """
     month, now = month_of(terms.offsets, interval.start_s).to_bytes(_MONTH_BYTES, "big"), interval.encode()
     prefix, again, own = VOLUME + month + contract, AGAIN + month + contract, _reversed(now)

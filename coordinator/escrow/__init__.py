@@ -5,7 +5,7 @@ ledger/    the same rules as transactions of a chain, with the books in its stat
 
 A settlement consists of legs: each credits or debits one account. The regions with a leg are its participants. There
 are two kinds of settlement. A payment is signed by the owners of the debited accounts, and a submitter sends it to the
-hub. A netting settles a market interval, and the hub creates it itself.
+hub. A netting settles a market interval, and is created by the hub itself.
 
 The hub starts a settlement with a message called an OPEN. Each region either votes NO, or moves the money for its
 debits into escrow and votes YES. The hub decides COMMIT or ABORT, and the regions apply the decision. All deadlines are
@@ -26,8 +26,8 @@ blocks (`proofs.ProvenEvent`), so anyone can relay these events.
                    - The same OPEN has not been accepted before.
                    - For a payment, every debited region lists the submitter as trusted.
                    - Neither the hub nor the submitter has too many unclosed settlements.
-      H2 RECEIPT   A receipt brings a region's vote to the hub. Only its first vote counts. If the region later votes
-                   differently, the hub freezes the region and accepts no more receipts from it.
+      H2 RECEIPT   A receipt brings a region's vote to the hub. Only the region's first vote counts. If the region later
+                   votes differently, the hub freezes the region and accepts no more receipts from it.
       H3 COMMIT    The hub commits as soon as it has a YES from every participant, provided that D has not passed.
       H4 ABORT     The hub aborts if a participant votes NO or is frozen. It also aborts any settlement that is still
                    undecided at the end of block D + 1.
@@ -46,24 +46,25 @@ blocks (`proofs.ProvenEvent`), so anyone can relay these events.
                    client is stored in the region's state, so all of the region's validators judge a proof alike.
 
 Reasons for some of the rules:
-  * H5 keeps the record until D has passed, because H1 needs the record to recognize a repeated OPEN. If it were deleted
-    earlier, someone could submit the same OPEN again, and the account owner would pay twice.
+  * H5 keeps the record until D has passed, because H1 needs the record to recognize a repeated OPEN. Without the
+    record, someone could submit the same OPEN again, and the account owner would pay twice.
   * H5 does not wait for ever for a region that is down. Otherwise the watermark could not advance, and no region could
     delete its old records. The absent region can still catch up: it keeps the record of its YES, and the hub's blocks
     still prove the decision.
-  * The hub does not know the keys of account owners, so it cannot check their signatures. With forged payments, anyone
-    could use up a region's collateral and exhaust the limits on open settlements. The hub therefore accepts payments
-    only from submitters that the debited regions trust. Every region still checks the signatures itself.
+  * The hub does not know the keys of account owners, so it cannot check their signatures. If anyone could submit
+    payments, forged ones could use up a region's collateral and exhaust the limits on open settlements. The hub
+    therefore accepts payments only from submitters that the debited regions trust. Every region still checks the
+    signatures itself.
   * Account owners sign the whole body of the OPEN (hub, nonce, kind, D, legs). If they signed only the nonce, others
     could change the legs.
   * Each decision includes the list of participants. Otherwise anyone could relay the decision to a region that does not
-    take part. By P2, a COMMIT would halt this region, and ABORTs would fill its state with tombstones.
+    take part. That region never voted YES, so a COMMIT would halt it (P2). ABORTs would fill its state with tombstones.
   * When a netting aborts, the hub opens a replacement without the regions at fault, and their collateral pays what they
     owe. One region's NO can abort a netting before D, while others have yet to vote. These other regions have missed no
     deadline, so they are part of the replacement.
   * A region may receive the OPEN of a replacement before the ABORT of the old netting. The new OPEN therefore refers to
     the old netting in its field `replaces`. Only aborted nettings are replaced, so the region knows that the old one
-    has aborted. It refunds the old escrow first, and then checks whether it can pay the new debits.
+    has aborted. The region refunds the old escrow first, and then checks whether it can pay the new debits.
   * The hub also records a vote that arrives after the decision. If that vote conflicts with the region's earlier vote,
     the hub still freezes the region.
   * A COMMIT must not fail. For this reason, owners cannot spend money in escrow, and a region votes NO if a credit

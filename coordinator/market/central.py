@@ -74,8 +74,8 @@ def solve_central(problem: Problem, algorithm: Algorithm = "simplex") -> Central
 def angle_program(problem: Problem, *, elastic: bool) -> ProgramArrays:
     """Return the B-theta program of an interval: a balance row for each bus, then a row for each limited branch.
 
-    Columns are bus angles, steps and links. With `elastic`, each limited branch gets two more columns for its overload,
-    one per direction. Power is in `POWER_UNIT_W`.
+    Columns are bus angles, offer steps and links. With `elastic`, each limited branch gets two more columns for its
+    overload, one per direction. Power is in `POWER_UNIT_W`.
     """
     network, steps = problem.network, problem.steps
     limited = np.flatnonzero(_is_limited(network))
@@ -117,7 +117,7 @@ def _is_limited(network: DcNetwork) -> BoolArray:
 
 
 def _fixed_w(problem: Problem) -> IntArray:
-    """Return the injection at each bus if no step is accepted."""
+    """Return the injection at each bus if no offer step is accepted."""
     return injection_at_buses(problem.network, -problem.steps.withdrawal_w)
 
 
@@ -255,7 +255,7 @@ def _flows(problem: Problem, transfer: PowerTransferFactors, accepted: FloatArra
 def rounded_clearing(problem: Problem, solution: CentralSolution) -> Clearing:
     """Round a central solution to integers: a dispatch that balances to the watt, its angles, and consistent prices.
 
-    The converters' power is rounded first. Steps that are only partly accepted then absorb the rounding error. A
+    The converters' power is rounded first. Offer steps that are only partly accepted then absorb the rounding error. A
     component without such a step may keep an imbalance of a few watts.
     """
     network, steps = problem.network, problem.steps
@@ -289,7 +289,7 @@ def _whole(violation_w: FloatArray) -> IntArray:
 def _consistent_prices(problem: Problem, transfer: PowerTransferFactors, solution: CentralSolution) -> FloatArray:
     """Return the LMPs that follow from energy and shadow prices.
 
-    They solve L @ price = incidence^T (susceptance * shadow price) in each component.
+    The LMPs solve laplacian @ price = incidence^T (susceptance * shadow price) in each component.
     """
     network = problem.network
     pull = np.asarray(network.incidence.T @ (network.susceptance_w_per_rad * solution.shadow_price))

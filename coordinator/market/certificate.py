@@ -2,7 +2,7 @@
 
 `verify` does not solve anything. It checks these conditions in integers, with the same result on every machine:
 
-1. range       each step's accepted power is between 0 and the step's width, and each link is within its limits;
+1. range       each offer step's accepted power is between 0 and the step's width, and each link is within its limits;
 2. balance     accepted injections sum to zero exactly in each AC component, except for a few watts caused by
                rounding at converters (`sites.rounding_w`);
 3. bus         at every bus the injection equals the outgoing flows within `tolerance_w`, and angles are within
@@ -16,7 +16,7 @@ The gap is a sum of terms that are never negative, except for rounding (weak dua
 bounds in linear and mixed-integer linear programming", Math. Program. 99, 2004). Below, lambda is an LMP and mu is a
 shadow price. There are five kinds of terms:
 
-* step       (c - lambda) p - min(0, c - lambda) w, for a step with price c, width w and accepted power p.
+* step       (c - lambda) p - min(0, c - lambda) w, for an offer step with price c, width w and accepted power p.
              This term is positive if an expensive step was accepted, or a cheap one was rejected.
 * line       mu * (flow - limit), with the lower limit if mu > 0 and the upper limit otherwise.
              This term is positive if a line has a shadow price although its flow is not at that limit.
@@ -170,12 +170,14 @@ def highest_price_micro_per_mwh(
 ) -> int:
     """Return the highest price in a clearing, ignoring signs. The gap's tolerance depends on this price.
 
-    All `announced` prices count, such as LMPs and shadow prices. A step's price counts only if the step adds to the
-    cost. This happens when power is accepted at a positive price, or rejected at a negative price.
+    All `announced` prices count, such as LMPs and shadow prices. An offer step's price counts only if the step adds to
+    the cost. A step with a positive price adds to the cost if any of it is accepted. A step with a negative price adds
+    to the cost if any of it is rejected, because a saving is lost.
 
-    The announced prices alone are not enough, because the market computes them for a slightly different demand (see
-    `flowgate_program`). Suppose that it accepts only 5 W of an expensive step, and computes prices for 20 W less
-    demand. A cheaper step then sets the announced price, although the expensive step adds to the cost.
+    An accepted offer step can cost more than every announced price, because the market shifts demand slightly when it
+    computes prices (see `flowgate_program`). Suppose that the market accepts only 5 W of an expensive step, and
+    computes prices for 20 W less demand. A cheaper step then sets the announced price, although the expensive step adds
+    to the cost.
     """
     in_use = np.where(price_micro_per_mwh > 0, accepted_w > 0, accepted_w < width_w)
     return max(-(-largest(*announced) >> PRICE_BITS), largest(price_micro_per_mwh[in_use]))
@@ -433,7 +435,7 @@ def _raise_largest_term(problem: Problem, clearing: Clearing, gap: int, toleranc
 
 
 def step_label(problem: Problem, step: int) -> str:
-    """Return the name of a step for error messages."""
+    """Return the name of an offer step for error messages."""
     kind = StepKind(int(problem.steps.kind[step]))
     bus = problem.network.site_ids[int(problem.steps.bus[step])]
     price = problem.steps.price_micro_per_mwh[step] / MICRO

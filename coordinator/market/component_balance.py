@@ -23,11 +23,11 @@ from topology.units import RATIO_BITS
 class ComponentBalance:
     """The balance rows as a list of matrix entries: `matrix[row[i], column[i]] = ratio[i]`.
 
-    Ratios are fixed-point integers: 2**24 means 1. The matrix has a column for each step, then one for each link.
+    Ratios are fixed-point integers: 2**24 means 1. The matrix has a column for each offer step, then one for each link.
     A link with both ends in the same component does not change any balance, so it has no entry.
 
     Plain arrays are much faster here than a sparse matrix, because there are few rows and many short calls.
-    `rounding_w` is explained in `coordinator.market.sites.rounding_w`.
+    `rounding_w` is the imbalance that each component may have because converters draw whole watts.
     """
 
     components: int
@@ -45,7 +45,7 @@ class ComponentBalance:
         link_to: IntArray,
         converted: ConvertedSteps = NO_CONVERTED_STEPS,
     ) -> ComponentBalance:
-        """Create the rows from the component of each step, and from the components at the two ends of each link.
+        """Create the rows from the component of each offer step, and from the components at both ends of each link.
 
         `step[i] == components` marks a step at a converter. The entries of such steps come from `converted`.
         """
@@ -78,7 +78,7 @@ class ComponentBalance:
         return total
 
     def worth(self, price: IntArray) -> IntArray:
-        """Return the value per MWh of each step and link, given the price in each component."""
+        """Return the value per MWh of each offer step and link, given the price in each component."""
         value = np.zeros(self.columns, dtype=np.int64)
         np.add.at(value, self.column, scaled(price[self.row], self.ratio))
         return value
@@ -92,7 +92,7 @@ class ComponentBalance:
 
     @property
     def joins(self) -> BoolArray:
-        """True for each column that is a link between components, or a step at a converter."""
+        """True for each column that is a link between components, or an offer step at a converter."""
         joins = np.zeros(self.columns, dtype=np.bool_)
         joins[self.column[self.ratio < 0]] = True
         return joins
@@ -106,7 +106,7 @@ class ComponentBalance:
 
     @property
     def empty(self) -> BoolArray:
-        """True for components without a step and without a link to another component."""
+        """True for components without an offer step and without a link to another component."""
         return np.asarray(np.bincount(self.row, minlength=self.components) == 0)
 
     def _per_component(self, entry: FloatArray) -> FloatArray:

@@ -33,7 +33,7 @@ def offer_from_cost(
 
     With `relax_minimum`, the offer starts at zero, as if the unit could run below its minimum and start for free. The
     point (0 MW, no cost) is added to the published cost curve, and the offer follows the lower convex envelope of the
-    result.
+    extended curve.
 
     If `cost` is None, the price is zero. Raises OfferError, which names the unit, if the available power is
     below the minimum or the cost cannot be expressed as an offer.
@@ -157,7 +157,7 @@ def _coefficients(resource: Resource, polynomial: Sequence[float]) -> tuple[floa
 
 
 def _cuts(low: float, high: float, count: int) -> list[float]:
-    """Return the ends of `count` equal segments, or of a single one if the range is empty."""
+    """Return the ends of `count` equal segments, or of a single segment if `low` equals `high`."""
     count = count if high > low else 1
     return [low + (high - low) * k / count for k in range(count)] + [high]
 

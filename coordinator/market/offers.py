@@ -40,7 +40,7 @@ class MarketRules:
 
     * `gap_parts_per_million` of the objective,
     * `gap_floor_micro_per_h`, which matters if the objective is near zero,
-    * `tolerance_w` times the highest price in the clearing. This price is capped at the line violation price.
+    * `tolerance_w` times the highest price in the clearing. If the line violation price is lower, it is used instead.
     """
 
     value_of_lost_load_micro_per_mwh: int = 10_000 * MICRO
@@ -130,12 +130,12 @@ def check_offer(offer: Offer, rules: MarketRules) -> None:
 class OfferBook:
     """All offers and fixed quantities of an interval, as arrays.
 
-    `offer`, `bus`, `width_w` and `price_micro_per_mwh` have an entry for each step. `offer` is the position of the
-    step's offer in `offer_ids`, and `bus` the position of its bus in the network.
+    `offer`, `bus`, `width_w` and `price_micro_per_mwh` have an entry for each offer step. `offer` is the position of
+    the step's offer in `offer_ids`, and `bus` the position of its bus in the network.
 
     `injection_w`, `withdrawal_w` and `sheddable_w` have an entry for each bus, and are never negative. The first two
-    are the fixed quantities. `sheddable_w` is the withdrawal that remains even if all steps are accepted. Its customers
-    would pay any price, so it is shed only if it cannot be served.
+    are the fixed quantities. `sheddable_w` is the withdrawal that remains even if all offer steps are accepted.
+    Customers would pay any price for this power, so it is shed only if it cannot be served.
     """
 
     offer_ids: tuple[str, ...]
@@ -249,14 +249,15 @@ class StepKind(IntEnum):
 class StepTable:
     """The decision variables of the clearing problem: each step injects between 0 and `width_w` at a bus, at a price.
 
-    Offers with the same bus and price are merged into one step, and share its accepted power pro rata. Two more kinds
-    of steps let every bus reach a net injection of zero, so that the market can always balance:
+    Offer steps with the same bus and price are merged into one step, and share its accepted power pro rata. Two more
+    kinds of steps let every bus reach a net injection of zero, so that the market can always balance:
 
     * Demand without a price limit gets a step priced at the value of lost load. Accepting this step sheds the demand.
     * A fixed injection becomes a step priced at minus the value of lost load, so it is normally accepted in full. The
       part that is not accepted is curtailed.
 
-    LMPs normally stay between these two prices. Where a line is full, LMPs can fall outside this range.
+    LMPs normally stay between minus and plus the value of lost load. Where a line is full, LMPs can fall outside this
+    range.
     """
 
     bus: IntArray
@@ -297,7 +298,7 @@ class StepTable:
 
 @dataclass(frozen=True)
 class TabulatedBook:
-    """A step table with its offer book. `step_of_row` maps each step of `book` to its position in the table."""
+    """A step table with its offer book. `step_of_row` maps each offer step of `book` to its place in `steps`."""
 
     book: OfferBook
     steps: StepTable
@@ -331,7 +332,7 @@ class TabulatedBook:
 
 
 def tabulate(book: OfferBook, rules: MarketRules) -> TabulatedBook:
-    """Merge steps with the same bus and price, and add steps for shedding demand and curtailing injections."""
+    """Merge offer steps with the same bus and price, and add steps for shedding demand and curtailing injections."""
     lost = rules.value_of_lost_load_micro_per_mwh
     key = np.stack([book.bus, book.price_micro_per_mwh])
     merged, step_of_row = np.unique(key, axis=1, return_inverse=True)

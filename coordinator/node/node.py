@@ -46,8 +46,8 @@ _BLOCK_REPLY_BYTES = 8 * 2**20
 _READINGS_VALID_BLOCKS = 64
 """A transaction with the hash of a batch of readings expires after this many blocks.
 
-If a batch conflicts with final readings, no block can include its transaction. All later transactions of this node then
-wait until that one expires.
+If a batch conflicts with readings that are already final, the batch's transaction can never enter a block. A node's
+transactions are executed in order, so its later transactions must wait until the stuck one expires.
 """
 _CONNECTIONS_MAX = 2_048
 _FILES_MIN = _CONNECTIONS_MAX + 512

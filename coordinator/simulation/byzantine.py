@@ -67,7 +67,7 @@ class Cabal:
 
 
 class UnwatchedNode(Node):
-    """A node that follows the protocol but counts as Byzantine: the oracle does not check it."""
+    """A node that follows the protocol but counts as Byzantine. The simulator's checker (the oracle) ignores it."""
 
     @property
     def is_honest(self) -> bool:

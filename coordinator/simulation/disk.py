@@ -15,8 +15,8 @@ These faults can happen, and a node must survive each of them:
     bit flip     one bit of a durable frame changed. If a good frame follows the bad one, the journal is corrupt and
                  the node must rejoin. A bad last frame looks like a torn tail and is dropped. If it held a vote, the
                  sign guard reveals the loss, and the node must rejoin.
-    lost disk    everything is gone, including blocks and the guard. The operator knows this, and the node must rejoin
-                 from genesis.
+    lost disk    everything is gone, including blocks and the guard. The operator notices the loss and makes the node
+                 rejoin from genesis.
 
 After a lost sync, a bit flip or a lost disk, a node counts as damaged until it may vote again and has caught up.
 Byzantine and damaged nodes together are always fewer than a third of the validators, because no protocol survives more.
@@ -70,7 +70,7 @@ class DiskFull(Exception):
 class Disk:
     """The disk of one node.
 
-    `compact` moves blocks from the journal (`entries`) to `blocks`. After that, they can be lost only if the whole
+    `compact` moves blocks from the journal (`entries`) to `blocks`. A block in `blocks` can be lost only if the whole
     disk is lost.
     """
 

@@ -1,6 +1,7 @@
 """A simulated node: the real consensus core, and a host that carries out its effects (`coordinator.consensus.effects`).
 
-A node can crash before any effect of a step. It then loses unsynchronised data, its timers, and any pending answers
+For each input, the core returns a list of effects. A node can crash at any point in this list.
+The node then loses data that is not yet synced to disk, its timers, and any pending answers
 from the disk or the application. The host uses the real DurabilityCheck, and syncs the disk only when it must.
 From time to time, it compacts the journal.
 """

@@ -414,7 +414,7 @@ class Oracle:
         self.accused[fault.reason.split(":")[0]] = self.accused.get(fault.reason.split(":")[0], 0) + 1
 
     def after_step(self, node: Watched, epoch: int, view: int) -> None:
-        """Check the rules that apply only after a complete step."""
+        """Check the rules that apply only after the node has completely processed an input."""
         if view > self.highest_view.get(epoch, 0):
             self.highest_view[epoch] = view
         is_covered = self._to_cover <= self._covered_height

@@ -15,12 +15,14 @@ h + HEIGHTS_AFTER within `bound_ns`. The run then continues until it has lasted 
 events.
 
 `bound_ns` is the sum of three parts. Here, `pause` is the longest time that a leader waits before it proposes. Nodes
-base their timeouts on an assumed network delay. It starts at `delta` (DELTA_NS) and can grow to `cap` (`delta_cap_ns`).
+base their timeouts on an assumed network delay. This assumed delay starts at `delta` (DELTA_NS) and can grow to `cap`
+(`delta_cap_ns`).
 
 - (f + 3) * (pause + 7 * cap) to recover. When the network heals, the assumed delay may have grown to cap. A failed view
   then takes pause + 3 * cap to time out, and 4 * cap more to repeat a lost vote. Up to f + 1 leaders in a row may be
-  silent.
-- (f + 2) * (pause + 7 * delta) for each block. This part uses delta, because the first final block resets the timeouts.
+  silent, and the bound allows two more views.
+- (f + 2) * (pause + 7 * delta) for each of the HEIGHTS_AFTER blocks. This part uses delta instead of cap, because the
+  first final block resets the timeouts.
 - pause + 26 * delta to replace lost messages. A stalled node resends everything after pause + 10 * delta. Two requests
   for missing data take up to 8 * delta each.
 """

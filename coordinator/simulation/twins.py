@@ -123,7 +123,7 @@ class TwinsChain(Chain):
 
 
 def run_scenario(scenario: Scenario) -> int:
-    """Run a scenario and return its number of events. Raises the errors of the oracle and the core."""
+    """Run a scenario and return its number of events. Raises an error if consensus breaks a rule or stalls."""
     world = World(random.Random(0), Trace())
     chain = TwinsChain(world, scenario)
     chain.start()
@@ -142,7 +142,8 @@ CRASH_VIEWS = 3
 def crash_points() -> list[tuple[int, int]]:
     """Return every point at which a node can crash in a run of three views.
 
-    A point is a pair (node, n): that node crashes just before it carries out effect number n.
+    A point is a pair (node, n): that node crashes just before it carries out effect number n. An effect is an
+    action that the consensus core asks for, such as sending a message.
     """
     chain = _crash_run((-1, 0))
     return [(node, at) for node in sorted(chain.effects_of) for at in range(chain.effects_of[node])]

@@ -71,8 +71,9 @@ class _Meters:
     ) -> tuple[dict[str, int | None], dict[str, Sequence[str]]]:
         """Return two dictionaries: the energy to bill for each meter, and the devices on which that energy depends.
 
-        Usually a meter's energy depends on no other device, and the second dictionary omits the meter. But a suspected
-        meter can change the bills of all meters behind the same feeder meter.
+        Usually a meter's energy depends on no other device, and the second dictionary omits the meter. The exception is
+        a street with a meter that is suspected of showing too little. There, each bill can depend on all meters of the
+        street, including the feeder meter that measures their total.
         """
         all_meters = [meter for own in points.values() for point in own for meter in point]
         billed = {meter: self.registers.increase_wh(meter, interval) for meter in all_meters}

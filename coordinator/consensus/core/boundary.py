@@ -50,8 +50,8 @@ def try_begin_epoch(state: State) -> None:
     """R12: begin the next epoch once the last block of this one is delivered.
 
     The last block always has its own finalization certificate. Other blocks can become final through a descendant, but
-    nobody builds on this one until it is final. Sources: commonware marshal ("Re-proposals are only valid for the last
-    block of the epoch"); Ava msm README.
+    nobody builds on an epoch's last block until it is final. Sources: commonware marshal ("Re-proposals are only valid
+    for the last block of the epoch"); Ava msm README.
     """
     if not state.is_over:
         return

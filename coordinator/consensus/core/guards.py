@@ -131,7 +131,7 @@ def is_certificate_in_window(state: State, certificate: Certificate) -> bool:
     """Return True if this node should keep the certificate. Its view must be above the last final one.
 
     A notarization may be at most `certificate_views` ahead of this node's view. Nullifications and finalizations need
-    no such limit, because this node jumps past their view at once.
+    no such limit, because they make this node jump past the certified view at once.
     """
     if certificate.view <= state.final_view:
         return False

@@ -13,7 +13,7 @@ from coordinator.consensus.signing import VoteKind
 
 
 def nullify(state: State, view: int) -> None:
-    """R7: vote to nullify the view, unless this node has voted to finalize its block.
+    """R7: vote to nullify the view, unless this node has voted to finalize the view's block.
 
     An earlier notarize vote does not matter. Source: Simplex (Chan, Pass 2023), TON rules 3 and 6, commonware
     `construct_nullify`.

@@ -55,7 +55,11 @@ def restore_certificate(state: State, record: CertificateRecord) -> None:
 
 
 def recount_own_votes(state: State) -> None:
-    """Count this node's own votes again (P5). Otherwise the chain could stall forever after all validators restart."""
+    """Count this node's own votes again (P5).
+
+    A restart clears the vote counts. If all validators restarted and none counted its own votes again, the chain could
+    stall forever.
+    """
     if state.me is None:
         return
     for view in sorted(state.rounds):
@@ -76,7 +80,7 @@ def restore_proposal(state: State, current: Round, value: Value, signature: byte
 
 
 def replay_later_votes(state: State) -> None:
-    """When an epoch begins, restore any votes that this node had already cast in it before a crash."""
+    """When an epoch begins, restore any votes that this node had already cast in that epoch before a crash."""
     for vote in state.later_votes:
         if vote.epoch == state.epoch:
             state.round(vote.view).record_own(vote.kind, (vote.parent_view, vote.digest))
@@ -92,7 +96,7 @@ def view_to_enter(state: State) -> int:
 
 
 def checkpoint(state: State) -> tuple[Record, ...]:
-    """Return a journal that restores this node's present state. The host can use it to replace the old journal."""
+    """Return a journal that restores this node's present state. The host can store it in place of the old journal."""
     records: list[Record] = []
     if state.rejoin_nonce is not None:
         records.append(FloorRecord(state.epoch, state.floor, state.rejoin_nonce, state.rejoin_next_epoch_too))

@@ -73,8 +73,8 @@ def begin_next_epoch(state: State, must_ask: bool) -> None:
 def restore(state: State, record: FloorRecord) -> None:
     """Restore the floor from the journal.
 
-    The record can belong to another epoch if this node crashed during a change of epochs. If the lost votes could
-    include votes of the current epoch, the node asks its peers for their views again.
+    The record can belong to another epoch if this node crashed during a change of epochs. In that case, the node asks
+    its peers for their views again, unless all its lost votes must be from earlier epochs.
     """
     if record.epoch == state.epoch:
         state.floor, state.rejoin_nonce, state.rejoin_next_epoch_too = record.view, record.nonce, record.next_epoch_too
@@ -123,8 +123,8 @@ def on_view_reply(state: State, sender: bytes, reply: ViewReply) -> None:
 
     Suppose that this node voted in view w before the loss. To get there, it needed the votes of a whole quorum in the
     previous view, w - 1. The peers that replied are also a quorum, so the two groups share an honest validator. That
-    validator reports view w - 1 or a later one. So w is at most one above the highest view in the replies. Each
-    reported view needs a proof, so faulty peers cannot raise the floor.
+    validator has voted in view w - 1, so it reports this view or a later one. So w is at most one above the highest
+    view in the replies. Each reported view needs a proof, so faulty peers cannot raise the floor.
 
     A reply from an earlier epoch is treated as view 0. A reply from a later epoch is ignored: this node must first
     catch up to that epoch, and then ask again.

@@ -38,8 +38,8 @@ def ask(
 ) -> None:
     """R10, P3: request data from one peer at a time. Try the likely sources (`candidates`) first, then any peer.
 
-    The interval between requests grows, and is never less than one network delay. Sources: TON, where the interval
-    grows by half each time, up to 30 s; commonware #4625, which shows that asking only the proposer is not enough.
+    The interval between requests grows, and is never less than one network delay. This follows the TON blockchain,
+    where the interval grows by half each time, up to 30 s. Asking only the proposer is not enough (commonware #4625).
     """
     request = state.requests.get(key)
     if request is None:

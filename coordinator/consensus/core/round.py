@@ -102,7 +102,7 @@ class Round:
         self.accused: dict[int, None] = {}
         """Validators against which there is evidence already."""
         self.paced: dict[int, None] = {}
-        """Times for which this node, as the leader, has set a timer to build a block."""
+        """The due times of the timers for building a block. This node sets these timers when it is the leader."""
         self.payloads = 0
         """Number of unsolicited payloads that this node has accepted from the leader."""
         self.my_notarize: Value | None = None

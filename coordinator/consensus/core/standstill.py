@@ -40,8 +40,9 @@ def on_standstill_timer(state: State) -> None:
 
 
 def send_everything_again(state: State) -> None:
-    """Resend the highest finalization, the newest certificates above it, and this node's recent votes and proposals.
+    """Resend recent certificates, and this node's recent votes and proposals.
 
+    The node sends the certificate of the last final view, and the newest certificates of later views.
     Only recorded votes are sent again; no new ones are cast (P1).
     """
     if state.final_certificate is not None:

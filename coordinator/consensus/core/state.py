@@ -100,7 +100,7 @@ class State:
         self.rejoin_nonce: int | None = None
         """The nonce with which this node began to rejoin. The node may need it again in the next epoch.
 
-        It is None unless the node may have lost votes of the current epoch.
+        The nonce is set only if the node may have lost the records of its votes in the current epoch.
         """
         self.rejoin_next_epoch_too = False
         self.later_votes: list[VoteRecord] = []

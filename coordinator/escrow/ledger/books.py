@@ -163,7 +163,7 @@ class HubLedger:
         return money(self.records, money_key(b"limit/", region.encode(), asset))
 
     def claim(self, region: str, asset: str) -> int:
-        """Return a region's debt to the hub for the use of its collateral. Negative if the hub owes the region."""
+        """Return a region's debt to the hub after the region's collateral was used. Negative if the hub owes money."""
         return money(self.records, money_key(b"claim/", region.encode(), asset))
 
     def put_limit(self, region: str, asset: str, amount: int) -> None:

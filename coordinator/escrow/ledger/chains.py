@@ -3,8 +3,8 @@
 A light client tracks who another chain's validators are, so that it can check their signatures. It advances one epoch
 boundary at a time. A boundary is the last block of an epoch, together with the validators of the next epoch. A light
 client keeps the validators of the current and the previous epoch. It therefore cannot check certificates from earlier
-epochs. To prove an older block, use the certificate of a recent one: its `history_root` is a hash over all earlier
-blocks.
+epochs. To prove an older block, use the certificate of a recent block. The recent block's header contains
+`history_root`, a hash over all earlier blocks.
 
 Key                        entry
 chain/<chain id>           blocks per epoch, current epoch

@@ -11,10 +11,10 @@ An epoch boundary proves the validators of the next epoch. Money in suspense was
 it would have overflowed an account's balance.
 
 Regions are registered after genesis, by a quorum of the hub's validators. They cannot be listed in the hub's genesis,
-because that would be circular. A chain id is the hash of a genesis document, and each region's genesis already contains
-the hub's chain id.
+because that would be circular. The hub's genesis would need each region's chain id, which is the hash of that region's
+genesis. But a region's genesis already contains the hub's chain id.
 
-A quorum can later change how much a region may owe, and who may submit payments that debit it (see `RegionChange`).
+A quorum can later change how much a region may owe, and who may submit payments from that region (see `RegionChange`).
 """
 
 from __future__ import annotations

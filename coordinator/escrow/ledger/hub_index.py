@@ -1,10 +1,12 @@
 """An index of the hub's settlements by height. It shows which ones to abort or close at the end of each block.
 
 Key                          meaning
-due/<height><sid>            the settlement is aborted at the end of this block, unless it is decided first
-close/<height><sid>          the settlement is decided, and is closed at the end of this block
+due/<height><sid>            the settlement is aborted at the end of block <height>, unless it is decided first
+close/<height><sid>          the settlement is decided, and is closed at the end of block <height>
 when/<sid>                   points to the settlement's current `due` or `close` key
 member/<region> 0x00 <sid>   the region takes part in this unclosed settlement
+
+<sid> is the settlement's id.
 
 A frozen region is one whose chain has contradicted itself. An undecided settlement with a frozen participant is filed
 under height 0. This makes it overdue at once, so the settlement is aborted at the end of the current block. The hub

@@ -63,7 +63,7 @@ class HubRecord(Record):
 
     @property
     def deadline_height(self) -> int:
-        """D: the last hub height at which a YES counts."""
+        """The last hub height at which a YES counts. The specification calls this deadline D."""
         return self.opening.open.deadline_height
 
 
@@ -126,7 +126,7 @@ class RegionTransition:
     """The changes that a region writes; none by default.
 
     A region stores the amount that it expects in each netting. `settled_nonces` identifies the nettings that are now
-    committed, so that the region can delete these amounts.
+    committed, so that the region can delete their expected amounts.
     """
 
     records: tuple[RegionRecord, ...] = ()

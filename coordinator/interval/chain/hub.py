@@ -59,7 +59,7 @@ _ROUNDING_MAX = 64
 
 @dataclass(frozen=True, slots=True)
 class BreakerChanged(Record):
-    """The event `tie_outage`: a region's number, and the new state of its breaker with its start time."""
+    """The event `tie_outage`: a region's number, the new state of its breaker, and when that state begins."""
 
     region: Uint32
     outage: Outage
@@ -201,8 +201,8 @@ def _check_expected(books: HubIntervals, running: Running, topic: Topic, number:
 def _reserve_collateral(books: HubIntervals, interval: Interval, number: int) -> None:
     """Reserve a region's collateral for an interval, unless it is already reserved.
 
-    One part covers the coupling, and another covers the metered exchange. The hub reserves both or neither. Raises
-    Rejected if the region has too little free collateral.
+    There are two reservations: one for the region's payment in the coupling, and one for unscheduled energy on its
+    tie-lines. The hub makes both or neither. Raises Rejected if the region has too little free collateral.
     """
     escrow, parameters, nonce = books.escrow, books.parameters, books.nonce(interval)
     name = parameters.regions[number]
@@ -272,7 +272,7 @@ def _reserve_for_held(books: HubIntervals, running: Running) -> None:
 
 
 def _start_attempt(books: HubIntervals, running: Running, without: tuple[int, ...]) -> None:
-    """Start another attempt that also excludes these regions, or end the interval if no attempt is left."""
+    """Start another attempt that also excludes the regions in `without`, or end the interval if no attempt is left."""
     following = running.next_attempt(without, books.now)
     if books.taking_part(following) and following.attempt < _attempts_max(books):
         books.put_running(following)
@@ -302,7 +302,7 @@ def _on_hub_message(books: HubIntervals, topic: Topic, message: bytes) -> None:
 
 
 def _check_hub_message(books: HubIntervals, running: Running, message: HubMessage) -> None:
-    """Raise Rejected unless the message fits the step, and the regions, integers and names in it are valid.
+    """Raise Rejected unless the message fits the protocol step and has valid regions, integers and names.
 
     The state machine cannot check prices or flows. The validators that signed the message have checked both.
     """
@@ -401,7 +401,7 @@ def _legs(asset: str, agreed: Agreed) -> tuple[Leg, ...]:
 
 
 def _end_interval(books: HubIntervals, running: Running, *, coupled: bool, release: bool = True) -> None:
-    """End the interval. `release` frees the reserved collateral; set it if no settlement needs the collateral."""
+    """End the interval. `release` frees the reserved collateral; pass False if a settlement still needs it."""
     if release:
         books.escrow.apply(HubTransition(released=(books.nonce(running.interval),)))
     ended = books.end_interval(running, coupled)

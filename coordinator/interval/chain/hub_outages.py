@@ -1,8 +1,8 @@
-"""The hub's records of tie-lines that are out of service. They determine the topology of each interval.
+"""The hub's records of tie-lines that are out of service. These records determine each interval's topology.
 
 A region makes an OUTAGE statement when the breaker at its end of a tie-line opens or closes. The statement says in
 which interval the change takes effect. If that interval has already begun on the hub, the change waits for the next
-one. The topology therefore never changes during an interval. Controllable links between regions count as tie-lines
+interval. The topology therefore never changes during an interval. Controllable links between regions count as tie-lines
 here.
 
 Key                     entry
@@ -29,7 +29,7 @@ _NUMBER_BYTES = 4
 
 @dataclass(frozen=True, slots=True)
 class HubOutages:
-    """Entries of the module `interval_hub`. Anyone may read them; only its handlers write them."""
+    """Entries of the module `interval_hub`. Anyone may read them; only that module's handlers write them."""
 
     records: Records
 
@@ -59,7 +59,10 @@ class HubOutages:
     # Writing.
 
     def add_statement(self, region: int, number: int, outage: Outage, known_from_s: int) -> None:
-        """Apply the region's outage statement with this number. Raises Rejected."""
+        """Apply a region's outage statement. Raises Rejected.
+
+        `number` is the statement's sequence number. The breaker's history before `known_from_s` is dropped.
+        """
         if region not in self.ends(outage.tie):
             raise Rejected("not_its_tie", f"tie-line {outage.tie[:60]!r} does not end in this region")
         if number <= self.last_statement(region):

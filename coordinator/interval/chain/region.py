@@ -197,7 +197,7 @@ class RegionIntervals:
     def due(self, time_ms: int) -> Interval | None:
         """Return the last interval whose gate must be closed at this time, or None.
 
-        If there is a stepper, return the interval that it wants to close. The time then does not matter.
+        If there is a stepper, return the interval whose gate it wants to close. The time then does not matter.
         """
         parameters = self.parameters
         if parameters.stepper:
@@ -306,7 +306,7 @@ class RegionIntervals:
 
         `topic` identifies the statement in which the region agreed. An ACCEPT statement settles metered exchange. A
         REPAY statement settles the balance of the region's collateral account at the hub. The amount is deleted when
-        the netting is committed.
+        the settlement is committed.
         """
         return self.escrow.expected_amount(self.nonce_of(topic), NEUTRAL, self.parameters.asset)
 
@@ -513,7 +513,7 @@ def _set_schedule(books: RegionIntervals, topic: Topic, message: bytes) -> None:
 def _dispatch(books: RegionIntervals, interval: Interval, rows: Sequence[Scheduled]) -> None:
     """Emit the Merkle root over the instructions.
 
-    A device obeys an instruction only if it comes with a Merkle path to this root and a proof that the root is final.
+    A device obeys an instruction only with two proofs: a Merkle path to this root, and proof that the root is final.
     """
     leaves = [leaf_hash(leaf) for leaf in setpoints(interval, rows, books.context.view.tree.secret)]
     if leaves:
@@ -655,10 +655,10 @@ def _change_rules(context: Context, content: bytes) -> None:
 
 
 def _on_new_rules(context: Context, payload: bytes) -> None:
-    """Hand the grid's devices over to a new operator, and delete offers beyond the new horizon.
+    """Hand the grid operator's breakers and meters over to a new operator, and delete offers beyond the new horizon.
 
     This work is too costly for `_change_rules`, which runs each time a validator requests the change. This listener
-    runs only when a quorum has requested it.
+    runs only when a quorum has requested the change.
     """
     books, rules = RegionIntervals(context), NewRules.decode(payload)
     if rules.after.operator != rules.before.operator:
@@ -762,4 +762,4 @@ INTERVAL_REGION = Module(
 BILLING_PREFIXES = tuple(INTERVAL_REGION.prefix + key for key in (_PARAMETERS, _GATE, _SCHEDULE))
 """Prefixes of the entries that decide which bill is due. The decision also depends on meters and readings."""
 RESOURCES_PREFIX = INTERVAL_REGION.prefix + _RESOURCE
-"""Prefix of the resource entries. Billing watches them, because it uses only the meters of a resource's owner."""
+"""Prefix of the resource entries. Billing watches them for new owners, since only the owner's meters count."""

@@ -1,4 +1,4 @@
-"""A region's record of tie-line outages. Each entry announces that one of its breakers will open or close.
+"""A region's record of tie-line outages. Each entry announces that a breaker of the region will open or close.
 
 The region's validators repeat the announcements on the hub, in the same order.
 
@@ -19,7 +19,7 @@ _BREAKER = b"breaker/"
 
 @dataclass(frozen=True, slots=True)
 class RegionOutages:
-    """Entries of the module `interval_region`. Anyone may read them; only its handlers write them."""
+    """Entries of the module `interval_region`. Anyone may read them; only that module's handlers write them."""
 
     records: Records
 

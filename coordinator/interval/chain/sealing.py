@@ -8,7 +8,7 @@ open_offers    the offers themselves
 
 Events
 unopened       an interval, and the sum of the penalties for offers that were not opened
-collected      an interval, and the sum of those penalties that were paid at once
+collected      an interval, and the part of the penalties that the owners paid at once
 ignored        one bit for each offer of an `open_offers` transaction; the bit is set if the chain ignored the offer
 
 Change (it needs a quorum of the validators)
@@ -24,8 +24,8 @@ closing                     Closing: the latest gate closure; kept only while of
 When an owner submits new hashes, they replace its earlier hashes. The region makes no schedule while offers can still
 be opened. An owner that does not open its offers in time pays a penalty, and the interval goes on without these offers.
 Without the penalty, an owner could read the offers of others and then withdraw its own by leaving them sealed.
-Likewise, only the first opened offer for a resource counts, so an owner cannot replace it after reading the others. A
-penalty that the owner cannot pay remains as a debt.
+Likewise, only the first opened offer for a resource counts, so an owner cannot switch offers after reading those of
+competitors. A penalty that the owner cannot pay remains as a debt.
 
 The chain ignores an offer unless the resource's owner or agent has signed it. The chain also ignores an offer to sell
 if the owner's score is too low.
@@ -141,8 +141,8 @@ def _on_open(context: Context, content: bytes) -> None:
 def _is_barred(context: Context, interval: Interval, owner: str) -> bool:
     """Return whether an owner is barred from selling because of a low score.
 
-    An owner that seals its own offers is judged by its score at the time of sealing. This stops the owner from
-    cancelling an offer after gate closure by ruining its score on purpose.
+    An owner that seals its own offers is judged by its score at the time of sealing. Otherwise the owner could ruin its
+    score on purpose after gate closure, so that the chain would ignore an offer that the owner regrets.
     """
     if owner == context.signer:
         return context.records.get(_BARRED + interval.encode() + owner.encode()) is not None

@@ -2,7 +2,7 @@
 
 Nothing here does I/O. The node passes in final blocks, and collects signatures for the messages.
 
-following     the attempt and step that the hub has reached
+following     the attempt and protocol step that the hub has reached
 transcript    collects the statements that the hub has accepted in the current interval
 fallback      decides how much an excluded region exports or imports
 dispatch      converts offers to a market problem, and the solution to a schedule

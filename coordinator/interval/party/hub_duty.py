@@ -37,7 +37,7 @@ class HubDuty:
 
     @property
     def stand_ins(self) -> tuple[ExcludedRegion, ...]:
-        """One stand-in for each region excluded from the latest attempt. It creates messages on the region's behalf."""
+        """The stand-ins that create messages on behalf of the regions excluded from the latest attempt."""
         return self._party.stand_ins
 
     def follow(self, view: View) -> None:
@@ -69,8 +69,8 @@ class HubDuty:
     def _keep_beacon(self, books: HubIntervals, running: Running) -> None:
         """Store the beacon: the random seed for choosing among equally good prices.
 
-        The beacon is `price_seed` from genesis, or else a block's digest. It is stored here because later attempts need
-        it, and the transcript keeps only recent digests.
+        The beacon is `price_seed` from genesis, or else the digest of the hub block that closed the gate. Later
+        attempts need the beacon too, but by then the transcript may have dropped that digest.
         """
         interval = running.interval.encode()
         if running.gate_height and self._beacon[0] != interval:

@@ -54,12 +54,12 @@ class Curve(Record):
 
     @property
     def lowest_w(self) -> int:
-        """The lowest possible power in W, reached if no step is accepted and any fixed injection is curtailed."""
+        """The lowest possible power in W, reached if no offer step is accepted and any fixed injection is curtailed."""
         return min(self.fixed_w, 0)
 
     @property
     def highest_w(self) -> int:
-        """The highest possible power in W, reached if all steps are accepted and any remaining demand is shed."""
+        """The highest possible power in W, reached if all offer steps are accepted and any remaining demand is shed."""
         return max(self.fixed_w + sum(step.width_w for step in self.steps), 0)
 
     @staticmethod
@@ -73,7 +73,7 @@ class Curve(Record):
 
 
 def check_curve(name: str, bus: str, curve: Curve, rules: MarketRules) -> None:
-    """Raise OfferError if the offer breaks the market rules or its fixed cost exceeds the price cap.
+    """Raise OfferError if the offer breaks the market rules or its fixed cost per offered MWh exceeds the price cap.
 
     The coupling accepts results that are nearly optimal, and its tolerance is a fraction of the total cost. A huge
     fixed cost would widen this tolerance, and let poor results pass.

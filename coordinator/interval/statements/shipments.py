@@ -1,8 +1,8 @@
 """Shipments: certificates of origin and contract payments on their way from one region to another.
 
-A region and the hub each keep a queue of numbered shipments for the other. The region's validators read both chains,
-and copy each queue to the other chain with a SHIPMENTS statement. The numbering ensures that shipments arrive exactly
-once, and in order.
+All shipments travel through the hub. A region keeps a queue of numbered shipments for the hub, and the hub keeps one
+for the region. The region's validators read both chains, and copy queued shipments to the receiving chain with a
+SHIPMENTS statement. The numbering ensures that shipments arrive exactly once, and in order.
 
 Key                     entry
 <prefix>counts          Counts
@@ -75,7 +75,8 @@ class Shipment(Record):
 class Batch(Record):
     """SHIPMENTS: a chain's shipments, starting with number `first`.
 
-    `received` counts the shipments that this chain has received from the other chain.
+    `received` counts the shipments that the sender of the batch has received so far.
+    The batch thereby confirms their arrival.
     """
 
     first: Height

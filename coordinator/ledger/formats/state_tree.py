@@ -13,8 +13,8 @@ Each key has its own salt, which is derived from the chain's secret. A proof sho
 their salts. Nobody can therefore use these hashes to confirm a guess at an entry's value.
 
 To look up a key, start at the root. At each inner node, the key's bit at the stored position selects the 0 side or the
-1 side. A proof is the path of such a lookup. If the key exists, the path ends at its leaf. A path that ends at any
-other leaf therefore proves that the key is absent. Trees are immutable and share their nodes. A write copies one path,
+1 side. A proof is the path of such a lookup. If the key exists, the path ends at its leaf. A path that ends at another
+key's leaf therefore proves that the key is absent. Trees are immutable and share their nodes. A write copies one path,
 and only copied nodes are hashed again when `root` is read.
 """
 

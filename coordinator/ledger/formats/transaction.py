@@ -1,8 +1,8 @@
 """Transactions: signed requests to the ledger.
 
-A transaction's id is the digest of its signed bytes. Re-encoding the envelope does not change the digest. A
-transaction
-cannot be replayed: the signature covers the chain and the type, and the sequence number must be the signer's next
+A transaction's id is the digest of its signed bytes. These bytes travel with their signature in an envelope.
+Re-encoding the envelope does not change the digest. A transaction cannot be replayed elsewhere, because the signature
+covers the chain's id and the message type. It cannot run twice, because its sequence number must be the signer's next
 unused one. No block above `valid_until_height` may contain the transaction.
 """
 

@@ -18,7 +18,7 @@ from coordinator.ledger.machine.view import View
 ROUNDING_OWNER = "rounding"
 """Owner of the rounding account, which absorbs rounding differences. No participant can register this name."""
 QUORUM = "quorum"
-"""The name that stands in for the signer when a quorum makes a change. No participant can register this name."""
+"""The signer's name for changes made by a quorum of validators. No participant can register this name."""
 
 
 def account(view: View, owner: str, asset: str) -> Account:

@@ -9,8 +9,8 @@ participants registers participants, or replaces lost keys
 frozen       freezes or unfreezes a participant
 limit        changes a limit for meter readings, such as late_limit_s
 mint, burn, credit_limit    do the same as the transactions with these names, but for an asset that the validators issue
-                            together (its issuer is `quorum`). They can burn a participant's money only after the
-                            participant has transferred it to the account `quorum`.
+                            together (its issuer is `quorum`). The validators can burn only money in the account
+                            `quorum`. A participant must first transfer the money there.
 """
 
 from __future__ import annotations
@@ -86,7 +86,7 @@ def _register_participant(context: Context, content: bytes) -> None:
     if not is_validator and message.participant != registry.pseudonym(message.public_key):
         name = registry.pseudonym(message.public_key)
         raise Rejected("not_validator", f"only validators may choose a name; register this key as {name}")
-    # A pseudonym is a name derived from a key. Other regions may have sent money to it before it was registered.
+    # A pseudonym is a name derived from a key. Other regions may have sent money to this name before its registration.
     # Even a validator must therefore not give this name to a different key.
     if registry.is_pseudonym(message.participant) and message.participant != registry.pseudonym(message.public_key):
         raise Rejected("bad_name", f"{message.participant[:60]} is the pseudonym of another key; choose another name")

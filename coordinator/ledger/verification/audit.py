@@ -3,8 +3,8 @@
 The audit executes every block again, and compares the header, receipts, state and history with the file. It verifies
 every certificate against the validators of its epoch, as determined by the earlier blocks.
 
-Each batch of meter readings must match its hash on the chain, and its devices must have signed it. The registers and
-clocks of each device must not run backwards. All money on the chain must add up after every block.
+Each batch of meter readings must match its hash on the chain, and the readings must be signed by their devices. The
+registers and clocks of each device must not run backwards. All money on the chain must add up after every block.
 
 The audit needs little memory besides the state, because it loads only one block and one batch of readings at a time.
 """

@@ -88,8 +88,8 @@ class BatchAuditor:
 def check_devices(connection: sqlite3.Connection, oldest_s: Mapping[int, int], pruned: bool) -> None:
     """Raise InvalidReadings if a device's readings contradict each other, or if a version of a reading is missing.
 
-    Only the last version of each reading is compared with the readings before and after it. If `pruned` is true, some
-    batches were deleted, so the first versions of a reading may be missing.
+    Each correction of a reading adds a version. Only the last version is compared with the device's previous and next
+    readings. If `pruned` is true, some batches were deleted, so the first versions of a reading may be missing.
     """
     before: Reading | None = None
     current: Reading | None = None

@@ -2,10 +2,10 @@
 
     1. The chain id is a hash that covers the keys of the first validators, so it proves who they are.
     2. Each set of validators signs a header that names the next set.
-    3. The last set signs a header. The fact is in that block, or in an earlier block of its history.
-    4. Merkle paths link that block's header to the evidence: either entries of the state, or a receipt.
-    5. A receipt contains the hash of its transaction, and so proves that transaction. It may also contain the root of
-       another Merkle tree, such as a batch of readings. One more path then proves a single reading.
+    3. The last set signs a header. The fact is in that header's block, or in an earlier block of the chain.
+    4. Merkle paths link the header of the fact's block to the evidence: either entries of the state, or a receipt.
+    5. A receipt contains the hash of its transaction, and so proves that transaction. A receipt may also contain the
+       root of another Merkle tree, such as a batch of readings. One more path then proves a single reading.
 
 The file is JSON with bytes in hexadecimal. `kind` and `subject` say what the proof is about. The caller of `verified`
 supplies a function that turns the proven data into a sentence. That sentence must equal the file's `statement`.
@@ -61,9 +61,9 @@ class NewValidators(Record):
 class Finality(Record):
     """The proof that `header` is final.
 
-    The field `certified` holds the header that the certificate finalizes. It can be the same as `header`, or belong to
-    a later block. Each header contains a Merkle root over all earlier headers. For a later block, `history` is the
-    Merkle path from `header` to that block's root.
+    The certificate finalizes the header in `certified`, which is either `header` itself or a later header. Each header
+    contains a Merkle root over all earlier headers, so a later header proves `header` too. In that case, `history` is
+    the Merkle path from `header` to the root in `certified`.
     """
 
     new_validators: tuple[NewValidators, ...]

@@ -10,8 +10,8 @@ extremely high price. Any supply is worth accepting at that price, so unused sup
 
 One input is not exact: the constant flow that phase shifters cause on a flowgate. It comes from a matrix inverse in
 floating point, so it differs slightly between machines. `Hub.tally` checks the flows again when it counts the votes.
-A borderline result must not pass here and then fail there on another machine. This module is therefore stricter, by
-`VERIFIER_MARGIN_FINE`.
+A borderline result must not pass here and then fail in `Hub.tally` on another machine. This module's tolerances are
+therefore smaller by `VERIFIER_MARGIN_FINE`.
 """
 
 from __future__ import annotations
@@ -91,7 +91,7 @@ def _check_gap(displaced: DisplacedProblem, announced: Announcement, rules: Mark
     reduced = (displaced.price_micro_per_mwh << PRICE_BITS) - displaced.balance.worth(energy)
     reduced = reduced - row_dots(displaced.factors[mu != 0].T, mu[mu != 0])
     away_w = quantity - np.where(reduced > 0, displaced.lower_w, displaced.upper_w)
-    # Skip steps that are rightly accepted in full or rightly rejected, since they add nothing to the gap.
+    # Skip offer steps that are rightly accepted in full or rightly rejected, since they add nothing to the gap.
     # Otherwise an extreme price at a converter could make `multiply` overflow.
     terms = multiply(np.where(away_w == 0, 0, reduced), away_w)
     limit = np.where(mu > 0, displaced.gate_min_w, displaced.gate_max_w) << FINE_BITS

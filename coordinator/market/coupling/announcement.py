@@ -24,8 +24,8 @@ from topology.arrays import IntArray
 class Announcement:
     """The hub's result of a round, decoded into arrays.
 
-    Energy prices are per component. Shadow prices and violations are per flowgate. Quantities are per published step
-    and per link. Imbalances are per component, and do not include the few watts caused by rounding at converters.
+    Energy prices are per component. Shadow prices and violations are per flowgate. Quantities are per published offer
+    step and per link. Imbalances are per component, and do not include the few watts caused by rounding at converters.
     """
 
     message: pb.IntervalResult
@@ -38,7 +38,7 @@ class Announcement:
 
     @property
     def balanced(self) -> bool:
-        """True if every component balances. Otherwise regions must publish steps that restore the balance."""
+        """True if every component balances. Otherwise regions must publish offer steps that restore the balance."""
         return not self.imbalance_w.any()
 
 

@@ -1,7 +1,7 @@
 """Angles and prices at all boundary buses. One hub node computes them in floating point and announces them as integers.
 
 The boundary impedance is a matrix inverse in floating point, so the results of two machines differ in their last bits.
-The other nodes check that the announced integers equal their own up to rounding, and then use the announced ones.
+Every other node repeats the computation. If its result differs only by rounding, the node uses the announced integers.
 """
 
 from __future__ import annotations

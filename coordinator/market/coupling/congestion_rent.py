@@ -1,4 +1,4 @@
-"""Payments between regions after a coupling, computed from public integers. They sum to zero.
+"""Payments between regions after a coupling, computed from public integers. The payments sum to zero.
 
 At nodal prices, the amount that a region's loads pay differs from the amount that its generators earn. Let surplus_k be
 the loads' payments minus the generators' earnings in region k. Then every region satisfies
@@ -8,17 +8,17 @@ the loads' payments minus the generators' earnings in region k. Then every regio
     beta = L_k lambda_B - sum_l mu_l * row_l
 
 Here lambda and theta are the prices and the angles at the boundary buses. L_k is the region's reduced Laplacian (see
-`topology.kron`). For each flowgate l of the region, mu_l is the shadow price, and row_l says how its flow changes with
-the angle at each boundary bus.
+`topology.kron`). For each flowgate l of the region, mu_l is the shadow price. The vector row_l says how the flow on l
+changes with the angle at each boundary bus.
 
-E_k is the value of the region's exports at boundary prices, and F_k is its compensation for loop flows: power that
+E_k is the value of the region's exports at boundary prices. F_k is the region's compensation for loop flows: power that
 enters the region at one boundary bus and leaves at another. The region receives E_k + F_k, or pays if this sum is
 negative.
 
 Together, the regions usually pay more than they receive. The difference, -sum (E_k + F_k), goes into a pool called the
 interface fund. This fund equals the total rent of the tie-lines.
-The regions at the two ends of a tie-line share its rent equally. The rent of a line is -mu * flow. It can be negative
-only if the line's limits force it to carry power.
+The regions at the two ends of a tie-line share its rent equally. The rent of a line is -mu * flow. The rent can be
+negative only if the line's limits force it to carry power.
 
 The owner of a controllable link buys power from the sending region and sells it to the receiving region, each at the
 local LMP.
@@ -51,8 +51,9 @@ class RegionalTransfer:
     """The amounts that one region receives from the others for an interval, in micro-units.
 
     If an amount is negative, the region pays.
-    `energy` is E and `loop_flow` is F of the module docstring. `interface_share` is the region's part of the interface
-    fund. `links` is the money for power that the region sells to the owners of controllable links, or buys from them.
+    `energy` is the value of the region's exports (E in the module docstring). `loop_flow` is the compensation for loop
+    flows (F). `interface_share` is the region's part of the interface fund.
+    `links` is the money for power that the region sells to the owners of controllable links, or buys from them.
     """
 
     region: str
@@ -71,7 +72,8 @@ class RegionalTransfer:
 class InterregionalSettlement:
     """All payments of an interval. `transfers`, `link_receipts` (per owner) and `rounding` sum to exactly zero.
 
-    `interface_fund` is the total that regions paid in. `tie_rent` is per tie-line. All amounts are in micro-units.
+    `interface_fund` is the total that regions paid into the interface fund. `tie_rent` has the rent of each tie-line.
+    All amounts are in micro-units.
     """
 
     transfers: tuple[RegionalTransfer, ...]
@@ -134,7 +136,10 @@ def _energy_exact(public: PublicNetwork, outcome: PublicOutcome) -> list[int]:
 
 
 def _loop_flow_exact(public: PublicNetwork, outcome: PublicOutcome) -> list[int]:
-    """Return F of each region, from the published Laplacian and flowgate rows, in 2**-(FINE_BITS + ANGLE_BITS)."""
+    """Return each region's compensation for loop flows (F), from the published Laplacian and flowgate rows.
+
+    The values are scaled up by 2**(FINE_BITS + ANGLE_BITS).
+    """
     interconnection = public.interconnection
     values = []
     for region, laplacian in enumerate(public.laplacians_fine):

@@ -32,7 +32,7 @@ class ExcludedRegion:
 
     `fixed_injection_fine` is the region's fixed boundary injection, as in `IntervalInjection`. An empty array means
     zero exchange. An AC component (a connected part of the grid) may lie entirely within this region. No other region
-    could balance an injection there, so it is set to zero.
+    could balance an injection there, so the injections in that component are set to zero.
     """
 
     index: int
@@ -88,8 +88,8 @@ class ExcludedRegion:
         """Accept the result, with zero cost and zero gap.
 
         A vote must state the LMP at each link end in the region. Only the region itself could compute the congestion
-        part of that LMP, so this vote omits it and states just the energy price. The omission is harmless, because
-        these links carry no power.
+        part of that LMP, so this vote states just the energy price. The missing part does not matter, because the links
+        of an excluded region carry no power.
         """
         message = only(parse(pb.CouplingResult, result, HUB).intervals, HUB)
         expect(len(message.energy_price) == self.public.component_count, HUB, "the result lacks an energy price")

@@ -1,4 +1,4 @@
-"""The state that a region keeps while an interval is coupled: its steps, what it published, and the hub's results."""
+"""A region's state while an interval is coupled: its offer steps, which of them are public, and the hub's results."""
 
 from __future__ import annotations
 
@@ -13,12 +13,12 @@ from protos.gridaccord.v1 import coupling_pb2 as pb
 from topology.arrays import BoolArray, FloatArray, IntArray
 
 MARGINAL_MICRO = 1_000.0
-"""Steps this close to the last LMP are always published: the hub needs some steps with which to balance the market."""
+"""Offer steps priced this close to the last LMP are always published: the hub needs some to balance the market."""
 
 
 @dataclass(frozen=True, slots=True)
 class PublicationWindow:
-    """Selects the steps that a region publishes in the first round.
+    """Selects the offer steps that a region publishes in the first round.
 
     A step is selected if its price differs from the last LMP at its bus by at most `half_width_micro_per_mwh`. If these
     steps make up more than `largest_share` of the region's offers, the region publishes only those nearest to the LMP.
@@ -42,8 +42,8 @@ class PublicationWindow:
 class IntervalState:
     """A region's state while an interval is coupled.
 
-    The region publishes the steps with a price from `low_price` to `high_price`. Both arrays have an entry for each bus
-    of the region, in micro-units per MWh.
+    The region publishes the offer steps in its window: those with a price from `low_price` to `high_price`. Both arrays
+    have an entry for each site (a bus or a converter) of the region, in micro-units per MWh.
     """
 
     interval: pb.Interval
@@ -60,18 +60,18 @@ class IntervalState:
 
     @property
     def inside(self) -> BoolArray:
-        """True for the steps in the window."""
+        """True for the offer steps whose price is in the window."""
         price, site = self.steps.price_micro_per_mwh, self.steps.bus
         return np.asarray((price >= self.low_price[site]) & (price <= self.high_price[site]))
 
     def widen_to_next(self, balance: ComponentBalance, reference: FloatArray, sign: int, wanted: BoolArray) -> None:
-        """Widen the window to include the next offer in each component.
+        """Widen the window to include the next offer step in each AC component (a connected part of the grid).
 
-        Suppose that the component's price rises (`sign` is 1) or falls (`sign` is -1). The next offer is the first one
-        whose accepted power would change.
+        Suppose that the component's price rises (`sign` is 1) or falls (`sign` is -1). The next offer step is the first
+        one whose accepted power would change.
 
-        Each entry of `balance` pairs a step with a component that it affects. Only the entries marked in `wanted` are
-        considered. `reference` has the last price at each site (a bus or a converter).
+        Each entry of `balance` pairs an offer step with a component that the step affects. Only the entries marked in
+        `wanted` are considered. `reference` has the last price at each site (a bus or a converter).
         """
         price, site = self.steps.price_micro_per_mwh[balance.column], self.steps.bus[balance.column]
         distance = sign * (price - reference[site]) / balance.coefficient
@@ -86,8 +86,8 @@ class IntervalState:
 class RoundResult:
     """The hub's result, as one region needs it.
 
-    `accepted_w` has an entry for each step of the region. `injection_w` has an entry for each bus of the region, and
-    includes the power of links. The other fields are public.
+    `accepted_w` has an entry for each offer step of the region. `injection_w` has an entry for each bus of the region,
+    and includes the power of links. The other fields are public.
     """
 
     accepted_w: IntArray

@@ -1,15 +1,15 @@
 """Checks that announced prices follow the price rule. The check uses only public data and integers.
 
-Often several prices are optimal. Suppose that demand uses up a step priced at 20, and the next step costs 30. Any price
-from 20 to 30 then clears the market. With a few watts more demand, only 30 does; with a few watts less, only 20.
+Often several prices are optimal. Suppose that demand uses up an offer step priced at 20, and the next one costs 30. Any
+price from 20 to 30 then clears the market. With a few watts more demand, only 30 does; with a few watts less, only 20.
 
 The price rule therefore shifts ("displaces") each balance and each line limit by a few watts. The announced prices must
 be the duals of this displaced problem, which are normally unique. A public hash determines the displacements
 (`flowgate_program.displacements_w`), so the announcing node cannot choose the prices.
 
 As proof, the node also announces the quantities that solve the displaced problem. These are called the witness.
-Together, the witness and the prices must satisfy the optimality conditions of that problem. The prices are unique if
-the number of binding constraints equals the number of variables that are not at a bound.
+Together, the witness and the prices must satisfy the optimality conditions of the displaced problem. The prices are
+unique if the number of binding constraints equals the number of variables that are not at a bound.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ WITNESS_TOLERANCE_FINE = 4 << 10
 
 @dataclass(frozen=True)
 class DisplacedProblem:
-    """The public problem of a round in integers. Columns are published steps, region by region, then links."""
+    """The public problem of a round in integers. Columns are published offer steps, region by region, then links."""
 
     price_micro_per_mwh: IntArray
     lower_w: IntArray
@@ -106,7 +106,7 @@ def witness_fine(problem: DisplacedProblem, result: pb.IntervalResult) -> IntArr
 
 
 def accepted_w(problem: DisplacedProblem, result: pb.IntervalResult) -> IntArray:
-    """Return the accepted power of each published step, followed by the flow on each link."""
+    """Return the accepted power of each published offer step, followed by the flow on each link."""
     parts, first = [], 0
     for size, acceptance in zip(problem.region_sizes, result.acceptances, strict=True):
         taken = np.where(from_bitmap(acceptance.full, size), problem.upper_w[first : first + size], 0)
@@ -119,8 +119,8 @@ def _signed_displacement(problem: DisplacedProblem, result: pb.IntervalResult) -
     """Return the displacement of each component's demand: kept, reversed or omitted, as the hub announced.
 
     A displacement may be impossible: for example, demand cannot rise if all supply is in use. Only then may the result
-    reverse or omit it. Raises CertificateError if the change was clearly unnecessary. The check skips components for
-    which `_interdependent` returns True.
+    reverse or omit the displacement. Raises CertificateError if the change was clearly unnecessary. The check skips
+    components for which `_interdependent` returns True.
     """
     rows = len(problem.base_w)
     sign = integers(result.balance_sign)
@@ -146,8 +146,8 @@ def _interdependent(problem: DisplacedProblem, result: pb.IntervalResult) -> Boo
 
     Only a solver could check such a component. A component without links or converters always gets False.
 
-    The other components all get True in either of two cases:
-    - The published steps of one such component have too little room to absorb that component's displacement.
+    Components that have links or converters all get the same answer. It is True in either of two cases:
+    - At least one of these components cannot absorb its displacement with its own published offer steps.
     - `result` has an imbalance anywhere.
     """
     balance, accepted = problem.balance, accepted_w(problem, result).astype(np.float64)
@@ -196,10 +196,10 @@ def _check_gates(problem: DisplacedProblem, witness: IntArray, shadow: IntArray,
 def _check_reduced_costs(
     problem: DisplacedProblem, witness: IntArray, energy: IntArray, shadow: IntArray, tolerance_fine: int
 ) -> int:
-    """Check that the witness is optimal at these prices. Return the number of steps and links that are not at a bound.
+    """Check that the witness is optimal at these prices. Return how many offer steps and links are not at a bound.
 
-    A step's reduced cost is its price minus its LMP. The step must be fully accepted if this cost is negative, and
-    rejected if it is positive. Raises CertificateError otherwise.
+    An offer step's reduced cost is its price minus its LMP. The step must be fully accepted if this cost is negative,
+    and rejected if it is positive. Raises CertificateError otherwise.
     """
     value = problem.balance.worth(energy)
     priced = np.flatnonzero(shadow)

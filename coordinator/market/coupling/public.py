@@ -1,4 +1,4 @@
-"""The public data of a coupling: the boundary impedance, the active flowgates, and the checks that need nothing else.
+"""The public data of a coupling: the boundary impedance, the active flowgates, and checks based on them.
 
 Every participant derives this data from the regions' boundary equivalents.
 """
@@ -51,8 +51,8 @@ class ActiveFlowgate:
 
     (`owner`, `branch`) identifies the flowgate. `owner` is the number of the region that contains the line. For a
     tie-line, `owner` is TIE and `line` is the number of the tie-line. `base_fine` is the constant flow that phase
-    shifters in tie-lines add. `published_row_fine` is the row that the owner published: the flow per rad at each of its
-    boundary buses. For a tie-line it is empty.
+    shifters in tie-lines add. `published_row_fine` is the row that the owner published: the line's flow per rad of
+    angle at each of the owner's boundary buses. For a tie-line, `published_row_fine` is empty.
     """
 
     owner: int
@@ -153,7 +153,7 @@ class PublicNetwork:
         expect(
             message.region < regions,
             message.region,
-            f"a flowgate refers to this region, but there are only {regions} regions",
+            f"a flowgate has the region number {message.region}, but the highest valid number is {regions - 1}",
         )
         block = self.interconnection.boundary_of(message.region)
         width = block.stop - block.start
@@ -185,7 +185,7 @@ class PublicNetwork:
         return lines + [self.tie_flowgate(tie) for tie in opening.tie_line]
 
     def tie_flow_exact(self, angle: IntArray) -> WideArray:
-        """Return tie-line flows without phase shifters in 2**-40 W, from agreed boundary angles."""
+        """Compute tie-line flows from boundary angles, in 2**-40 W. Leave out the flow that phase shifters add."""
         public = self.interconnection
         return multiply(public.tie_susceptance_w_per_rad, angle[public.tie_from] - angle[public.tie_to])
 
@@ -241,11 +241,11 @@ class PublicNetwork:
 
 
 def objection_margin(round_number: int) -> float:
-    """Return the margin for objections: a line is reported once its flow comes this close to its limit.
+    """Return how close to its limit a line must be for an objection to report the line as nearly full.
 
     The margin is 5 % of the limit in the first round, 10 % in the second, and 20 % after that. Reporting a line before
-    it is overloaded can save a later objection. If a congested grid starts with no active flowgates, it needs only
-    half as many rounds with this margin.
+    it is overloaded can save a later objection. The margin halves the number of rounds for a congested grid that starts
+    with no active flowgates.
     """
     return float(min(0.05 * 2 ** (round_number - 1), 0.2))
 

@@ -2,6 +2,9 @@
 
 Methods take and return messages as bytes, in the order of `protos/gridaccord/v1/coupling.proto`. Between intervals the
 region keeps the last prices and its factors: the flow on each active flowgate per W injected at each of its buses.
+
+An offer step is an amount of power with a price. Each offer is at a site, which is a bus or a converter. The region
+publishes only the offer steps in its price window: a range around the prices that it expects.
 """
 
 from __future__ import annotations
@@ -66,7 +69,7 @@ from topology.regions import RegionGrid
 ANGLE_LIMIT = 1 << 52
 """Announced angles must be below this value, so that computations with them cannot overflow."""
 MISPLACED_TOLERANCE_MICRO = 0.5
-"""The tolerance for deciding whether an unpublished step is misplaced, in micro-units per MWh.
+"""The tolerance for deciding whether an unpublished offer step is misplaced, in micro-units per MWh.
 
 A region assumes that cheap unpublished steps are accepted, and that expensive ones are rejected. A step is misplaced if
 its LMP contradicts this assumption. For example, a step priced at 30 was assumed to be rejected, but its LMP is 35.
@@ -173,7 +176,7 @@ class RegionAgent:
         self._last_price = price
 
     def commit(self, interval: pb.Interval, steps: StepTable, window: PublicationWindow) -> bytes:
-        """Store the interval's steps at gate closure, and return a message with their Merkle root (the commitment).
+        """Store the offer steps at gate closure, and return a message with their Merkle root (the commitment).
 
         `window` selects the steps that the region publishes first.
         """
@@ -211,8 +214,8 @@ class RegionAgent:
         """Widen the price window in a grid with several carriers, so that a few more offers are published.
 
         A carrier such as heat has few offers, so its price can jump out of the window. The region checks whether it can
-        balance its part of each component, using only links and the steps in the window. If not, it adds the next offer
-        in order of price.
+        balance its part of each component, using only links and the offer steps in the window. If not, the region
+        widens the window to include the next offer in order of price.
 
         If other regions share the component, they can move its price. The region then also publishes up to two offers
         of converters. One is the first to react if the price rises. The other is the first to react if it falls.
@@ -323,8 +326,8 @@ class RegionAgent:
     def submit(self) -> bytes:
         """Return the region's submission for the next round.
 
-        It publishes the steps in the current price window, unless an earlier round has published them. Cheaper steps
-        are assumed to be accepted, and only their totals are published.
+        The submission publishes the offer steps in the current price window, unless an earlier round has published
+        them. Cheaper steps are assumed to be accepted, and only their totals are published.
         """
         state, network = self._current, self._region.network
         steps = state.steps
@@ -378,7 +381,7 @@ class RegionAgent:
         return rest.tolist() if rest.any() else []
 
     def _unpublished_room_w(self, state: IntervalState) -> tuple[IntArray, IntArray]:
-        """Return how far unpublished steps could raise and lower each component's injection, capped at `ROOM_W`."""
+        """Return how far unpublished offer steps could raise and lower each component's injection, up to `ROOM_W`."""
         balance = self._balance(state.steps)
         taken_w = np.where(self._inframarginal(state), state.steps.width_w, 0).astype(np.float64)
         upper_w = np.where(state.published, 0, state.steps.width_w).astype(np.float64)
@@ -386,15 +389,15 @@ class RegionAgent:
         return more, less
 
     def _inframarginal(self, state: IntervalState) -> BoolArray:
-        """Return True for unpublished steps that count as fully accepted."""
+        """Return True for unpublished offer steps that count as fully accepted."""
         cheap = state.steps.price_micro_per_mwh < state.low_price[state.steps.bus]
         return np.asarray(cheap & ~state.published)
 
     def _unsent_factors(self) -> list[pb.FactorBlock]:
         """Return the factors that the hub needs and has not received yet.
 
-        The hub needs factors for every bus with a published step or the end of a link. Each returned block is a matrix
-        with a row per flowgate and a column per bus.
+        The hub needs factors for every bus with a published offer step or the end of a link. Each returned block is a
+        matrix with a row per flowgate and a column per bus.
         """
         state = self._current
         ends = np.array([end.bus for end in self._region.link_ends], dtype=np.int64)
@@ -467,8 +470,9 @@ class RegionAgent:
     def vote(self, message: bytes) -> bytes:
         """Return the region's vote on the round's result.
 
-        The region objects if a line is overloaded or a step is misplaced (see `_misplaced`). Otherwise it accepts.
-        If the result also balances, the vote includes the objective and the gap from the region's certificate.
+        The region objects if a line is overloaded or an offer step is misplaced (see `_misplaced`). Otherwise the
+        region accepts. If it accepts and supply equals demand in every component, the vote includes the objective and
+        the gap from the region's certificate.
         """
         state, result = self._current, self._round_result
         public = self._from_hub(pb.BoundaryState, message)
@@ -527,7 +531,7 @@ class RegionAgent:
         return [int(line) for line in np.flatnonzero(loaded & ~self._in_force)]
 
     def _misplaced(self, state: IntervalState, price: FloatArray) -> BoolArray:
-        """Return True for each unpublished step whose assumed outcome contradicts the LMP.
+        """Return True for each unpublished offer step whose assumed outcome contradicts the LMP.
 
         Either the step was assumed accepted but costs more than the LMP, or it was assumed rejected but costs less.
         """
@@ -537,13 +541,13 @@ class RegionAgent:
         return np.asarray(wrong & ~state.published)
 
     def _widen(self, state: IntervalState, price: FloatArray, misplaced: BoolArray) -> None:
-        """Extend the range of prices in which steps are published, so that it surrounds the new LMPs.
+        """Extend the range of prices in which offer steps are published, so that it surrounds the new LMPs.
 
         The margin around the LMPs doubles with each call.
 
         An LMP beyond the market's cap or floor may only mean that too few offers are published. Extending the range
-        that far would needlessly reveal the steps for shedding demand and curtailing injections. As long as any offer
-        is misplaced, the LMPs are therefore clipped to the cap and floor.
+        that far would needlessly reveal the last-resort steps, which shed demand or curtail injections. As long as any
+        ordinary offer is misplaced, the LMPs are therefore clipped to the cap and floor.
         """
         state.widenings += 1
         if (state.steps.kind[misplaced] == StepKind.OFFER).any():
@@ -570,7 +574,8 @@ class RegionAgent:
     ) -> Clearing:
         """Return the region's part of the outcome.
 
-        Boundary buses get the angles and prices that the hub announced. Other buses get the region's own, rounded.
+        Boundary buses get the angles and prices that the hub announced. Other buses get the values that the region
+        computed, after rounding.
         """
         at_buses = price[: self._region.network.bus_count]
         fixed_angle, fixed_price = to_fixed(angles, ANGLE_BITS), to_fixed_price(at_buses)

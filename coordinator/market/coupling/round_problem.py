@@ -1,4 +1,4 @@
-"""The public problem of a round, built from published data. The solver gets it in floats, the checks in integers."""
+"""The public problem of a round, built from published data. The solver uses floats; the checks use integers."""
 
 from __future__ import annotations
 
@@ -38,11 +38,11 @@ class RoundProblem:
 
     @property
     def step_count(self) -> int:
-        """Number of published steps in all regions."""
+        """Number of published offer steps in all regions."""
         return len(self.component)
 
     def steps_of(self, region: int) -> slice:
-        """Return the columns of a region's published steps."""
+        """Return the columns of a region's published offer steps."""
         first = sum(self.displaced.region_sizes[:region])
         return slice(first, first + self.displaced.region_sizes[region])
 
@@ -60,7 +60,7 @@ class PublishedMarket:
     line_violation_micro_per_mwh: int
 
     def problem(self) -> RoundProblem:
-        """Return the problem of the round. Raises ProtocolError if a factor of a published step is missing."""
+        """Return the problem of the round. Raises ProtocolError if a published offer step lacks a flow factor."""
         component = np.concatenate([kept.components for kept in self.published])
         displaced = self._displaced(component)
         program = FlowgateProgram(
@@ -140,7 +140,7 @@ class PublishedMarket:
         return ComponentBalance.of(public.component_count, component, link_from, link_to, self._converted())
 
     def _converted(self) -> ConvertedSteps:
-        """Return the conversion ratios of all published steps at converters.
+        """Return the conversion ratios of all published offer steps at converters.
 
         Each region numbers its steps from 0. The result numbers them by their columns in the whole problem.
         """

@@ -30,11 +30,13 @@ def rounded_with_links(
     total_w: IntArray,
     slack_w: IntArray,
 ) -> tuple[IntArray, IntArray]:
-    """Round steps and links to whole watts so that they inject `total_w` into each component.
+    """Round offer steps and links to whole watts so that they inject `total_w` into each component.
 
-    A fully accepted or rejected step is changed only if the sum would otherwise miss `total_w` by more than `slack_w`.
-    `links` has the flows from the solver, then their lower and upper limits. If the steps cannot absorb the rounding
-    error, the flow on a link is adjusted instead. Raises SolverError if that fails too.
+    A fully accepted or rejected offer step is changed only if the injection would otherwise miss `total_w` by more than
+    `slack_w`. If the offer steps cannot absorb the rounding error, the flow on a link is adjusted instead. Raises
+    SolverError if no link can absorb the error either.
+
+    `links` has three arrays: the flows from the solver, their lower limits, and their upper limits.
     """
     link_w, moved = links[0].copy(), set[int]()
     nothing = np.zeros_like(width_w)
@@ -59,9 +61,9 @@ def _move_link(
     links: tuple[IntArray, IntArray, IntArray],
     moved: set[int],
 ) -> None:
-    """Change the flow of one link by the watts that the steps of a component cannot provide.
+    """Change the flow of one link by the watts that the offer steps of a component cannot provide.
 
-    Links in `moved` are skipped. The function prefers the link that leads to the most published supply.
+    Links in `moved` are skipped. The function prefers the link to the component with the most published supply.
     """
     link_w, link_min_w, link_max_w = links
     other = {(end.link, -end.sign): end.component for end in public.link_ends}
@@ -76,11 +78,11 @@ def _move_link(
 
 
 def cost_preserved(problem: RoundProblem, optimum: Optimum, rounded_w: IntArray) -> IntArray:
-    """Adjust partly accepted steps and link flows by a few watts to bring the schedule's cost closer to the optimum.
+    """Adjust partly accepted offer steps and link flows by a few watts to bring the cost closer to the optimum.
 
-    Converters deliver fractions of a watt, so whole watts cannot balance their components exactly. If each quantity is
-    rounded separately, the costs of the rounding errors add up. A small integer program finds adjustments that make
-    these costs cancel out. If it finds no better schedule, the function returns `rounded_w` unchanged.
+    Converters deliver fractions of a watt, so whole watts cannot exactly balance a component with converters. If each
+    quantity is rounded separately, the costs of the rounding errors add up. A small integer program finds adjustments
+    that make these costs cancel out. If no better schedule is found, the function returns `rounded_w` unchanged.
 
     The adjustments may leave a component with converters out of balance by up to `_MISS_W`. An imbalance that was
     already larger may remain, but cannot grow. All other components stay balanced.
@@ -96,8 +98,8 @@ def cost_preserved(problem: RoundProblem, optimum: Optimum, rounded_w: IntArray)
     missed_w = np.append(balance.sums(error_w), program.factors @ error_w)
     allowed_w = np.maximum(np.abs(missed_w), _MISS_W)
     # Validators accept an imbalance of up to `rounding_w` in a component. They count in whole watts, so any imbalance
-    # below `rounding_w` + 1 passes. We therefore allow 0.9 W more. But validators also round each converter output,
-    # which can add half a watt of error. We therefore subtract half a watt per output.
+    # below `rounding_w` + 1 passes. We thus allow `rounding_w` + 0.9 W. But validators also round each converter
+    # output, which can add half a watt of error. We therefore subtract half a watt per output.
     outputs = np.bincount(balance.row, balance.coefficient % 1 != 0, balance.components)
     allowed_w[: balance.components] = np.minimum(
         allowed_w[: balance.components], balance.rounding_w + 0.9 - outputs / 2

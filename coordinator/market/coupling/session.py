@@ -3,15 +3,16 @@
 The coupling always ends. In each round all regions agree, or somebody objects. An objection has one of two reasons.
 
 * A line is overloaded and is not a flowgate yet.
-* A region guessed wrong. It publishes only some steps of its offers, and guesses which of the others will be accepted.
+* A region guessed wrong. It publishes only some offer steps, and guesses which unpublished ones will be accepted.
 
-The next round includes the overloaded line or the misjudged step. No line or step is removed within an interval. So
-there is at most one round per line with a limit, one per step, and a final one.
-Every round has a solution, because the market can shed demand, curtail fixed injections, and overload lines at a price.
+The next round includes the overloaded line or the misjudged offer step. Both stay included for the rest of the
+interval, so neither can cause a second objection. There is therefore at most one round per line with a limit, one per
+offer step, and a final round. Every round has a solution, because the market can shed demand, curtail fixed injections,
+and overload lines at a price.
 
-An outcome without objection is optimal for the whole grid. The published steps are cleared optimally, no further line
-is overloaded, and the prices confirm the guesses about the unpublished steps. The sum of the certificates proves
-that the outcome is optimal.
+An outcome without objection is optimal for the whole grid. The published offer steps are cleared optimally, no further
+line is overloaded, and the prices confirm the regions' guesses. Each region computes a certificate: numbers that show
+how close its part is to the optimum. Added up, the certificates prove that the whole outcome is optimal.
 """
 
 from __future__ import annotations
@@ -66,8 +67,8 @@ class Outcome:
 
     * seconds               the time that the rounds would take if all regions worked in parallel
     * gate_closure_seconds  the time that regions spend hashing their offers before the first round
-    * disclosed_share       the number of published steps divided by the number of offered steps. Offers with the same
-                            bus and price count as one step
+    * disclosed_share       the share of all offer steps that the regions have published. Offers with the same
+                            bus and price count as one offer step
     * congested             shadow prices of branches and tie-lines by name, in 2**-20 micro-units per MWh
     """
 
@@ -221,7 +222,7 @@ def _bound(function: Callable[..., _T], *arguments: object) -> Callable[[], _T]:
 
 
 def split_book(cut: RegionCut, book: OfferBook, rules: MarketRules) -> list[StepTable]:
-    """Split the offer book of the whole network into one step table for each region."""
+    """Split the offer book of the whole network into one table of offer steps for each region."""
     return [tabulate(regional_book(cut, book, index), rules).steps for index in range(len(cut.regions))]
 
 

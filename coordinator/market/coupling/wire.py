@@ -164,7 +164,7 @@ def topology_without(topology: bytes, names: Collection[str]) -> bytes:
 
 
 def step_contents(columns: Sequence[IntArray], converted: tuple[IntArray, IntArray, IntArray]) -> list[bytes]:
-    """Return the bytes that represent each step in the region's Merkle tree.
+    """Encode each offer step as the content of a leaf of the region's Merkle tree.
 
     `columns` has four arrays, with one entry per offer step: its bus, price, width in W and grid component.
 

@@ -142,7 +142,7 @@ class LedgerService:
         return _reply(outcome)
 
     async def submit_readings(self, parts: AsyncIterator[pb.ReadingsPart], context: Any) -> pb.SubmitReply:
-        """Receive a batch of readings, and submit a transaction with its hash. Reply once that is final."""
+        """Receive a batch of readings, and submit its hash in a transaction. Reply once the transaction is final."""
         first = await anext(parts, pb.ReadingsPart())
         host = await self._host(first.chain_id, context)
         caller = self._identify(context.auth_context())

@@ -1,9 +1,9 @@
 """Follows a chain that this node does not validate: reads its final blocks from its validators and verifies them.
 
-A chain tolerates f faulty validators. The node therefore reads from f + 1 of them at once, so that at least one is
-honest. It takes each block from the first validator that sends it. It trusts none of them: `followed_ledger` verifies
-each block from genesis on. If a validator lies, sends nothing or lags, the node reads from another one instead. The
-node uses only calls that are open to every client, and neither sends nor receives votes.
+A chain tolerates f faulty validators. The node therefore reads from f + 1 validators at once, so that at least one is
+honest. The node takes each block from whichever validator is fastest, but trusts no validator: `followed_ledger`
+verifies each block from genesis on. If a validator lies, sends nothing or lags, the node reads from another one
+instead. The node uses only calls that are open to every client, and neither sends nor receives votes.
 """
 
 from __future__ import annotations
@@ -226,7 +226,7 @@ class FollowedChain:
         return [peer for key, peer in self._peers.items() if key in keys]
 
     def _check_seat(self, peer: _Peer) -> None:
-        """Raise CallFailed if the peer is no longer a validator, provided that another source still is one.
+        """Raise CallFailed if the peer is no longer a validator and this node already reads from a validator.
 
         The error closes the connection to the peer. Call this method only after the peer's blocks have been written.
         """

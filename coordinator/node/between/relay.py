@@ -1,6 +1,8 @@
 """Carries proofs between the hub and a region, in both directions. It makes no decisions about settlements.
 
-The relay carries two kinds of items: settlement events, and epoch boundaries, which prove who validates a chain next.
+The relay carries two kinds of items: settlement events and epoch boundaries. An epoch boundary proves who the
+validators of a chain's next epoch are.
+
 The function `missing` compares the final states of both chains to find the items that have not arrived yet. `turns`
 decides which node submits an item. `escrow_reader` creates the proof from the ledger of the chain that has the item. If
 two nodes submit the same item, the second submission changes nothing.
@@ -39,7 +41,7 @@ _PATIENCE_DELAYS, _PATIENCE_HEARTBEATS = 10, 3
 
 @dataclass(slots=True)
 class Side:
-    """A chain that this node validates or follows. `under_way` holds the items now being submitted to it."""
+    """A chain that this node validates or follows. `under_way` holds the items now being submitted to the chain."""
 
     host: FinalChain
     reader: EscrowReader

@@ -1,4 +1,7 @@
-"""Makes data durable before sending the messages that depend on it. One write covers several steps of the core."""
+"""Makes data durable before sending the messages that depend on it.
+
+One write to the disk can hold the data from several steps of the consensus core.
+"""
 
 from __future__ import annotations
 

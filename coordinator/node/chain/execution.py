@@ -19,7 +19,8 @@ _PAYLOADS_BYTES = 32 * 2**20
 class Payloads:
     """The payloads of blocks: recently used ones in memory, the others from the disk.
 
-    All empty blocks share one payload. Even when one of them is final, consensus may need that payload for the next.
+    All empty blocks share one payload. So a payload may still be needed after its block is final: the next empty block
+    uses it again.
     """
 
     def __init__(self, read: Callable[[bytes], bytes | None]) -> None:

@@ -144,7 +144,7 @@ class ChainHost:
         self._tasks: set[asyncio.Task[None]] = set()
         self._seated: frozenset[bytes] = frozenset()
         self._clocks_ahead_s: dict[bytes, tuple[float, float]] = {}
-        """For each peer: when its last proposal arrived (`time.monotonic`), and how old its timestamp was then."""
+        """For each peer: when its last proposal arrived (`time.monotonic`), and the proposal's age on arrival."""
         self.followers: list[Callable[[Sequence[Finalized]], None]] = []
         """Called with final blocks once they are durable, in order."""
         self.durable_state: LedgerState
@@ -372,7 +372,7 @@ class ChainHost:
     def _send_payload(self, effect: SendPayload) -> None:
         """Send a long payload at once, so that peers already have it when the proposal arrives.
 
-        Send a short one together with the proposal, to save a frame and a write.
+        Send a short payload together with the proposal, to save a frame and a write.
         """
         data = encode(Payload(effect.payload))
         if len(data) <= SMALL_BYTES:

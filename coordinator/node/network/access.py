@@ -104,7 +104,10 @@ def _configuration(mine: Credentials) -> grpc.ServerCertificateConfiguration:
 
 
 class Malformed:
-    """A placeholder for a request that cannot be parsed. If the parser raised an error, gRPC would log a traceback."""
+    """A placeholder for a request that cannot be parsed.
+
+    The parser returns this placeholder instead of raising an error, for which gRPC would log a traceback.
+    """
 
 
 def tolerant(parse: Callable[[bytes], Any]) -> Callable[[bytes], Any]:
@@ -255,7 +258,7 @@ class Gate(grpc.aio.ServerInterceptor):
             yield await self._parsed(method, request, context)
 
     async def refuse(self, context: Any, code: grpc.StatusCode, method: str, peer: str, reason: str) -> None:
-        """Abort a call with a reason. Log it too, unless there were too many refusals."""
+        """Abort a call with a reason. Log the refusal, unless too many refusals were logged recently."""
         self._metrics.refusals.labels(code.name.lower()).inc()
         if self._lines.take() == 0:
             self._log.warning("refused", method=method, address=peer, reason=reason, unlogged=self._unlogged)

@@ -176,9 +176,9 @@ def certify_all(
 def check_tls_keys(output: Path, organization: str, certificates: bytes, now: datetime.datetime) -> None:
     """Raise PeerRefused if a new certificate reuses the TLS key of a revoked or expired one.
 
-    Otherwise a thief who stole that key could get a new certificate. Besides the key, a request needs only the
-    holder's current certificate and the holder's signature on the key. Both are public, because that signature is part
-    of the old certificate.
+    Otherwise a thief who stole that key could get a new certificate. The thief would need only two more things. One is
+    the holder's current certificate. The other is the Ed25519 signature with which the holder once approved the stolen
+    TLS key. Neither is secret: certificates are public, and the revoked or expired one contains the signature.
     """
     issued, trusted = _issued_file(output, organization), certificate_pem(authority_in(output).certificate)
     revoked = Home.read_revoked(output / AUTHORITY / "revoked.pem", trusted)

@@ -52,7 +52,7 @@ class Strict(BaseModel):
 
 
 class Pace(Strict):
-    """The timing of a chain. All its validators should use the same values, but nothing breaks if they differ."""
+    """The timing of a chain. All validators should use the same values, but nothing breaks if the values differ."""
 
     delay_ms: Annotated[int, Field(ge=1, le=60_000)] = 250
     """The network delay from which timeouts are derived."""
@@ -105,7 +105,7 @@ class NodeSettings(Strict):
     organization: Name
     listen: str
     metrics: str = ""
-    """HOST:PORT of the Prometheus page, or empty for none. It has no encryption, so use a loopback address."""
+    """HOST:PORT of the Prometheus page, or empty for none. The page is unencrypted, so use a loopback address."""
     chains: tuple[ChainSettings, ...]
     follows: tuple[ChainSettings, ...] = ()
     """Chains that the node reads but does not validate. For example, a region's validator may follow the hub."""

@@ -85,7 +85,7 @@ class Authority:
 
 
 def server_name(public_key: bytes) -> str:
-    """Return the DNS name for a consensus key. Only the key's holder has this name in its certificate."""
+    """Return the DNS name for a consensus key. Only the certificate of the key's holder has this name."""
     return base64.b32encode(public_key).decode().rstrip("=").lower() + ".gridaccord"
 
 
@@ -240,7 +240,7 @@ def check_current(identity: Identity, revoked: frozenset[int], now: datetime.dat
 
 
 def answer_challenge(credentials: Credentials, nonce: bytes, dialer: bytes, answerer: bytes) -> tuple[bytes, bytes]:
-    """Sign the nonce and both consensus keys with the TLS key. Return the certificate in DER and the signature."""
+    """Sign the nonce and both nodes' consensus keys with the TLS key. Return our DER certificate and the signature."""
     key = load_pem_private_key(credentials.key, None)
     assert isinstance(key, ec.EllipticCurvePrivateKey), "issued keys are on P-256"
     signature = key.sign(_ANSWER_DOMAIN + nonce + dialer + answerer, ec.ECDSA(hashes.SHA256()))

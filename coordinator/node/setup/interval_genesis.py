@@ -110,7 +110,7 @@ class TieMeters(Strict):
 
 
 class SuspectSettings(Strict):
-    """Rules for meters that under-report. They are found by comparison with the grid operator's feeder meters."""
+    """Rules for meters that under-report. Comparison with the grid operator's feeder meters reveals these meters."""
 
     period_s: Seconds = 86_400
     """The time between two searches for such meters."""
@@ -178,7 +178,7 @@ class IntervalSettings(Strict):
 
 @dataclass(frozen=True, slots=True)
 class CutGrid:
-    """A grid that is cut into regions, with the secret and the public boundary equivalent of each region."""
+    """A grid that is cut into regions, with each region's secret key and its public boundary equivalent."""
 
     settings: IntervalSettings
     cut: RegionCut
@@ -253,10 +253,10 @@ class CutGrid:
         return {**section, "agreed": [Contracts(part).encode().hex() for part in parts], "debits": self._debits(name)}
 
     def _debits(self, name: str) -> list[dict[str, object]]:
-        """Return a debit permission for each party whose money is in this region, but whose contract is elsewhere.
+        """Return the permissions that let other regions collect contract payments from accounts in this region.
 
-        The contract is billed in the region of its meter. The permission lets that region take up to `collateral` from
-        the party's account here.
+        A contract is billed in the region of its meter, but a party may have its account here instead. Each permission
+        lets the meter's region take up to `collateral` from one party's account.
         """
         region_of = {one["name"]: other for other, own in self.resources.items() for one in own}
         return [

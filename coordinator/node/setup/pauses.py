@@ -1,7 +1,7 @@
 """Keeps Python's garbage collector from stalling a node for seconds.
 
-A full collection visits all objects, and a large ledger has millions of them in memory. They form no cycles, so the
-collector cannot free them anyway.
+A full collection visits all objects, and a large ledger has millions of them in memory. Visiting the ledger's objects
+is useless: the collector frees only reference cycles, and these objects form none.
 """
 
 from __future__ import annotations

@@ -10,9 +10,9 @@ from cachetools import LRUCache
 from coordinator.consensus.signing import Scheme
 
 _KEPT = 2**15
-"""The cache size, which exceeds the number of transactions in a full queue.
+"""The cache size, which exceeds the number of transactions that can wait for a block.
 
-A larger cache would not help: it would only hold more signatures of old votes.
+Signatures of votes are cached too. A larger cache would not help, because the extra room would only hold old votes.
 """
 
 

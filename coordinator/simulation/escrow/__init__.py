@@ -6,6 +6,6 @@ world       a hub and its regions as immutable values
 scenarios   the small worlds that are searched
 model       searches every order, loss and duplication of messages, and every crash
 books       escrow as the application of simulated chains
-relay       carries proofs between simulated chains, and loses or delays some until the random faults end
+relay       carries proofs between simulated chains; during the phase of random faults, loses or delays some proofs
 interchain  simulates a hub and its regions for one seed
 """

@@ -36,7 +36,7 @@ class HubMemory:
     """The books of the hub. Amounts are keyed by (name, asset).
 
     `reservations` is collateral that is reserved for nettings. Its keys are (nonce of the netting, region, asset).
-    If the hub used a region's collateral to cover a debt, the region must pay it back. `claims` holds that amount.
+    If the hub used a region's collateral to cover a debt, the region must repay the hub. `claims` holds the amount due.
     The amount is negative if the hub owes the region.
     """
 

@@ -181,7 +181,7 @@ class World:
     def supply(self) -> dict[str, int]:
         """Return the total amount of each asset.
 
-        This leaves out money in escrow, so call this method before any settlement.
+        The totals leave out money in escrow, so call this method before any settlement.
         """
         total: dict[str, int] = {}
         for region in self.regions:
