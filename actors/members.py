@@ -192,7 +192,7 @@ async def _find_validator(client: Client, home: Home, chain: str) -> tuple[bytes
 
 
 def _seats_of(home: Home, chain: str) -> tuple[bytes, tuple[bytes, ...]]:
-    """Return the id and the validators' keys of a followed chain, or of a region that the hub has registered."""
+    """Return a chain's id and its validators' keys. If this node does not follow the chain, use the hub's records."""
     if any(one.name == chain for one in home.settings.follows):
         return home.genesis(chain).chain_id, registry.committee(view_of(home, chain), registry.CURRENT).public_keys
     hub = HubIntervals.of(view_of(home, hub_of(home).name)).escrow

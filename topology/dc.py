@@ -42,8 +42,9 @@ On a base of 100 MVA, the limit corresponds to a reactance of about 1e-6 per uni
 class Conversions:
     """The converters of a network as integer arrays.
 
-    `converter`, `bus` and `ratio` have an entry for each bus at which a converter draws or delivers power. `ratio` is
-    the power that the bus gets per W that the converter draws, in units of 2**-24. It is negative at the input bus.
+    `converter`, `bus` and `ratio` have an entry for each bus at which a converter draws or delivers power. If the
+    converter draws 1 W, the bus gets `ratio / 2**24` W. For example, a heat pump with efficiency 3 has the ratio -2**24
+    at its input, and 3 * 2**24 at its output.
     """
 
     ids: tuple[str, ...]
@@ -60,7 +61,7 @@ class Conversions:
         return Conversions(ids, place[self.converter[kept]], bus_position[self.bus[kept]], self.ratio[kept])
 
     def matrix(self, bus_count: int) -> FloatArray:
-        """Return the power at each bus for each W that a converter draws; shape (buses, converters)."""
+        """Return a matrix whose entry [b, c] is the power that bus b gets if converter c draws 1 W."""
         ratios = np.zeros((bus_count, len(self.ids)))
         np.add.at(ratios, (self.bus, self.converter), np.ldexp(self.ratio.astype(np.float64), -RATIO_BITS))
         return ratios
@@ -344,7 +345,7 @@ class PowerTransferFactors:
         return solution
 
     def row(self, branch: int) -> FloatArray:
-        """Return, for each bus, the flow on `branch` if 1 W is sent from that bus to its component's reference bus."""
+        """Return the PTDF row of a branch. Entry i is the branch's flow if bus i sends 1 W to its reference bus."""
         return np.asarray(self.rows(np.array([branch], dtype=np.int64))[0])
 
     def rows(self, branches: IntArray) -> FloatArray:

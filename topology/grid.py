@@ -40,10 +40,10 @@ LINK_LOSSES = "link losses"
 def resource_name(prefix: str, element: str, longest: int = 38) -> str:
     """Return the name that an element has in a run.
 
-    Ledgers allow names of 48 characters. `longest` is lower, to leave room for the longer meter names that are built
-    from the result. PyPSA's ids are often too long or contain unsupported characters, such as spaces. Long names are
-    shortened, and unsupported characters become underscores. Every changed name ends in a short hash, which keeps it
-    unique.
+    Ledgers allow names of 48 characters. The result has at most `longest` characters, which leaves room for the suffix
+    that a meter's name adds. PyPSA's ids are often too long or contain unsupported characters, such as spaces. Long
+    names are shortened, and unsupported characters become underscores. Every changed name ends in a short hash, which
+    keeps it unique.
     """
     name = prefix + element
     plain = re.sub(r"[^A-Za-z0-9._:-]", "_", name)
@@ -248,7 +248,7 @@ class Grid:
 
     @cached_property
     def islands(self) -> tuple[frozenset[str], ...]:
-        """The AC components: the largest first, and components of equal size in the order of their first buses."""
+        """The AC components, largest first. If two have the same size, the one with the earlier bus comes first."""
         from networkx import connected_components
 
         components = [frozenset(component) for component in connected_components(self.graph)]

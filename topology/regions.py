@@ -135,8 +135,8 @@ class LinkEnd:
 class RegionGrid:
     """The private part of a cut, for the owner of region `index`: its network and its boundary buses.
 
-    `boundary` holds positions among the region's own buses, in the published order. `buses`, `branches` and
-    `converters` hold positions in the uncut network. Positions in the uncut network are used to combine the regions'
+    `boundary` lists the boundary buses in the published order, as indices into the region's own network. `buses`,
+    `branches` and `converters` are indices into the uncut network. These three are used to combine the regions'
     results, and are never sent to other regions.
     """
 
@@ -160,7 +160,7 @@ class RegionCut:
     tie_branches: IntArray
 
     def sites(self, region: int) -> IntArray:
-        """Return the positions of a region's sites (buses, then converters) among the sites of the uncut network."""
+        """Return the indices of a region's sites in the uncut network. A site is a bus or a converter."""
         own = self.regions[region]
         return np.concatenate([own.buses, self.network.bus_count + own.converters])
 

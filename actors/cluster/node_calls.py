@@ -31,7 +31,7 @@ _PAUSE_S = 0.2
 _PATIENCE_S = 180.0
 """How long a failed call is retried, so that killed nodes have time to restart."""
 _GATHER_S = 20.0
-"""How long `ready` waits for all nodes to connect. After that, it waits only for the first final block."""
+"""How long `ready` waits for all nodes to connect. After that, it returns once the chain has a final block."""
 _T = TypeVar("_T")
 
 

@@ -190,7 +190,7 @@ class RegionGateway:
             await self._submit(OUTAGE, outage.encode())
 
     def _ties(self) -> list[str]:
-        """Return the tie-lines and links whose end in this region belongs to this organization."""
+        """Return the tie-lines and links for which this organization owns the local end."""
         sections: Any = self._calls.genesis.content["modules"]
         ties = [*sections[NAME].get("ties", []), *sections[NAME].get("links", [])]
         return [tie["name"] for tie in ties if tie["owner"] == self._calls.organization]

@@ -142,10 +142,10 @@ class Limits:
 class PlannedStore:
     """A device that can withdraw energy now and use it later, such as a battery, a vehicle or a heat pump.
 
-    `limits` has an entry for each interval, and repeats from the start if it is too short. `stored_wh` is the energy at
-    the start. `charge_per_mille` and `discharge_per_mille` are the efficiencies of charging and discharging, in
-    thousandths. `kept_ppm` models self-discharge: at 990,000, the store loses 1% of its energy in each interval. If
-    `expected_micro_per_mwh` is set, the store always expects this price, whatever the forecast says.
+    `limits` has one entry per interval and repeats: with 24 hourly entries, every day has the same limits. `stored_wh`
+    is the energy at the start. `charge_per_mille` and `discharge_per_mille` are the efficiencies of charging and
+    discharging, in thousandths. `kept_ppm` models self-discharge: at 990,000, the store loses 1% of its energy in each
+    interval. If `expected_micro_per_mwh` is set, the store always expects this price, whatever the forecast says.
 
     `fuel_micro_per_mwh` is set for a store that burns fuel, such as a combined heat and power plant with a heat tank.
     It is the fuel cost of each injected MWh. Such a plant fills its tank while it injects electricity, and cannot turn
@@ -241,7 +241,7 @@ class PlannedTie:
 class FleetPlan:
     """The resources of one region for consecutive intervals.
 
-    `owner` owns most of the resources, and makes offers for the rest as their agent.
+    `owner` submits the offers of all resources. It owns most of them, and acts as the agent of the other owners.
 
     `forecast_micro_per_mwh` maps the name of each store to the prices that it expects, one per interval.
     """

@@ -64,7 +64,7 @@ def operation(rows: Iterable[tuple[str, Curve, int]]) -> Operation:
 
 
 def honest_offers(plans: Iterable[FleetPlan]) -> dict[tuple[Interval, str], Curve]:
-    """Return the true costs of units with a strategy and of stores that burn fuel. Other units offer at cost."""
+    """Return the true costs of fuel-burning stores and of units with a strategy. Other units offer at cost."""
     costs: dict[tuple[Interval, str], Curve] = {}
     for plan in plans:
         for number, interval in enumerate(plan.intervals):

@@ -88,7 +88,7 @@ def _with_trade(store: PlannedStore, number: int, later: Value, price: int, dura
 
 
 def _before_use(store: PlannedStore, number: int, value: Value) -> Value:
-    """Return the value of energy before an interval's losses and consumption are subtracted."""
+    """Shift the value function to the start of an interval, by adding back its consumption and self-discharge."""
     used = store.limits_in(number).used_wh * UNITS_PER_WH
     spans = list(value.spans)
     ends = [-(-(end + used) * MILLION // store.kept_ppm) for end in (value.least, *(high for _, high, _ in spans))]
@@ -166,9 +166,9 @@ def needed_w(store: PlannedStore, number: int, value: Value, left: int, duration
 def offer(store: PlannedStore, number: int, value: Value, stored: int, duration_s: int) -> Curve:
     """Return the offer of a store for an interval. `value` says what stored energy is worth when the interval ends.
 
-    The store buys if the price is below this value, and sells if the price is above it, allowing for losses in both
-    cases. It pays any price for energy that its owner needs. It offers the power of its solar panels at a price of 0.
-    It never offers more power than it can sustain for the whole interval.
+    The store buys at prices below value * charging efficiency. It sells at prices above value / discharging efficiency.
+    It pays any price for energy that its owner needs. It offers the power of its solar panels at a price of 0. It never
+    offers more power than it can sustain for the whole interval.
 
     A store that burns fuel fills its heat tank while it injects electricity. The price of its offer is the cost of the
     fuel minus the value of the stored heat.

@@ -151,7 +151,7 @@ class Metering:
             log.info("readings final", count=len(waiting), height=reply.height)
 
     def _without_final(self, waiting: Sequence[SignedColumn], log: Log) -> list[SignedColumn]:
-        """Return the readings that the node's ledger does not have yet, and mark the others as final.
+        """Mark readings as final if the node's ledger already has them. Return the rest.
 
         An earlier delivery may have succeeded unnoticed, because the gateway was killed or the reply was lost.
         """

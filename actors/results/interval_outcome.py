@@ -150,8 +150,8 @@ class GridStudy:
     def _delivered_w(self, number: int, injected_w: IntArray, held_w: IntArray | None) -> IntArray:
         """Return the power that a region delivers to the others at its boundary buses.
 
-        The other regions were coupled on the assumption that this region delivers `held_w`. Return `held_w` if the
-        region's schedule matches this assumption, and zeros otherwise.
+        This region cleared its own market. The other regions cleared theirs together, and assumed that it delivers
+        `held_w`. Return `held_w` if the region's schedule matches this assumption, and zeros otherwise.
         """
         own = self.grid.regions[number]
         nothing, left_w = np.zeros(len(own.boundary), dtype=np.int64), injected_w[own.buses]

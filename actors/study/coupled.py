@@ -93,8 +93,8 @@ class LinkFlow:
 class UnitDispatch:
     """The dispatch of a unit. `offered_mw` is the highest power that it offered. A converter's power is what it draws.
 
-    `curtailed_mw` is free power that the market rejected. Every unit's fixed injection counts as free. For a unit with
-    an `available` series, such as a wind farm, power offered at a price of zero or less counts too.
+    `curtailed_mw` is the part of the unit's fixed injection that the market rejected. Some units, such as wind farms,
+    have an `available` series. For them, it also includes rejected power that was offered at a price <= 0.
     """
 
     unit: str

@@ -41,8 +41,8 @@ class RunSummary:
     """The totals of a run. Money is in currency units. `lmp_min` and `lmp_max` cover all buses and intervals.
 
     `bytes` is the size of all messages in the rounds, and `bytes_setup` is the size of the boundary equivalents, which
-    are sent earlier. `disclosed_share` is the mean share of the offers that regions published. `tie_hours` has the
-    hours in which each tie-line was full, and `tie_bound_hours` counts the hours in which at least one was full.
+    are sent earlier. `disclosed_share` is the mean share of the offers that regions published. `tie_hours` says how
+    long each tie-line was full. `tie_bound_hours` counts the hours with at least one full tie-line.
     `region_lmp_weighted` has the demand-weighted average LMP of each region. The `_mwh` fields map each unit, bus or
     branch to its energy.
     """

@@ -32,8 +32,8 @@ from topology.units import W_PER_MW
 class Foresight:
     """The optimum over all intervals, in money and MWh.
 
-    `cost` is the production cost, plus the value of demand that customers gave up, minus the value of energy added to
-    stores. It includes no penalty for unserved demand.
+    `cost` = production cost + value of the demand that customers gave up - value of the energy added to stores. It
+    includes no penalty for unserved demand.
     """
 
     cost: float

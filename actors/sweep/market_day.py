@@ -80,9 +80,9 @@ class IntervalFigures:
 class MarketDay:
     """The results of all intervals of a combination.
 
-    `stored_mwh` is the energy in all batteries at the end. `stored_value` is the value of the energy that all stores
-    gained since the start, according to `actors.fleet.production.stored_price`. `foresight` has the lowest cost that
-    is possible if all intervals are known in advance. It is None unless the study asks for this comparison.
+    `stored_mwh` is the energy in all batteries at the end. `stored_value` = (final energy - initial energy) * price,
+    summed over all stores. The price comes from `actors.fleet.production.stored_price`. `foresight` has the lowest cost
+    that is possible if all intervals are known in advance. It is None unless the study asks for this comparison.
     """
 
     intervals: tuple[IntervalFigures, ...]

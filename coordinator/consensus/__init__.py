@@ -46,8 +46,8 @@ Rules
     R1   view_entry.enter
          A validator never goes back to an earlier view. On entering a view, it sets two deadlines. The proposal must
          arrive within pause + 2 delta, where the pause is the longest time that a leader may wait (R13). The view must
-         end within pause + 3 delta. If either deadline is missed, the validator votes to nullify the view. The
-         validator votes to nullify at once if it has recently heard from a quorum, but not from the leader.
+         end within pause + 3 delta. If either deadline is missed, the validator votes to nullify the view. If the
+         leader has been silent lately while a quorum was active, the validator votes to nullify at once.
     R2   propose.try_propose
          The leader builds on the latest usable block. A block is usable if it is final, or if it is notarized and
          certified. Every view between that block's view and the current view must be nullified. The leader requests
@@ -63,9 +63,8 @@ Rules
          view. If the application certifies the block, the validator votes to finalize it and enters the next view. A
          validator that has already voted to nullify the view moves on without a finalize vote. If the application
          rejects the block, the validator votes to nullify the view, and nobody builds on the block. A later leader may
-         need a notarized block as its parent. The application therefore checks a notarized block even if the validator
-         has left the block's view, or has voted to nullify that view. The check is no longer needed once that view, or
-         a later one, has a final block.
+         need a notarized block as its parent. The application therefore checks the block even after the validator has
+         left the view or given it up. The check is no longer needed once that view, or a later one, has a final block.
     R5   finalize.apply_certificate
          Once a view is nullified, the validator enters the next view. If the nullified view also has a notarized block,
          the application still checks that block (R4).

@@ -1,12 +1,13 @@
 """The baseline of a demand response event: the energy that a customer would have used without the event.
 
-The baseline is the mean energy that the resource withdrew at the same time of day on `Terms.baseline_days` earlier
-days. These are the last qualifying days before the event was announced, so the customer cannot raise the baseline after
-hearing of the event. If a day's reading is missing, its energy counts as 0.
+For an interval at 18:00, the baseline is the mean energy that the resource withdrew at 18:00 on earlier days. The mean
+covers the last `Terms.baseline_days` qualifying days before the event was announced. The customer therefore cannot
+raise the baseline after hearing of the event. If a day's reading is missing, its energy counts as 0.
 
-A day qualifies if the resource took part in the market and the contract's payer called no event for that resource on
-that day. Events of other payers do not disqualify a day. If they did, a friend of the customer could call events on
-days of low consumption. Those days would drop out of the mean, and the baseline would rise.
+A day qualifies if the resource took part in the market. However, the day is skipped if the contract's payer called an
+event for the resource on that day. Events of other payers do not disqualify a day. If they did, a friend of the
+customer could call events on days of low consumption. Those days would drop out of the mean, and the baseline would
+rise.
 
 If late readings correct one of the days, the mean must be computed again. By then, the chain may have deleted the bills
 of the other days. The chain therefore keeps a copy of each day's energy, called a sample.

@@ -128,8 +128,9 @@ class Contract(Record):
 
 @dataclass(frozen=True, slots=True)
 class Cover(Record):
-    """The period of a contract, and the share of the meter's energy for which the contract sets the price.
+    """A contract's period, and its share of the meter's energy.
 
+    The contract sets the price for this share, `part_ppm`.
     If the contract is a demand response event, `caller` is its payer. Otherwise `caller` is empty.
     """
 
@@ -443,7 +444,8 @@ def _electric(context: Context, positions: Mapping[str, Position]) -> list[Posit
 def _on_billed(context: Context, payload: bytes) -> None:
     """Mark the contracts of a billed interval as due.
 
-    If the bill changes the baseline of a later demand response event, the interval of that event becomes due again.
+    A later demand response event may use this interval for its baseline. If the bill changes that baseline, the event's
+    payment is computed again.
     """
     billed, books = Billed.decode(payload), RegionIntervals(context)
     if not any(context.records.items(_CONTRACT)):
@@ -513,7 +515,8 @@ def _pay_due(context: Context, rules: Rules) -> int | None:
 def _repeat(context: Context, left: int, rules: Rules) -> None:
     """Recompute later payments of the month after a bill was corrected.
 
-    This affects only contracts whose formula uses the month's energy so far. These contracts take turns.
+    Some formulas use the month's energy so far. For them, a correction on 3 May can change every later payment in May.
+    Such contracts take turns, within a budget of `left` units of work.
     """
     while left > 0 and (wanted := volumes.next_repeated(context.records)) is not None:
         key, interval, volume = wanted
@@ -541,7 +544,7 @@ def _after(context: Context, last: bytes) -> Iterator[tuple[bytes, Contract]]:
 
 
 def _pay(context: Context, interval: Interval, contract: bytes, found: Contract, rules: Rules) -> int:
-    """Pay a contract for an interval, and return the difference from any earlier payment for that interval.
+    """Pay a contract for an interval. Return the new amount minus the amount that was computed before, if any.
 
     If the formula fails, the contract pays nothing for this interval and ends.
     """

@@ -454,8 +454,9 @@ def _import(context: Context, claim: Shipment) -> Cargo:
 def _return(records: Records, refused: Shipment) -> None:
     """Give back the certificates of a refused claim.
 
-    A corrected bill may have shown that the unit got too many certificates. The unit's owner may still owe some of them
-    (`short_wh`). If that owner made the claim, the chain keeps the owed certificates and gives back only the rest.
+    A corrected bill may have shown that the unit got too many certificates. If the unit's owner still owes some of them
+    (`short_wh`), that debt is paid first. For example, an owner who owes 3 Wh gets only 7 Wh back from a refused claim
+    of 10 Wh.
     """
     key = refused.interval.encode() + refused.resource.encode()
     lot = records.find(_LOT + key, Lot)

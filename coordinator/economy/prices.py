@@ -20,7 +20,7 @@ _DAY_S = 86_400
 
 @dataclass(frozen=True, slots=True)
 class Mark(Record):
-    """The price at which forward contracts are valued in the interval at `start_s`, in micro-units per MWh.
+    """The price for valuing forward contracts in one interval, in micro-units per MWh.
 
     The region has one mean price per interval. `price` is the average of yesterday's mean prices (UTC). Days without
     schedules are skipped. On the very first day, `price` is the mean price of the first interval.

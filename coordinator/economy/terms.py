@@ -275,7 +275,7 @@ def offset_at(offsets: Sequence[Offset], at_s: int) -> int:
 
 
 def month_of(offsets: Sequence[Offset], at_s: int) -> int:
-    """Return the number of the local month, counted from the year 0."""
+    """Return the month in local time as one number: year * 12 + month, where January is 0."""
     local = _calendar(at_s + offset_at(offsets, at_s))
     return local["year"] * 12 + local["month"] - 1
 

@@ -60,8 +60,8 @@ Reasons for some of the rules:
   * Each decision includes the list of participants. Otherwise anyone could relay the decision to a region that does not
     take part. That region never voted YES, so a COMMIT would halt it (P2). ABORTs would fill its state with tombstones.
   * When a netting aborts, the hub opens a replacement without the regions at fault, and their collateral pays what they
-    owe. One region's NO can abort a netting before D, while others have yet to vote. These other regions have missed no
-    deadline, so they are part of the replacement.
+    owe. A region that has not voted is not always at fault: another region's NO may have aborted the netting before D.
+    In that case, the region that has not voted stays in the replacement.
   * A region may receive the OPEN of a replacement before the ABORT of the old netting. The new OPEN therefore refers to
     the old netting in its field `replaces`. Only aborted nettings are replaced, so the region knows that the old one
     has aborted. The region refunds the old escrow first, and then checks whether it can pay the new debits.

@@ -43,11 +43,11 @@ How an interval begins and ends
     The hub begins to couple an interval once two regions have made their COMMIT statements. A single region therefore
     cannot start the clock early and make the others miss their deadline.
 
-    The coupling always ends, because steps have deadlines and the number of rounds is limited. The hub excludes a
-    region that makes no statement within `step_s` seconds of the start of a step. It also excludes a region that sends
-    an unusable message or still objects in the last round. If the COMMIT step is already over, the other regions
-    start again from COMMIT, in a new "attempt". Each region can make one attempt fail, so the hub allows as many
-    attempts as there are regions. A few extra attempts are allowed, because an attempt also fails if the hub's
+    The coupling always ends, because steps have deadlines and the number of rounds is limited. In each step, a region
+    has `step_s` seconds to make its statement. The hub excludes a region that misses this deadline. It also excludes a
+    region that sends an unusable message or still objects in the last round. If the COMMIT step is already over, the
+    other regions start again from COMMIT, in a new "attempt". Each region can make one attempt fail, so the hub allows
+    as many attempts as there are regions. A few extra attempts are allowed, because an attempt also fails if the hub's
     validators do not agree in time.
 
     An excluded region clears its own market. `party/fallback.py` decides how much the region then exports or imports.
@@ -57,8 +57,8 @@ How an interval begins and ends
 Restarts
     A validator that restarts computes the same messages as the others, because the chains hold all the history that it
     needs. The hub's recent blocks have the statements about the current interval. The hub's state has the flowgates
-    that are still active from earlier intervals. The region's chain has the previous interval's prices, which determine
-    the offers that the region publishes in the first round.
+    that are still active from earlier intervals. The region's chain has the previous interval's prices. In the first
+    round, the region publishes the offers near these prices.
 
 Checks
     A validator signs only messages that it has verified. A hub validator uses integer arithmetic to check that prices

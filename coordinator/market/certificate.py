@@ -61,7 +61,7 @@ class TieTerms:
     """The tie-line ends of one region, as its certificate needs them.
 
     `bus` is the bus in the region. `sign` is +1 where the tie-line starts and -1 where it ends. `flow_exact` is in
-    2**-40 W. `price_slack` is the price difference along the tie-line minus its shadow price, in fixed point. Flow and
+    2**-40 W. `price_slack` = LMP at the start - LMP at the end - shadow price, in fixed point. Flow and
     price slack follow from public integers, so the regions at both ends see the same values.
     """
 
@@ -170,9 +170,9 @@ def highest_price_micro_per_mwh(
 ) -> int:
     """Return the highest price in a clearing, ignoring signs. The gap's tolerance depends on this price.
 
-    All `announced` prices count, such as LMPs and shadow prices. An offer step's price counts only if the step adds to
-    the cost. A step with a positive price adds to the cost if any of it is accepted. A step with a negative price adds
-    to the cost if any of it is rejected, because a saving is lost.
+    All `announced` prices count, such as LMPs and shadow prices. An offer step's price counts in two cases. Either
+    price > 0 and some of the step is accepted, or price < 0 and some of it is rejected. Both cases raise the total
+    cost.
 
     An accepted offer step can cost more than every announced price, because the market shifts demand slightly when it
     computes prices (see `flowgate_program`). Suppose that the market accepts only 5 W of an expensive step, and
@@ -305,8 +305,9 @@ def _check_limits(problem: Problem, clearing: Clearing, flow_w: IntArray) -> int
 def _price_residual(problem: Problem, clearing: Clearing, ties: TieTerms) -> WideArray:
     """Return a residual for each bus, which is zero if the LMPs follow from the shadow prices.
 
-    The residual is the sum of +-susceptance * (LMP at the from-end - LMP at the to-end - shadow price) over the lines
-    at the bus. Raises CertificateError if a residual exceeds the tolerance.
+    Each line has the term susceptance * (LMP at from-bus - LMP at to-bus - shadow price). This term is added to the
+    residual of its from-bus, and subtracted from that of its to-bus. Raises CertificateError if a residual exceeds the
+    tolerance.
     """
     network, size = problem.network, problem.network.bus_count
     slack = clearing.price[network.from_bus] - clearing.price[network.to_bus] - clearing.shadow_price
@@ -379,7 +380,7 @@ def _line_terms(problem: Problem, clearing: Clearing, flow_w: IntArray) -> WideA
 
 
 def complementarity(shadow_price: IntArray, flow_w: IntArray, limit_w: IntArray) -> WideArray:
-    """Return shadow price * (flow - limit), plus the value of half a watt because flows are rounded to whole watts."""
+    """Return shadow price * (flow - limit) + |shadow price| * 0.5 W. The half watt allows for rounded flows."""
     missing = multiply(shadow_price, np.where(shadow_price != 0, flow_w - limit_w, 0))
     return missing + multiply((np.abs(shadow_price) + 1) >> 1, np.ones_like(shadow_price))
 

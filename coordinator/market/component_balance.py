@@ -27,7 +27,8 @@ class ComponentBalance:
     A link with both ends in the same component does not change any balance, so it has no entry.
 
     Plain arrays are much faster here than a sparse matrix, because there are few rows and many short calls.
-    `rounding_w` is the imbalance that each component may have because converters draw whole watts.
+    A converter draws whole watts but can deliver fractions of a watt. Each component may therefore be out of balance by
+    up to `rounding_w`.
     """
 
     components: int

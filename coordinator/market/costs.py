@@ -32,8 +32,8 @@ def offer_from_cost(
     """Return the offer of a unit at its published cost, from its minimum to its available power.
 
     With `relax_minimum`, the offer starts at zero, as if the unit could run below its minimum and start for free. The
-    point (0 MW, no cost) is added to the published cost curve, and the offer follows the lower convex envelope of the
-    extended curve.
+    point (0 MW, no cost) is added to the published cost curve. The offer then follows the lower convex envelope: the
+    shape of a string pulled tight under the curve.
 
     If `cost` is None, the price is zero. Raises OfferError, which names the unit, if the available power is
     below the minimum or the cost cannot be expressed as an offer.

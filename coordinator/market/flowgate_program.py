@@ -10,20 +10,19 @@ published so far; the central reference solves it over all offer steps.
 
 Flowgate rows are elastic: a flow may exceed its limit, but the excess costs the line violation price.
 
-Supply and demand may be out of balance, but only while unpublished offer steps could make up the difference. An
-imbalance costs ten times the line violation price, or less if there are converters. This penalty then sets the
-component's energy price. The regions see that their unpublished offer steps would be used at this extreme price, and
-publish them in the next round.
+The published offer steps may not be enough to balance supply and demand. The problem allows such an imbalance if
+regions still have unpublished steps that could reduce it. An imbalance costs ten times the line violation price, or
+less if there are converters. This penalty then sets the component's energy price. The regions see that their
+unpublished offer steps would be used at this extreme price, and publish them in the next round.
 
 The prices are the duals of this problem, but they are often not unique. To select one set of prices, the problem is
 solved again with each right-hand side shifted ("displaced") by a few watts. `displacements_w` derives these shifts from
 a hash. On a chain, nobody can predict this hash when offers are made. The module `coupling.price_rule` explains this
 price rule and checks it.
 
-A line limit is always displaced outwards, so that a feasible dispatch stays feasible. A displaced balance row has a
-little more or a little less demand. If the component's offers cannot follow this change in demand, the row is displaced
-in the opposite direction. If they cannot follow in either direction, the row is not displaced. `balance_sign` records
-this choice.
+A displacement always widens a line limit, so that a feasible dispatch stays feasible. In a balance row, it changes the
+demand, say by +20 W. If the supply cannot rise, -20 W is used instead. If the supply cannot fall either, the demand
+stays as it is. `balance_sign` records this choice.
 """
 
 from __future__ import annotations
@@ -59,7 +58,7 @@ GATE_EXTRA_W = 48
 
 
 def imbalance_price_factor(balance: ComponentBalance) -> float:
-    """Return the price of an imbalance relative to the line violation price.
+    """Return the ratio of two penalties: imbalance price / line violation price.
 
     Suppose that heat is scarce, and that a heat pump turns 1 W of electricity into 3 W of heat. The imbalance penalty
     then sets the price of heat, and the price of electricity can be three times as high. Such a high price might
@@ -93,7 +92,7 @@ class FlowgateProgram:
 
     `factors` has shape (gates, columns). `row_names` lists the balance rows, then the flowgates ("gates" for short).
     Unpublished offer steps could raise each component's injection by `unpublished_more_w`, or lower it by
-    `unpublished_less_w`. Each region reports at most `ROOM_W` for either value.
+    `unpublished_less_w`. Both are sums over the regions, with each region's part capped at `ROOM_W`.
     """
 
     price_micro_per_mwh: FloatArray
@@ -278,7 +277,7 @@ class _LazyProgram:
         self._model.set_column_upper(len(self._program.price_micro_per_mwh), upper)
 
     def unable_to_balance(self, imbalance_w: FloatArray) -> BoolArray:
-        """Return True for components that do not balance and that no unpublished offer step could balance."""
+        """Return True for each component whose imbalance would remain even if all offer steps were published."""
         program = self._program
         too_little = (imbalance_w < -LAZY_TOLERANCE_W) & (program.unpublished_more_w == 0)
         too_much = (imbalance_w > LAZY_TOLERANCE_W) & (program.unpublished_less_w == 0)

@@ -31,10 +31,10 @@ PRICE_LIMIT_MICRO_PER_MWH = 1 << 40
 class MarketRules:
     """The market rules that a consortium sets in its genesis. Prices in micro-units per MWh, tolerances in W.
 
-    Offer prices must lie between floor and cap. Unserved demand and curtailed fixed injections cost the value of lost
-    load. A flow may exceed its limit, but the excess costs the line violation price. The market therefore overloads a
-    line only if there is no cheaper solution, and the clearing then reports the overload. The checks allow a bus
-    balance or a line's flow to be off by `tolerance_w`.
+    Offer prices must lie between floor and cap. The value of lost load is the cost of not serving demand. Curtailing a
+    fixed injection costs the same. A flow may exceed its limit, but the excess costs the line violation price. The
+    market therefore overloads a line only if there is no cheaper solution, and the clearing then reports the overload.
+    The checks allow a bus balance or a line's flow to be off by `tolerance_w`.
 
     The welfare gap bounds how far a clearing is from the optimum. The largest allowed gap is the sum of
 
@@ -222,7 +222,7 @@ def _add_fixed(injection: IntArray, withdrawal: IntArray, bus: int, power_w: int
 
 @dataclass(frozen=True, slots=True)
 class Objective:
-    """An exact cost per hour. `exact` is in W * micro-units per MWh, which are millionths of a micro-unit per hour."""
+    """An exact cost per hour. `exact` is power (W) times price (micro-units per MWh), so 10**12 means 1 EUR/h."""
 
     exact: int
 
@@ -256,8 +256,8 @@ class StepTable:
     * A fixed injection becomes a step priced at minus the value of lost load, so it is normally accepted in full. The
       part that is not accepted is curtailed.
 
-    LMPs normally stay between minus and plus the value of lost load. Where a line is full, LMPs can fall outside this
-    range.
+    If the value of lost load is V, LMPs normally stay between -V and +V. Where a line is full, LMPs can fall outside
+    this range.
     """
 
     bus: IntArray

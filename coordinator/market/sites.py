@@ -45,7 +45,7 @@ def price_at_sites(network: DcNetwork, price: IntArray) -> IntArray:
 
 
 def values_at_sites(network: DcNetwork, per_bus: FloatArray) -> FloatArray:
-    """Return prices or factors at each site, given those at each bus. The buses are the last axis."""
+    """Convert prices or factors per bus to values per site. The last axis of `per_bus` has an entry for each bus."""
     if not network.conversions.ids:
         return per_bus
     return np.concatenate([per_bus, per_bus @ network.conversions.matrix(network.bus_count)], axis=-1)

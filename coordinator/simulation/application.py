@@ -7,8 +7,8 @@ Execution is a pure function of the parent's state and the block. Each block is 
 nodes share the result. At the end of the run, all blocks are executed again from genesis, and must give the same
 result.
 
-The registry at the end of epoch e determines the validators of epoch e + 2. During epoch e + 1, each header holds the
-hash of the validators of epoch e + 2 in `next_validators_root`.
+A change of validators that is made in epoch 5 takes effect in epoch 7. The headers of epoch 6 announce the new
+validators, as a hash in `next_validators_root`.
 """
 
 from __future__ import annotations

@@ -19,7 +19,7 @@ These faults can happen, and a node must survive each of them:
                  rejoin from genesis.
 
 After a lost sync, a bit flip or a lost disk, a node counts as damaged until it may vote again and has caught up.
-Byzantine and damaged nodes together are always fewer than a third of the validators, because no protocol survives more.
+The simulator ensures that fewer than a third of the validators are Byzantine or damaged. No protocol survives more.
 
 The simulator never damages payloads. It also assumes that an operator who restores a backup makes the node
 rejoin. A node cannot detect such a restore, because the journal and the guard then lack the same votes.

@@ -2,8 +2,8 @@
 
 The unit of time is DELTA_NS, the assumed network delay.
 
-Safety phase: the faults selected in the options occur for SAFETY_DELTAS time units or SAFETY_EVENTS events, whichever
-comes first.
+Safety phase: the options select which faults occur. The phase ends after SAFETY_DELTAS time units or SAFETY_EVENTS
+events, whichever comes first.
 
 Liveness phase: the network heals, which ends the random faults. Let f be the largest number of faulty nodes that the
 chain tolerates. If the option `core_only` is set, f nodes stop for good. Byzantine nodes and nodes with a damaged disk
@@ -14,11 +14,11 @@ Let h be the greatest height of any honest node when the network heals. Every ru
 h + HEIGHTS_AFTER within `bound_ns`. The run then continues until it has lasted RUN_DELTAS time units or RUN_EVENTS
 events.
 
-`bound_ns` is the sum of three parts. Here, `pause` is the longest time that a leader waits before it proposes. Nodes
-base their timeouts on an assumed network delay. This assumed delay starts at `delta` (DELTA_NS) and can grow to `cap`
-(`delta_cap_ns`).
+`bound_ns` is the sum of three parts. Here, `pause` is the longest time that a leader waits before it proposes. Each
+node bases its timeouts on its own estimate of the network delay. The estimate starts at the constant `delta` (DELTA_NS)
+and can grow to `cap` (`delta_cap_ns`).
 
-- (f + 3) * (pause + 7 * cap) to recover. When the network heals, the assumed delay may have grown to cap. A failed view
+- (f + 3) * (pause + 7 * cap) to recover. When the network heals, the estimate may have grown to cap. A failed view
   then takes pause + 3 * cap to time out, and 4 * cap more to repeat a lost vote. Up to f + 1 leaders in a row may be
   silent, and the bound allows two more views.
 - (f + 2) * (pause + 7 * delta) for each of the HEIGHTS_AFTER blocks. This part uses delta instead of cap, because the

@@ -111,9 +111,10 @@ class TwinsChain(Chain):
         return self._scenario.seat if number == SECOND else number
 
     def passes(self, node: Node, target: int, message: Message) -> bool:
-        """Return False if sender and target are in different groups in the message's view, and are still cut off.
+        """Return False if a partition still separates sender and target.
 
-        If the message has no view number, the sender's current view is used.
+        Each view has its own partition, and the message's view number selects it. If the message has no view number,
+        the sender's current view is used.
         """
         view = message.view if isinstance(message, Vote | Proposal | Certificate) else node.position[1]
         now_ns = self.world.now_ns
@@ -152,8 +153,8 @@ def crash_points() -> list[tuple[int, int]]:
 def run_crash(point: tuple[int, int], *, ledger_ahead: bool = False) -> int:
     """Run with a crash before one effect of one node, and return the number of events.
 
-    With `ledger_ahead`, the newest final blocks survive the crash, but unsynchronised journal records do not.
-    Otherwise, the crash may leave an incomplete record.
+    With `ledger_ahead`, the newest final blocks survive the crash, but the journal loses all records that were not yet
+    synced to disk. Without `ledger_ahead`, the crash may leave a half-written record in the journal.
     """
     chain = _crash_run(point, ledger_ahead)
     target = CRASH_VIEWS + 2

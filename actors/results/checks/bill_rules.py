@@ -56,7 +56,7 @@ class Street:
 
 
 def billed_wh(street: Street, rules: SuspectRules) -> dict[str, int | None]:
-    """Return the energy to bill for each meter behind a feeder meter, when some of these meters are suspected."""
+    """Return the energy to bill for each household meter in a street where meters may show too little."""
     billed = {meter: street.check_wh.get(meter, shown) for meter, shown in street.shown_wh.items()}
     suspects = [meter for meter in billed if meter in street.missing and meter not in street.check_wh]
     if rules.substitute is Substitute.SCHEDULE:

@@ -131,7 +131,7 @@ def _claimed(region: RegionHistory, imported: Sequence[Shipment]) -> Iterator[_M
     """Check the certificates that consumers have claimed.
 
     A consumer claims a certificate to show that its energy was renewable. It may claim no more than its meter shows.
-    Together, consumers may claim no more from other regions than this region was scheduled to import.
+    The region's scheduled import limits the total of all claims from other regions.
 
     A store claims certificates while it charges. When it discharges, it may get new certificates (a reissue) for at
     most the claimed energy, minus its losses.

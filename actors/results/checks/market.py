@@ -1,9 +1,9 @@
 """Checks of the market: is the outcome of each interval feasible, optimal and priced correctly?
 
 The checks do not reuse the methods of the coupling. They compare the coupling's cost with the central optimum, which
-comes from one linear program for the whole grid (a DC optimal power flow with bus angles). Costs follow from the
-schedules and offers on the regions' chains, and flows are a DC power flow of the schedules. A region that cleared its
-own market is checked on its own grid.
+comes from one linear program for the whole grid (a DC optimal power flow with bus angles). Costs are computed from the
+schedules and offers on the regions' chains. A DC power flow of the schedules gives the flow on each line. A region that
+cleared its own market is checked on its own grid.
 
 If the hub excludes a region, the coupling ignores that region's line limits and treats its exchange as fixed
 (`coordinator.market.coupling.excluded_region`). The checks make the same assumptions.

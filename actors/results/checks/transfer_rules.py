@@ -78,9 +78,10 @@ def transfers_micro(
 def _loop_flow(public: PublicNetwork, outcome: PublicOutcome, region: int) -> Fraction:
     """Return the payment to a region for power that flows through its grid from one boundary bus to another.
 
-    At each boundary bus, the flow into the region's boundary equivalent is multiplied by the LMP. These products are
-    added up. For each of the region's flowgates, shadow price times flow is then subtracted. Both kinds of flow are
-    computed from the angles at the boundary buses alone.
+    payment = sum(LMP * inflow) - sum(shadow price * flow)
+
+    The first sum is over the region's boundary buses. The inflow is the power that enters the boundary equivalent
+    there. The second sum is over the region's flowgates. All flows are computed from the boundary angles alone.
     """
     buses = public.interconnection.boundary_of(region)
     price, angle = outcome.boundary_price[buses].tolist(), outcome.boundary_angle[buses].tolist()

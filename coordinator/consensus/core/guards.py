@@ -121,8 +121,8 @@ def fault_of_identity(state: State, header: Header) -> str | None:
 def is_vote_in_window(state: State, view: int) -> bool:
     """Return True if this node should keep votes for this view (P13).
 
-    Votes are kept for the next view and for the latest `tally_views` views, including the current one. They are never
-    kept for the last final view or earlier ones.
+    For example, in view 10 with `tally_views` = 3, the node keeps votes for views 8 to 10, and for the next view, 11.
+    It never keeps votes at or below the last final view.
     """
     return max(state.final_view, state.view - state.config.tally_views) < view <= state.view + 1
 

@@ -58,7 +58,7 @@ def keep_proposal(state: State, sender: bytes, proposal: Proposal) -> None:
 
 
 def try_notarize(state: State) -> None:
-    """R3: vote for the current proposal once its ancestry is proved and the application has accepted the block.
+    """R3: vote for the current proposal once `is_ancestry_proved` holds and the application accepts the block.
 
     If the proposal can never be valid, this node votes to nullify the view at once. If a block or certificate is
     missing, this node requests it from the proposer and waits (P9). Source: Simplex (Chan, Pass 2023); Ava Simplex #281
@@ -165,7 +165,8 @@ def on_payload(state: State, sender: bytes, message: Payload) -> None:
 def is_payload_welcome(state: State, sender: bytes, digest: bytes) -> bool:
     """Return True if a payload should be stored.
 
-    This node stores only a few payloads that no known block refers to. Otherwise a faulty leader could fill the disk.
+    A payload may arrive before its block is known. This node stores only a few such payloads. Otherwise a faulty leader
+    could fill the disk.
     """
     if any(block.header.payload_digest == digest and not block.stored for block in state.blocks.values()):
         return True

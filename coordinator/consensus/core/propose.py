@@ -46,9 +46,9 @@ def try_propose(state: State) -> None:
 def find_parent(state: State, view: int) -> tuple[int, Header] | None:
     """R2: return the view and the header of the best parent, or None if this node must wait.
 
-    A parent must be either final, or both notarized and found valid by the application. Among these blocks, the one
-    from the latest view is the best. Every view after the parent's and before `view` must be nullified. A missing
-    certificate is requested from any peer.
+    The best parent is the latest usable block. A final block is usable. A notarized block is usable once the
+    application has found it valid. All skipped views must be nullified: to build in view 8 on a block from view 5,
+    these are views 6 and 7. A missing certificate is requested from any peer.
     """
     for candidate in range(view - 1, state.final_view - 1, -1):
         digest = usable_digest(state, candidate)

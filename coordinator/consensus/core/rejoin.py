@@ -23,7 +23,7 @@ NEVER = (1 << 64) - 1
 def begin(state: State, nonce: int) -> None:
     """Ask the peers for their views.
 
-    First note the loss of records in the journal, so that this node still knows about the loss after a crash.
+    Before asking, write to the journal that records were lost, so that this node still knows it after a crash.
     """
     state.floor = NEVER
     state.rejoin_nonce = nonce
@@ -73,8 +73,8 @@ def begin_next_epoch(state: State, must_ask: bool) -> None:
 def restore(state: State, record: FloorRecord) -> None:
     """Restore the floor from the journal.
 
-    The record can belong to another epoch if this node crashed during a change of epochs. In that case, the node asks
-    its peers for their views again, unless all its lost votes must be from earlier epochs.
+    The record can belong to another epoch if this node crashed during a change of epochs. If such a record shows that
+    votes were lost only in earlier epochs, no floor is needed. Otherwise the node asks its peers for their views again.
     """
     if record.epoch == state.epoch:
         state.floor, state.rejoin_nonce, state.rejoin_next_epoch_too = record.view, record.nonce, record.next_epoch_too

@@ -109,7 +109,7 @@ def may_answer(state: State, peer: bytes) -> bool:
 
 
 def may_answer_stale(state: State, peer: bytes) -> bool:
-    """Return True if this node may send a peer a certificate unasked. It does so at most once per network delay."""
+    """Return True if the peer may get an unrequested certificate now. The limit is one per network delay."""
     last = state.stale_answers.get(peer)
     if last is not None and state.now_ns - last < state.config.delta_ns:
         return False

@@ -71,7 +71,7 @@ class Anchor:
     """The latest data in the host's block store, from which the core starts.
 
     `header` belongs to the last delivered block, or to genesis. `certificate` is the latest finalization.
-    `epochs` has the configuration of the next block's epoch, and of any later epochs known to the application.
+    `epochs` lists the known epoch configurations, starting with the epoch of the next block.
     """
 
     header: Header
@@ -188,8 +188,8 @@ class State:
         """R11: the assumed network delay. It grows with each view since the last final one.
 
         The first two views are not counted, because even a healthy network has two views in progress. Only a new
-        finalization resets the delay. Source: rule 6 of TON (T0 * alpha^(views since last finality)). TON 4.2 calls it
-        a bug to reset the delay without a finalization.
+        finalization resets the delay. The formula is from rule 6 of TON: after n views, the initial delay is multiplied
+        by alpha^n. TON 4.2 calls a reset without a finalization a bug.
         """
         deltas = self.config.deltas_ns
         since = views_without_finality(self)

@@ -59,7 +59,7 @@ _PENDING, _SUSPENSE, REGION = b"pending/", b"suspense/", b"region/"
 
 
 _DECODED_MAX = 512
-"""Maximum number of decoded settlements in memory. Caching helps because each OPEN reads every unclosed settlement."""
+"""Maximum number of decoded settlements in memory. Opening a settlement reads all unclosed ones, so a cache helps."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -163,7 +163,7 @@ class HubLedger:
         return money(self.records, money_key(b"limit/", region.encode(), asset))
 
     def claim(self, region: str, asset: str) -> int:
-        """Return a region's debt to the hub after the region's collateral was used. Negative if the hub owes money."""
+        """Return what a region owes the hub for payments from its collateral account. Negative if the hub owes."""
         return money(self.records, money_key(b"claim/", region.encode(), asset))
 
     def put_limit(self, region: str, asset: str, amount: int) -> None:

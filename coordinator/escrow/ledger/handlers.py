@@ -7,8 +7,8 @@ escrow_boundary  a region's next epoch boundary    escrow_suspense  a request to
 escrow_fork      two different final blocks of a region at one height
 escrow_region    a validator's request to register a region
 
-An epoch boundary proves the validators of the next epoch. Money in suspense was set aside during a settlement, because
-it would have overflowed an account's balance.
+An epoch boundary proves the validators of the next epoch. If a settlement would overflow an account's balance, the
+region sets the money aside. This money is "in suspense".
 
 Regions are registered after genesis, by a quorum of the hub's validators. They cannot be listed in the hub's genesis,
 because that would be circular. The hub's genesis would need each region's chain id, which is the hash of that region's

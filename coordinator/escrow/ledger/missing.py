@@ -94,7 +94,7 @@ def check_agreement(hub: HubLedger, region: RegionLedger) -> None:
 def _boundaries(
     target: HubLedger | RegionLedger, source: HubLedger | RegionLedger, to_hub: bool, name: str
 ) -> Iterator[Item]:
-    """Yield the source's epoch boundaries that the target's light client has not seen yet."""
+    """Yield a BOUNDARY for each epoch that has ended on `source`, unless `target` already knows of it."""
     chain_id = source.context.block.chain_id
     known, length = target.chains.epoch(chain_id), target.chains.epoch_length(chain_id)
     over = source.context.block.height // length

@@ -23,8 +23,9 @@ class HubParameters(Record):
     The hub aborts a settlement that is still undecided at its deadline. The settlement's window is the number of hub
     blocks from its opening to that deadline.
 
-    `payments_max` and `nettings_max` limit the number of unclosed payments and nettings. `signer_max` limits the
-    unclosed payments of each submitter, so that no submitter can crowd out the others.
+    A settlement is "unclosed" until the hub deletes its record. `payments_max` and `nettings_max` limit the number of
+    unclosed payments and nettings. `signer_max` limits the unclosed payments of each submitter, so that no submitter
+    can crowd out the others.
 
     The hub always replaces an aborted netting, even if `nettings_max` is reached. This is safe, because the number of
     undecided nettings stays the same.
@@ -40,8 +41,8 @@ class HubParameters(Record):
     def __post_init__(self) -> None:
         """Check that one block can hold all events, even if every settlement ends in that block.
 
-        In the worst case, a netting emits three events: it aborts, is reopened, and commits immediately. All
-        settlements that close in the block share one further event.
+        In the worst case, a netting emits three events: it aborts, is reopened, and commits immediately. The block
+        needs one more event to announce that settlements have closed.
         """
         fits = 3 * (self.payments_max + self.nettings_max) < EVENTS_MAX
         assert fits, "the settlements' events might not fit into one block; lower payments_max or nettings_max"
@@ -59,9 +60,9 @@ def shortest_window_blocks(max_faulty: int, round_trip_blocks: int) -> int:
 class RegionEntry:
     """A region in the hub's registry. `epoch` is the latest epoch of the region's chain that the hub knows.
 
-    The hub accepts no receipts from a `frozen` region, because that region's chain has contradicted itself. Only
-    `openers` may submit payments that debit the region. The hub does not know the keys of the region's account owners,
-    so it relies on the openers to check the signatures.
+    The hub accepts no receipts from a `frozen` region, because that region's chain has contradicted itself. `openers`
+    names the only participants that may submit payments from this region. The hub does not know the keys of the
+    region's account owners, so it relies on the openers to check the signatures.
     """
 
     name: str

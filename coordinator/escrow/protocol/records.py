@@ -173,7 +173,8 @@ class HubTransition:
     """The changes that the hub writes; none by default.
 
     `positions` lists changes to the net amounts that regions have received. `accounts` lists changes to the hub's own
-    accounts (collateral, rounding). `released` has the nonces of the nettings whose reserved collateral is freed.
+    accounts (collateral, rounding). `released` lists nettings by nonce. The hub frees the collateral that it had
+    reserved for them.
     """
 
     records: tuple[HubRecord, ...] = ()

@@ -6,7 +6,7 @@ hub_state       tracks which step the current interval has reached on the hub
 exchange        rules for metered exchange over tie-lines
 hub_outages     the hub's records of tie-lines that are out of service
 hub_books       the hub's records of intervals
-hub_claims      settles what a region's collateral account paid or received while the region was absent
+hub_claims      repayments between a region and the hub, after a netting was settled without that region
 hub_totals      compares the sums of a region's bills with the meters of its tie-lines
 hub_exchange    the settlement of metered exchange
 hub_shipments   forwards money and certificates between regions

@@ -343,7 +343,7 @@ def _check_hub_message(books: HubIntervals, running: Running, message: HubMessag
 def _check_legs(books: HubIntervals, running: Running, agreed: Agreed) -> None:
     """Raise DecodeError unless one settlement can hold all transfers of an agreement.
 
-    The settlement may be opened later by an end-of-block rule, and such rules must not fail. So the hub checks now,
+    The hub may open the settlement later in `_end_of_block`, which must never fail. So the hub checks now,
     while it can still reject the statement.
     """
     legs, nonce = _legs(books.parameters.asset, agreed), books.nonce(running.interval)
@@ -373,8 +373,8 @@ def _apply_hub_message(books: HubIntervals, running: Running, message: HubMessag
 def _settle(books: HubIntervals, running: Running) -> None:
     """Open one settlement with all transfers of the interval, and end the interval.
 
-    A region that has not confirmed its schedule pays or is paid through its collateral account on the hub. If too
-    many settlements are still open, the hub cannot open this one and tries again at the end of a later block.
+    If a region has not confirmed its schedule, the hub debits or credits that region's collateral account instead. If
+    too many settlements are still open, the hub cannot open this one and tries again at the end of a later block.
     """
     agreed, parameters = books.agreement, books.parameters
     assert agreed is not None, "schedules follow an agreement"

@@ -61,8 +61,8 @@ class Parameters(Record):
     nothing. `collateral` is reserved for each region before the coupling, in micro-units.
 
     If several prices are equally good, a seed determines the choice. Normally the seed is the digest of the block that
-    ends the COMMIT step, which nobody can predict while making offers. Simulations set `price_seed` instead, so that
-    their results are repeatable.
+    ends the COMMIT step. Nobody can predict this digest while making offers. Simulations set `price_seed` instead, so
+    that their results are repeatable.
     """
 
     asset: str

@@ -147,7 +147,7 @@ def add_exchange(books: HubIntervals, interval: Interval, ties: tuple[TieSchedul
 
 
 def collateral(books: HubIntervals) -> int:
-    """Return the collateral that is reserved for a region's metered exchange before the coupling, in micro-units."""
+    """Return how much collateral `reserve_collateral` sets aside per region and interval, in micro-units."""
     rules = Exchanges(books).rules
     return 0 if rules is None else rules.collateral
 

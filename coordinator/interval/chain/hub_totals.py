@@ -36,7 +36,7 @@ class Inflow(Record):
     The two meters of a tie-line may disagree, so the result is a range from `least_wh` to `most_wh`. The range always
     includes the region's own readings, so a lying neighbour cannot make correct bills look wrong.
 
-    `energy_wh` adds up the absolute values of the tie-lines' scheduled energy.
+    `energy_wh` = scheduled imports + scheduled exports, over all of the region's tie-lines. Both count as positive.
     """
 
     least_wh: Int128

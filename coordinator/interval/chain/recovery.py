@@ -11,8 +11,9 @@ all of it. Each owner's share is proportional to the energy that its resources i
 A surplus stays on the account and covers later deficits. This surplus is the congestion rent of the region's lines.
 Holders of transmission rights are paid from this rent, and the event `rent_paid` reports how much they got.
 
-An owner who does not open a sealed offer owes a penalty. This penalty counts as income only if it is paid at once.
-Otherwise owners with empty accounts could fake a surplus by running up penalties that they never pay.
+An owner owes a penalty if it submits a sealed (secret) offer and never reveals it. This penalty counts as income only
+if it is paid at once. Otherwise owners with empty accounts could fake a surplus by running up penalties that they never
+pay.
 
 Key                  entry
 threshold            owners are charged only if the deficit exceeds this sum; in micro-units, from genesis

@@ -195,7 +195,7 @@ class RegionIntervals:
         return self.records.find(_TARGET, Interval)
 
     def due(self, time_ms: int) -> Interval | None:
-        """Return the last interval whose gate must be closed at this time, or None.
+        """Return the latest interval whose gate should have closed by `time_ms`, or None.
 
         If there is a stepper, return the interval whose gate it wants to close. The time then does not matter.
         """
@@ -393,8 +393,8 @@ def check_open(books: RegionIntervals, interval: Interval) -> None:
     """Raise Rejected unless the interval's gate is open and the interval is within the horizon.
 
     The horizon is the range of intervals that accept offers. It has a fixed length, and normally starts at the first
-    open gate. After a long stall of the chain, that whole range could lie in the past, and nobody could offer for
-    coming intervals. The horizon then starts at the latest interval whose gate should have closed by now.
+    open gate. But no gates close while the chain is stalled, so the whole range could end up in the past. To prevent
+    this, the horizon also moves with the clock. If several gates are overdue, it starts at the latest of them.
     """
     parameters, earliest_s = books.parameters, books.first_open_s
     length = parameters.duration_s

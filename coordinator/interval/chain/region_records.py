@@ -157,7 +157,7 @@ class Position(Record):
     def energy_wh(self, duration_s: int) -> tuple[int, int]:
         """Return the total energy, and the part of it that was not delivered as agreed.
 
-        The total is the scheduled or the metered energy, whichever has the larger magnitude.
+        The total is max(|scheduled|, |metered|). With 100 Wh scheduled and 80 Wh metered, the result is (100, 20).
         Energy that was not measured counts as not delivered.
         """
         agreed_wh = scheduled_wh(self.power_w, duration_s)

@@ -141,8 +141,8 @@ def _on_open(context: Context, content: bytes) -> None:
 def _is_barred(context: Context, interval: Interval, owner: str) -> bool:
     """Return whether an owner is barred from selling because of a low score.
 
-    An owner that seals its own offers is judged by its score at the time of sealing. Otherwise the owner could ruin its
-    score on purpose after gate closure, so that the chain would ignore an offer that the owner regrets.
+    An owner that seals its own offers is judged by its score at the time of sealing. Otherwise it could cancel an offer
+    after gate closure by ruining its own score.
     """
     if owner == context.signer:
         return context.records.get(_BARRED + interval.encode() + owner.encode()) is not None

@@ -123,9 +123,9 @@ class RegionScores:
     def _key(self, owner: str) -> bytes:
         """Return the key of a score.
 
-        If a pseudonym has been replaced, its score is stored under the new pseudonym. This method looks up the
-        replacement only if the given name has no score. The order matters for a client that holds only the proof of one
-        score, because that client cannot look up replacements.
+        If a pseudonym has been replaced, its score is stored under the new pseudonym. Even so, this method tries the
+        given name first. A client may hold only the proof of one score, and would then be unable to look up the new
+        pseudonym.
         """
         own = _LOST + owner.encode()
         is_own = not is_pseudonym(owner) or self.records.get(own) is not None

@@ -40,7 +40,7 @@ class Substitute(IntEnum):
 
 
 class Bearer(IntEnum):
-    """The party that pays for unaccounted energy behind a feeder meter, if no suspect is billed for that energy."""
+    """The party that pays if a feeder meter shows more energy than is billed to the households behind it."""
 
     EVERYONE = 1
     """All customers behind the feeder meter, in proportion to their readings."""
@@ -140,7 +140,7 @@ class RegionSuspects:
         self.records.put(_SUSPECTS + first.encode(), Finding(last, suspects).encode())
 
     def prune(self, late_s: int, now_s: int) -> None:
-        """Delete each statement that a newer one replaced more than `late_s` seconds ago."""
+        """Delete the statements that stopped applying more than `late_s` seconds ago."""
         for first in [first for first in self.findings() if first.start_s + late_s < now_s][:-1]:
             self.records.delete(_SUSPECTS + first.encode())
 

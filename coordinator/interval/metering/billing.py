@@ -1,4 +1,4 @@
-"""Finds the next bill that is due in a region, and the readings at the region's ends of tie-lines.
+"""Finds the next bill that is due in a region. Also reads the meters at this region's end of each tie-line.
 
 The result is cached. The search runs again if devices, resources, readings or schedules change, if a gate closes, or if
 a deadline passes.
@@ -210,7 +210,7 @@ class Billing:
     def increases_wh(self, names: Sequence[str], interval: Interval) -> Mapping[str, int]:
         """Return the increase of each register in `names`. Registers without readings are left out.
 
-        Values that were cached for a due bill are reused, so the result may include other registers too.
+        The result also includes all registers that are cached for this interval, even those not in `names`.
         """
         known = self._increases_wh.get(interval, {})
         others = [name for name in names if name not in known]

@@ -9,14 +9,13 @@ both. Each register is a separate device that the resource's owner has registere
 `<point>` must not contain a dot, and must not be `injected` or `withdrawn`. Each device name then has one meaning, even
 if the resource's name contains dots.
 
-The value of a register never decreases. The energy of a point in an interval is the increase of its register for
-injected energy, minus the increase of its register for withdrawn energy. The energy of a resource is the sum over its
-points.
+The value of a register never decreases. In an interval, a point's energy = increase of `injected` - increase of
+`withdrawn`. The energy of a resource is the sum over its points.
 
-A point is not usable if it lacks a reading or its energy is implausible. Such a point is assumed to have delivered an
-equal share of the resource's schedule: a quarter, for example, if the resource has four points. The result is then
-marked as substituted. If the score of the resource or its owner is low, the assumed energy includes a penalty
-(`Position.substitute_w`). A resource without any meters is billed by its schedule, without a penalty.
+A point is not usable if it lacks a reading or its energy is implausible. Its energy is then estimated as the resource's
+scheduled energy / number of points. The result is marked as substituted. If the score of the resource or its owner
+is low, the assumed energy includes a penalty (`Position.substitute_w`). A resource without any meters is billed by its
+schedule, without a penalty.
 
 The operator of the grid can install a feeder meter, `<name>.feeder`, which measures the total of several meters.
 

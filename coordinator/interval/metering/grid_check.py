@@ -58,7 +58,7 @@ class Blame(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Misfit:
-    """A place (feeder, tie-line or whole `grid`) whose readings differ by more than losses and tolerances explain.
+    """A feeder, a tie-line or the whole `grid` whose readings disagree, even allowing for losses and meter errors.
 
     `missing_wh` is negative if the meters show more energy coming out than going in. `significance` is the size of the
     discrepancy in standard deviations. `blame` is None if the check cannot tell which meters are wrong.
@@ -210,8 +210,8 @@ class GridCheck:
         is_sudden = sudden.is_significant and sudden.energy_wh > 0
         if theft is None or is_sudden:
             calibration.learn(found, sudden, start_s)
-        # Both `sudden` and `theft` estimate the stolen energy. Prefer `theft` if `sudden` is much lower, because
-        # `sudden` comes from the calibration, which may already treat some of the stolen energy as normal losses.
+        # Both `sudden` and `theft` estimate the stolen energy. `sudden` can be too low, because the calibration may
+        # have mistaken part of the theft for normal losses. If it is much lower than `theft`, use `theft`.
         return sudden if theft is None or (is_sudden and sudden.energy_wh > _AGREEING * theft.energy_wh) else theft
 
     def _calibration(self, name: str | int, found: Difference) -> Calibration:

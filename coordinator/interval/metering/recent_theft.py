@@ -57,10 +57,11 @@ class RecentTheft:
 def _changes(missing: FloatArray, shown: FloatArray, weights: FloatArray) -> FloatArray:
     """Find the changes in meter accuracy that explain the missing energy, and return one row for each.
 
-    A row holds the meter's readings on one side of the change (before or after it), and zeros on the other side.
+    A row keeps a meter's readings either before or after the change. For example, a meter reads [5, 6, 2, 3] and turns
+    slow in the third interval. Its row is [0, 0, 2, 3].
 
-    `weights` is the inverse covariance of the errors of honest meters. For each meter, the search first accepts only a
-    period in which the meter counts too little. Further changes for that meter may go in either direction.
+    `weights` is the inverse covariance of the errors of honest meters. The first change found for a meter must show
+    that it counts too little. Further changes for that meter may go in either direction.
     """
     found: list[FloatArray] = []
     is_slow, until = np.zeros(shown.shape[1], dtype=np.bool_), np.tri(len(shown))

@@ -1,10 +1,10 @@
 """Finds household meters that show too little ("slow" meters), by comparing them with the feeder meter of their bus.
 
 A feeder meter measures the total of all households at a bus. If a meter is slow, this total exceeds the sum of the
-household readings. The difference rises and falls with the slow meter's readings. A non-negative least-squares
-regression of the difference on all household readings therefore identifies that meter. Honest meters are not exact
-either, and lines have losses. The regression allows for these normal errors (`Tolerances`), and accuses a meter only if
-its error is much larger.
+household readings. The difference rises and falls with the slow meter's readings. A regression (non-negative least
+squares) finds that meter by fitting `difference = sum(ratio[i] * reading[i])`. An exact meter has ratio 0, and one that
+shows half of the energy has ratio 1. Even honest meters are not exact, and lines have losses. The regression allows
+for these normal errors (`Tolerances`), and accuses a meter only if its error is much larger.
 """
 
 from __future__ import annotations
@@ -109,7 +109,7 @@ def find_slow_meters(readings: BusReadings, tolerances: Tolerances) -> list[Slow
     shown, difference = errors.whiten(judged_wh), errors.whiten(difference_wh)[:, 0]
     slow = _significant(shown, difference)
     if slow and gaps.any():
-        # A household without readings may peak at the same time as an honest one, which then looks like a thief.
+        # If household A sends no readings and peaks together with B, then B may be blamed for A's energy.
         # So repeat the test without the interval that gives the strongest evidence against each suspect.
         peaks = [int((shown[:, place] * difference).argmax()) for place, _, _ in slow]
         again = {place for place, _, _ in _significant(np.delete(shown, peaks, 0), np.delete(difference, peaks))}
@@ -125,8 +125,9 @@ class _Errors:
     """The expected errors of the difference between the feeder meter and the households.
 
     `chance_wh` is the standard deviation of the independent error in each interval. Other errors, such as a meter's
-    calibration error, are common to all intervals. Each column of `directions` is a pattern over time that these common
-    errors produce. `whiten` scales each pattern down by its factor in `kept`.
+    calibration error, are common to all intervals. They produce patterns over time: a calibration error, for example,
+    rises and falls with the load. `directions` has one column per pattern. `whiten` multiplies pattern i by `kept[i]`,
+    so that normal errors count less as evidence.
     """
 
     chance_wh: FloatArray
@@ -180,8 +181,8 @@ def _together(feeder_wh: FloatArray, errors: _Errors, difference: FloatArray) ->
 def _significant(shown: FloatArray, difference: FloatArray) -> list[tuple[int, float, float]]:
     """Return the meters whose readings explain a part of the difference.
 
-    Each entry has the meter's column in `shown`, its ratio of missing to shown energy, and its significance. The fit is
-    repeated without the least convincing meter until all remaining meters are significant.
+    Each entry has the meter's column in `shown`, its ratio of missing to shown energy, and its significance. The search
+    drops the meter with the weakest evidence and fits again, until only significant meters remain.
     """
     from scipy.optimize import nnls  # Importing this only when needed saves half a second at startup.
 

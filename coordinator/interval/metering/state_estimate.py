@@ -121,8 +121,8 @@ def bad_readings(pairs: Sequence[Residual], balance: Residual) -> tuple[dict[int
     """Find the places whose two readings disagree, and decide which of the two is wrong.
 
     The energy at each place is measured twice, for example at both ends of a tie-line. These are readings 0 and 1.
-    `pairs` has reading 1 minus reading 0 for each place. `balance` is the grid's energy balance, computed from reading
-    0 of every place.
+    For each place, `pairs` holds the difference (reading 1 - reading 0). `balance` is the grid's energy balance,
+    computed from reading 0 of every place.
 
     The first result maps each disagreeing place to its wrong reading: 0, 1, or None if that is unclear. The second
     result is the balance without the wrong readings.
@@ -154,7 +154,7 @@ def bad_readings(pairs: Sequence[Residual], balance: Residual) -> tuple[dict[int
 
 
 def _combined(shown_wh: FloatArray, weights: FloatArray, balance: Residual) -> tuple[FloatArray, FloatArray, Residual]:
-    """Return the weighted mean of the readings at each place, its variance, and the balance with these means."""
+    """Combine each place's two readings in a weighted mean. Return the means, their variances, and the new balance."""
     variance = 1 / weights.sum(axis=1)
     mean_wh = (shown_wh * weights).sum(axis=1) * variance
     rest = Residual(balance.energy_wh + float(mean_wh.sum()), balance.variance + float(variance.sum()))
@@ -162,7 +162,7 @@ def _combined(shown_wh: FloatArray, weights: FloatArray, balance: Residual) -> t
 
 
 def _normalized_residuals(shown_wh: FloatArray, weights: FloatArray, balance: Residual) -> FloatArray:
-    """Return the distance of each reading from the estimate, divided by the standard deviation of that distance."""
+    """Return how far each reading is from the estimate, in standard deviations of its residual."""
     mean_wh, variance, rest = _combined(shown_wh, weights, balance)
     estimate_wh = mean_wh - variance * rest.energy_wh / rest.variance
     spread = variance[:, np.newaxis] * weights[:, ::-1] / weights + (variance**2 / rest.variance)[:, np.newaxis]

@@ -7,9 +7,9 @@ reproduce them:
 1. The reading of an accredited check meter replaces that of the suspect, and is final.
 2. Without a check meter, the setting `substitute` applies. With `substitute: schedule`, the suspect's reading counts as
    missing. With `substitute: reading`, the reading is billed as it is.
-3. With `substitute: feeder`, the suspects pay for their readings and for the unaccounted energy. Unaccounted energy is
-   the feeder meter's energy, minus losses and minus all readings behind that meter. Each suspect's share is
-   proportional to its own estimated shortfall.
+3. With `substitute: feeder`, the suspects pay for their readings and for the unaccounted energy. Unaccounted energy =
+   feeder meter's energy - losses - sum of the readings behind the feeder meter. Each suspect's share is proportional to
+   its own estimated shortfall.
 4. If the households' total is too low but no single meter is suspected, the setting `unaccounted` says who pays.
 
 If a household's reading is missing, the unaccounted energy may simply be that household's consumption. Then only
@@ -224,7 +224,7 @@ def _missing_per_mille(slow: SlowMeter) -> int:
 def bus_readings(
     series: Sequence[Mapping[str, int]], feeder: str, area: Sequence[str], checked: Collection[str] = ()
 ) -> BusReadings:
-    """Return the energy of a feeder meter and the meters behind it, from the registers at several times.
+    """Return the energy that a feeder meter and each meter behind it measured between consecutive readings.
 
     If a meter has a check meter, the check meter's readings are used instead.
     """

@@ -46,7 +46,8 @@ from protos.gridaccord.v1 import coupling_pb2 as pb
 class HubKnowledge:
     """The data that hub validators need besides the chain. All of it is public.
 
-    `collateral` is reserved for each region, in micro-units. `meters_ties` is true if metered exchange is settled.
+    `collateral` is reserved for each region, in micro-units. `meters_ties` is true if regions pay for differences
+    between metered and agreed exchange.
     """
 
     public: PublicNetwork

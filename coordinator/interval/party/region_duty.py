@@ -50,7 +50,7 @@ class RegionDuty:
     """Works out which statements one validator must sign for its region."""
 
     def __init__(self, known: RegionKnowledge, transcript: Transcript) -> None:
-        """`transcript` supplies the statements in the hub's final blocks since the last interval ended."""
+        """`transcript` holds the statements that the hub has finalized since the last interval ended."""
         self._number = known.grid.index
         self._transcript = transcript
         self._party = RegionParty(known)
@@ -107,7 +107,7 @@ class RegionDuty:
     def _attempt_of(self, on_hub: HubIntervals, here: RegionIntervals) -> Topic | None:
         """Return the COMMIT topic of the hub's current attempt.
 
-        The region may close the gate of an interval that the hub has not begun yet. If the hub is between intervals,
+        Between intervals, the hub has no current attempt. If the region has already closed a new interval's gate,
         return the topic of that interval's first attempt. Return None if there is no interval to couple.
         """
         running, gate, last = on_hub.running, here.gate, on_hub.last

@@ -126,8 +126,9 @@ class RegionParty:
         """Clear the market of an excluded region on its own, and return the schedule.
 
         The consortium's fallback rule may tell the region to keep its last agreed exchange. In that case, `held` is the
-        INJECT message that describes this exchange. The region exchanges nothing if `held` is None, or if the region's
-        offers cannot deliver the exchange in `held`. If the offers do not clear at all, return None and set `fault`.
+        INJECT message that describes this exchange. Without `held`, the exchange is zero. It is also zero if the old
+        exchange is not feasible with the current offers. If the offers do not clear at all, return None and set
+        `fault`.
         """
         for message in dict.fromkeys((held, None)):
             try:

@@ -73,10 +73,11 @@ class Curve(Record):
 
 
 def check_curve(name: str, bus: str, curve: Curve, rules: MarketRules) -> None:
-    """Raise OfferError if the offer breaks the market rules or its fixed cost per offered MWh exceeds the price cap.
+    """Raise OfferError if the offer breaks the market rules or its fixed cost is too large.
 
-    The coupling accepts results that are nearly optimal, and its tolerance is a fraction of the total cost. A huge
-    fixed cost would widen this tolerance, and let poor results pass.
+    The limit is: |fixed cost| <= offered power * price cap. This limit is needed because the coupling accepts nearly
+    optimal results, and its tolerance is a fraction of the total cost. A huge fixed cost would widen this tolerance,
+    and let poor results pass.
     """
     check_offer(curve.offer(name, bus), rules)
     offered_w = abs(curve.fixed_w) + sum(step.width_w for step in curve.steps)
@@ -201,8 +202,8 @@ def is_plausible(energy_wh: int, duration_s: int) -> bool:
 def scheduled_wh(power_w: int, duration_s: int, silent: int = 1, points: int = 1) -> int:
     """Return the scheduled energy in Wh that replaces missing readings.
 
-    The resource has `points` metering points, and `silent` is the number without a reading. Each point accounts for an
-    equal share of the schedule.
+    The result is scheduled energy * silent / points. For example, if 1 of 4 metering points has no reading, it is a
+    quarter of the scheduled energy.
     """
     return divide_half_even(power_w * duration_s * silent, WATT_SECONDS_PER_WH * points)
 

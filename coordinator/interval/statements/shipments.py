@@ -75,8 +75,7 @@ class Shipment(Record):
 class Batch(Record):
     """SHIPMENTS: a chain's shipments, starting with number `first`.
 
-    `received` counts the shipments that the sender of the batch has received so far.
-    The batch thereby confirms their arrival.
+    The batch also confirms shipments in the opposite direction: `received` says how many have arrived so far.
     """
 
     first: Height

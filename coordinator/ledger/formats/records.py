@@ -120,8 +120,8 @@ class Participant(Record):
     """A participant, who can sign transactions. `next_sequence` is the sequence number of its next transaction.
 
     Each participant has an allowance of bytes for transactions, which refills with each block. `used_height` is the
-    block height of the participant's last transaction. `used_bytes` says how much of the allowance was used up right
-    after that transaction.
+    block height of the participant's last transaction. Right after that transaction, the allowance was `used_bytes`
+    short of full.
     """
 
     public_key: Hash

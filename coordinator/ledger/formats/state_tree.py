@@ -10,7 +10,7 @@ bytes.
     empty  32 zero bytes
 
 Each key has its own salt, which is derived from the chain's secret. A proof shows the hashes of other entries, but not
-their salts. Nobody can therefore use these hashes to confirm a guess at an entry's value.
+their salts. Without the salt, nobody can find an entry's value by hashing guesses.
 
 To look up a key, start at the root. At each inner node, the key's bit at the stored position selects the 0 side or the
 1 side. A proof is the path of such a lookup. If the key exists, the path ends at its leaf. A path that ends at another
@@ -223,7 +223,7 @@ def tree_of(entries: Iterable[tuple[bytes, bytes]], secret: bytes = b"") -> Stat
 _PLACES = tuple((bit // _BITS, 1 << 8 - bit % _BITS) for bit in range(DEPTH_MAX))
 """For each bit: the index of its byte in the key, and its mask.
 
-Each byte counts as nine bits, the first of which marks the byte as present.
+Each byte counts as nine bits: a leading 1 that distinguishes it from padding, then its own eight bits.
 """
 
 

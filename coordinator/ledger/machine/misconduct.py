@@ -8,8 +8,8 @@ or previous epoch are accepted as evidence; the chain does not keep the keys of 
 
 Evidence that is submitted in epoch e removes the validator from the committee of epoch e + 2, because the committee of
 e + 1 is already fixed. Nobody is removed if fewer than `REMAINING_MIN` validators would remain, because a smaller
-committee could not tolerate any faulty validator. In either case, a quorum can still choose a new committee, and may
-include or omit the convicted validator.
+committee could not tolerate any faulty validator. Whether or not the validator is removed, a quorum can still choose a
+new committee. That committee may include the convicted validator.
 
 A removed validator can still send transactions as an ordinary participant. The cause of the misconduct is often a
 stolen key, or two copies of a node running at once. The participant must therefore be able to replace its key, and to

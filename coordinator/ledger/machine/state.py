@@ -136,7 +136,7 @@ class LedgerState:
         return int(text)
 
     def epoch_configs(self) -> tuple[EpochConfig, EpochConfig]:
-        """Return the validators and protocol version of the next block's epoch, and of the epoch after it."""
+        """Return the validators and protocol version of epochs e and e + 1. The next block is in epoch e."""
         view, chain_id = self.view, self.header.chain_id
         epoch = epoch_of(self.header.height + 1, self.epoch_length)
         known = protocol(view)

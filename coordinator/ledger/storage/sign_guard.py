@@ -1,8 +1,8 @@
 """The sign guard: a small file that lists a key's votes, so that the key never signs conflicting ones (equivocation).
 
-The guard does not depend on the journal. Even if the journal is lost, wrong or restored from a backup, the guard
-refuses every vote that conflicts with an earlier one. There are three kinds of votes: notarize (accept a block),
-finalize (make it final), and nullify (skip the view). Within one view, the guard refuses:
+The node also logs its votes in another file, the journal. Even if the journal is lost, wrong or restored from a backup,
+the guard refuses every vote that conflicts with an earlier one. There are three kinds of votes: notarize (accept a
+block), finalize (make it final), and nullify (skip the view). Within one view, the guard refuses:
 
 - two votes of the same kind for different blocks
 - a finalize vote and a nullify vote, in either order
@@ -14,7 +14,7 @@ block, and the guard forgets the votes at or below the floor.
 Each vote is written to the guard and to the journal before it is sent. At that moment only the journal is forced to the
 disk (fsync). The guard's file is synced later, with the next final block (`sync`). When a node starts, it copies any
 missing votes from the journal to the guard. A killed process therefore loses no vote. A power failure can erase the
-guard's unsynced votes, but they are restored unless the journal is lost too.
+guard's latest votes, but the journal still has them. They are gone only if the journal is lost too.
 
 The file begins with the chain's id, the public key and the floor. The votes follow, each with a checksum.
 Incomplete votes at the end are dropped. Any other damage, or a missing file, raises GuardCorrupt, and the node does
@@ -236,8 +236,8 @@ def _check(vote: Vote, known: Sequence[Vote], floor: Round) -> None:
 def _is_torn(record: bytes, place: int) -> bool:
     """Return whether a record is incomplete: it is cut short, or its end was never written and contains only zeros.
 
-    Only the checksum at the record's end is tested for zeros. If the checksum spans two disk sectors, a crash may have
-    lost just the second sector. In that case, only the part in the second sector is tested.
+    A record ends with its checksum, so a checksum of all zeros counts as never written. A checksum can also span two
+    disk sectors, and a crash may lose just the second. It is then enough that the second part is all zeros.
     """
     sector = SECTOR_SIZE - place % SECTOR_SIZE
     end = record[max(_RECORD.size, sector) :] or record[_RECORD.size :]

@@ -1,9 +1,9 @@
 """A node's ledger on disk: finalized blocks with certificates and receipts, the state, and meter readings.
 
 Blocks that become final together are written in one SQL transaction: after a crash, the file has all of them or none.
-Data that follows from the blocks is stored too: receipts, the state, and the hashes of the history tree over all
-headers. A node therefore starts and builds proofs quickly. When a ledger is opened, only its last header, the state and
-the history root are checked; `audit.py` checks everything.
+The file also holds data that could be recomputed: receipts, the state, and the history (a Merkle tree of all headers).
+A node therefore starts and builds proofs quickly. When a ledger is opened, only its last header, the state and the
+history root are checked; `audit.py` checks everything.
 """
 
 from __future__ import annotations

@@ -3,7 +3,7 @@
     1. The chain id is a hash that covers the keys of the first validators, so it proves who they are.
     2. Each set of validators signs a header that names the next set.
     3. The last set signs a header. The fact is in that header's block, or in an earlier block of the chain.
-    4. Merkle paths link the header of the fact's block to the evidence: either entries of the state, or a receipt.
+    4. The evidence for the fact is either a receipt or entries of the state. Merkle paths link it to its block.
     5. A receipt contains the hash of its transaction, and so proves that transaction. A receipt may also contain the
        root of another Merkle tree, such as a batch of readings. One more path then proves a single reading.
 

@@ -155,8 +155,9 @@ def verify_receipt(header: Header, encoded: bytes, count: int, inclusion: Sequen
 def prove_finality(store: Store, height: int, certified_from: int = 0) -> tuple[Certificate, Header, tuple[bytes, ...]]:
     """Prove that the block at `height` is final.
 
-    Return a certificate, the header that it finalizes, and the Merkle path from the block to that header. The finalized
-    header is at height `certified_from` or above. Raises InvalidProof if there is no such certificate yet.
+    The proof may use the certificate of a later block. Return the certificate, the certified block's header, and the
+    Merkle path that links the two blocks. The certified block is at height `certified_from` or above. Raises
+    InvalidProof if there is no such certificate yet.
     """
     first = max(height, certified_from)
     certified_height = store.certified_from(first)

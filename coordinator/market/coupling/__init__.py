@@ -4,8 +4,8 @@ Once per topology, each region publishes its boundary equivalent as a matrix (se
 everybody computes the boundary impedance, which turns injections at boundary buses into voltage angles.
 
 A flowgate is a line whose limit matters. The region that owns the line publishes how the line's flow depends on the
-angles at the region's boundary. Every region can then privately compute the flow on that line per W injected at each of
-its own buses. These numbers are called factors.
+angles at the region's boundary. Every region can then privately compute a factor for each of its own buses. A factor of
+0.3 means that injecting 1 W at the bus adds 0.3 W to the line's flow.
 
 A region publishes only the offers that are priced near the expected LMP. It assumes that cheaper offers will be
 accepted and more expensive ones rejected.

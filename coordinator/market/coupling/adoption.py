@@ -1,8 +1,8 @@
 """Checks a round result announced by another hub node, so that this node can adopt it without solving the round.
 
 The checks use integer arithmetic on the public problem of the round. Quantities must be within their bounds. The
-announced imbalances must follow from the quantities exactly, except for rounding at converters. The announced
-violations must match the flows within a tolerance. Prices must follow the price rule (`price_rule`), and the accepted
+announced imbalances must follow from the quantities exactly, except for rounding at converters. The announced line
+overloads must match the flows within a tolerance. Prices must follow the price rule (`price_rule`), and the accepted
 quantities must be optimal at these prices, up to the permitted gap.
 
 The checks also catch a node that invents a shortage or a surplus. For example, a result with a shortage must have an
@@ -29,7 +29,7 @@ from coordinator.market.offers import MICRO, MarketRules
 from topology.arrays import IntArray
 
 VERIFIER_MARGIN_FINE = 64
-"""A sixteenth of a watt, in 2**-10 W. Even at 100 GW, floating-point errors are a thousand times smaller."""
+"""The unit is 2**-10 W, so the margin is 1/16 W. Even at 100 GW, floating-point errors are 1,000 times smaller."""
 
 
 def check_announcement(problem: RoundProblem, announced: Announcement, rules: MarketRules) -> None:

@@ -33,7 +33,7 @@ _DECIMAL = re.compile(r"-?[0-9]{1,60}")
 class PublicOutcome:
     """The public outcome of a coupled interval: enough to settle between regions, and nothing private.
 
-    * boundary_angle, boundary_price     per boundary bus: 2**-40 rad, and the LMP in 2**-20 micro-units per MWh
+    * boundary_angle, boundary_price     per boundary bus: its angle (in 2**-40 rad) and LMP (in 2**-20 micro-units/MWh)
     * tie_shadow_price, tie_violation_w  per tie-line
     * link_w                             per controllable link
     * link_end_price                     LMP at each end of each controllable link

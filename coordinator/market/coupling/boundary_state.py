@@ -21,9 +21,9 @@ ROUNDING_UNITS = 4
 ROUNDING_SHARE = 2.0**-34
 """An additional tolerance, as a share of `angle_magnitude` or `price_magnitude` (see `ComputedBoundary`).
 
-The share is half a million times the rounding error of one floating-point operation, because an ill-conditioned
-impedance can amplify such errors. The tolerance is still tiny: 6 W in 100 GW, about a tenth of the imbalance that a bus
-may have by default. In any case, the announced integers must also pass the checks of the certificates."""
+One floating-point operation has a relative error of up to 2**-53. The share is much larger, because an ill-conditioned
+impedance matrix amplifies such errors. The tolerance is still tiny: 6 W in 100 GW. In any case, the announced integers
+must also pass the checks of the certificates."""
 
 
 @dataclass(frozen=True, slots=True)

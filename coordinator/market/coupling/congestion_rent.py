@@ -111,7 +111,7 @@ def settle(public: PublicNetwork, outcome: PublicOutcome, duration_s: int) -> In
 
 
 class _Money:
-    """Converts power times price, in W * 2**-20 micro-units per MWh, to micro-units for a duration."""
+    """Computes power * price * duration in micro-units. Power is in W, and price in 2**-20 micro-units per MWh."""
 
     def __init__(self, duration_s: int) -> None:
         self._duration_s = duration_s

@@ -94,8 +94,8 @@ class Hub:
         (see `price_rule`).
 
         The regions in `silent` do not take part. The module `excluded_region` creates stand-in messages for them.
-        Controllable links that end in these regions carry nothing in this interval, because nobody publishes the links'
-        effect on flowgates.
+        A silent region does not publish how its controllable links affect flowgates. These links therefore carry no
+        power in this interval.
         """
         self._interval = interval
         regions = self._public.interconnection.region_count
@@ -142,7 +142,7 @@ class Hub:
         return pb.CouplingResult(scope=self._scope, intervals=[result]).SerializeToString(deterministic=True)
 
     def adopt(self, submissions: Sequence[bytes], result: bytes) -> None:
-        """Adopt the result that another hub node computed from the same submissions, instead of solving the round.
+        """Check and adopt another hub node's result for these submissions. This node does not solve the round.
 
         Raises ProtocolError or CertificateError, which name what is wrong. The hub is then unchanged.
         """

@@ -20,8 +20,9 @@ MARGINAL_MICRO = 1_000.0
 class PublicationWindow:
     """Selects the offer steps that a region publishes in the first round.
 
-    A step is selected if its price differs from the last LMP at its bus by at most `half_width_micro_per_mwh`. If these
-    steps make up more than `largest_share` of the region's offers, the region publishes only those nearest to the LMP.
+    The window is the last price (LMP) at a step's bus, +/- `half_width_micro_per_mwh`. By default, an LMP of 40 per MWh
+    selects the steps priced from 37 to 43. The window shrinks if it would reveal more than `largest_share` of the
+    region's offers.
     """
 
     half_width_micro_per_mwh: int = 3_000_000

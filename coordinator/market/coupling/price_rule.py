@@ -3,7 +3,7 @@
 Often several prices are optimal. Suppose that demand uses up an offer step priced at 20, and the next one costs 30. Any
 price from 20 to 30 then clears the market. With a few watts more demand, only 30 does; with a few watts less, only 20.
 
-The price rule therefore shifts ("displaces") each balance and each line limit by a few watts. The announced prices must
+The price rule therefore shifts ("displaces") demand and line limits by a few watts. The announced prices must
 be the duals of this displaced problem, which are normally unique. A public hash determines the displacements
 (`flowgate_program.displacements_w`), so the announcing node cannot choose the prices.
 
@@ -70,8 +70,8 @@ def check_price_rule(problem: DisplacedProblem, result: pb.IntervalResult) -> bo
 def check_round_prices(problem: DisplacedProblem, result: pb.IntervalResult, tolerance_fine: int) -> None:
     """Check prices as `check_price_rule` does, but for any round, including one that does not balance yet.
 
-    A component may be unbalanced only if its energy price equals the penalty for an imbalance. The witness may then be
-    unbalanced there too. Raises CertificateError.
+    Supply must equal demand in each connected part of the grid (component), both in the result and in the witness. A
+    component is exempt if its energy price has reached the penalty for an imbalance. Raises CertificateError.
     """
     witness, shadow, energy = (
         witness_fine(problem, result),
@@ -164,7 +164,7 @@ def _check_bounds(problem: DisplacedProblem, witness: IntArray) -> None:
 
 
 def _missed_fine(problem: DisplacedProblem, witness: IntArray, displacement_w: IntArray) -> IntArray:
-    """Return how much more the witness injects into each component than it should, in 2**-10 W."""
+    """Return each component's surplus in the witness (supply - displaced demand), in 2**-10 W."""
     return problem.balance.exact_sums(witness) + ((problem.base_w - displacement_w) << 10)
 
 

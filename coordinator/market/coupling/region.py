@@ -1,7 +1,8 @@
 """One region's side of the coupling. It knows its own grid, its own offers and public messages, and nothing else.
 
 Methods take and return messages as bytes, in the order of `protos/gridaccord/v1/coupling.proto`. Between intervals the
-region keeps the last prices and its factors: the flow on each active flowgate per W injected at each of its buses.
+region keeps the last prices and its factors. A factor says how much flows on a flowgate (a line whose limit the hub
+enforces) if one bus injects 1 W.
 
 An offer step is an amount of power with a price. Each offer is at a site, which is a bus or a converter. The region
 publishes only the offer steps in its price window: a range around the prices that it expects.
@@ -213,9 +214,9 @@ class RegionAgent:
     def _widen_for_carriers(self, state: IntervalState, reference: FloatArray) -> None:
         """Widen the price window in a grid with several carriers, so that a few more offers are published.
 
-        A carrier such as heat has few offers, so its price can jump out of the window. The region checks whether it can
-        balance its part of each component, using only links and the offer steps in the window. If not, the region
-        widens the window to include the next offer in order of price.
+        A carrier such as heat has few offers, so its price can jump out of the window. For each component (a connected
+        part of the grid), the region checks whether it can match its own supply and demand. It may use only links and
+        the offer steps in the window. If these are not enough, it widens the window to the next offer by price.
 
         If other regions share the component, they can move its price. The region then also publishes up to two offers
         of converters. One is the first to react if the price rises. The other is the first to react if it falls.
@@ -471,8 +472,8 @@ class RegionAgent:
         """Return the region's vote on the round's result.
 
         The region objects if a line is overloaded or an offer step is misplaced (see `_misplaced`). Otherwise the
-        region accepts. If it accepts and supply equals demand in every component, the vote includes the objective and
-        the gap from the region's certificate.
+        region accepts. An accepting vote includes the objective and the gap from the region's certificate, unless
+        supply and demand differ in some component.
         """
         state, result = self._current, self._round_result
         public = self._from_hub(pb.BoundaryState, message)

@@ -32,7 +32,7 @@ def rounded_with_links(
 ) -> tuple[IntArray, IntArray]:
     """Round offer steps and links to whole watts so that they inject `total_w` into each component.
 
-    A fully accepted or rejected offer step is changed only if the injection would otherwise miss `total_w` by more than
+    Partly accepted offer steps absorb the rounding error first. Other steps change only if the remaining error exceeds
     `slack_w`. If the offer steps cannot absorb the rounding error, the flow on a link is adjusted instead. Raises
     SolverError if no link can absorb the error either.
 
@@ -97,9 +97,9 @@ def cost_preserved(problem: RoundProblem, optimum: Optimum, rounded_w: IntArray)
     rows = np.vstack([balance.matrix_with_slacks()[:, free].toarray(), program.factors[:, free]])
     missed_w = np.append(balance.sums(error_w), program.factors @ error_w)
     allowed_w = np.maximum(np.abs(missed_w), _MISS_W)
-    # Validators accept an imbalance of up to `rounding_w` in a component. They count in whole watts, so any imbalance
-    # below `rounding_w` + 1 passes. We thus allow `rounding_w` + 0.9 W. But validators also round each converter
-    # output, which can add half a watt of error. We therefore subtract half a watt per output.
+    # Validators round each converter output to whole watts, which adds up to 0.5 W of error per output.
+    # The imbalance that they see is thus an integer, and they reject it if it reaches rounding_w + 1.
+    # To stay below that, we require: true imbalance + 0.5 * outputs <= rounding_w + 0.9.
     outputs = np.bincount(balance.row, balance.coefficient % 1 != 0, balance.components)
     allowed_w[: balance.components] = np.minimum(
         allowed_w[: balance.components], balance.rounding_w + 0.9 - outputs / 2

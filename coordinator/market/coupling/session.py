@@ -6,9 +6,8 @@ The coupling always ends. In each round all regions agree, or somebody objects. 
 * A region guessed wrong. It publishes only some offer steps, and guesses which unpublished ones will be accepted.
 
 The next round includes the overloaded line or the misjudged offer step. Both stay included for the rest of the
-interval, so neither can cause a second objection. There is therefore at most one round per line with a limit, one per
-offer step, and a final round. Every round has a solution, because the market can shed demand, curtail fixed injections,
-and overload lines at a price.
+interval, so neither can cause a second objection. Therefore, rounds <= lines with a limit + offer steps + 1. Every
+round has a solution, because the market can shed demand, curtail fixed injections, and overload lines at a price.
 
 An outcome without objection is optimal for the whole grid. The published offer steps are cleared optimally, no further
 line is overloaded, and the prices confirm the regions' guesses. Each region computes a certificate: numbers that show

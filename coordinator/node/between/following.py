@@ -226,9 +226,10 @@ class FollowedChain:
         return [peer for key, peer in self._peers.items() if key in keys]
 
     def _check_seat(self, peer: _Peer) -> None:
-        """Raise CallFailed if the peer is no longer a validator and this node already reads from a validator.
+        """Disconnect from a peer that is no longer a validator, by raising CallFailed.
 
-        The error closes the connection to the peer. Call this method only after the peer's blocks have been written.
+        The peer is kept until some validator is connected. Call this method only after the peer's blocks have been
+        written.
         """
         seated = self._seated()
         if peer not in seated and any(one.source is not None for one in seated):
@@ -297,7 +298,7 @@ class FollowedChain:
             raise CallFailed(f"no final block for {patience_s:.0f} s") from None
 
     async def _take(self, peer: _Peer, replies: Sequence[pb.BlockReply | Exception]) -> None:
-        """Process the next blocks of a source, and store all blocks up to the last one with a certificate."""
+        """Collect a source's next blocks. When one has a certificate, store it and all blocks before it."""
         peer.run = [claim for claim in peer.run if claim[0].header.height > self.durable_state.header.height]
         for reply in replies:
             if isinstance(reply, Exception):

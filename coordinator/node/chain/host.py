@@ -5,7 +5,7 @@ millisecond. Steps collect their writes and messages in a `writer.Batch` (not to
 As soon as the disk is free, this batch is written, and then its messages are sent. The loop continues during a write,
 so under load one sync covers many steps.
 
-The host tells the core that a block's payload is stored before the payload has actually reached the disk. This is safe
+The host does not wait for the disk: it tells the core at once that a block's payload is stored. This is safe
 because batches are written in order. The payload reaches the disk before any message that depends on it is sent.
 """
 
@@ -411,8 +411,8 @@ class ChainHost:
     def _forget(self) -> None:
         """Drop unused payloads and expired transactions. `_deliver` calls this now and then.
 
-        A payload can be in use long before its block is delivered: a node that catches up stores the newest payload
-        first.
+        A payload that was stored long ago may still be in use. For example, a node that catches up stores the newest
+        block's payload first, but delivers that block last.
         """
         self.mempool.drop_expired(self.execution.delivered)
         # Also keep payloads whose `PayloadStored` input is still queued: consensus is about to use them.

@@ -232,7 +232,8 @@ class Batches:
     async def fetch_final(self, before: LedgerState, block: Block, applied: Applied) -> Mapping[int, MeterBatch]:
         """Return a final block's batches, keyed by their transaction's index in the block. Fetch any missing ones.
 
-        Omit a batch if no validator supplies it and the block is old enough for its readings to have been pruned.
+        Validators may delete readings after `late_limit_s`. For a block older than that, omit any batch that no
+        validator supplies.
         """
         found: dict[int, MeterBatch] = {}
         roots: list[bytes] = []
@@ -352,8 +353,8 @@ class Batches:
     async def _ask(self, wanted: Wanted, state: LedgerState, first: bytes | None) -> bool | None:
         """Ask one validator after another for a batch.
 
-        Return True if this node now has the batch, False if a validator replied that it has no copy, and None
-        otherwise.
+        Return True as soon as one supplies it. Otherwise, return False if at least one replied "not found". Return None
+        if there was no usable reply at all.
         """
         found: bool | None = None
         for peer in sorted(self._peers(), key=lambda key: key != first):

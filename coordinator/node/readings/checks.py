@@ -40,9 +40,10 @@ from coordinator.node.transactions.signatures import RememberedSignatures
 
 _ANOTHER = "the batch does not match the commitment in the transaction"
 _PROPOSED_READINGS = 2**17
-"""Maximum readings in a block that this node proposes, so that others can check them before the view times out.
+"""Maximum number of readings in a block that this node proposes.
 
-A block with only one batch may exceed this limit.
+The other validators must be able to check them before the view times out. A block with only one batch may exceed this
+limit.
 """
 _REMEMBERED_CHECKS = 4
 _UNCHECKED = object()
@@ -50,8 +51,8 @@ _UNCHECKED = object()
 _Below = tuple[int | None, tuple[bytes, ...]]
 """Identifies the readings that precede a batch.
 
-The first item is the height of the ledger's last block with readings. The second lists the roots of the earlier batches
-that share a device with this batch.
+The first item is the height of the ledger's last block with readings. The second lists the roots of earlier batches
+that are not in the ledger yet. Only batches that share a device with this one are listed.
 """
 
 

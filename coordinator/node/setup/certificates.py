@@ -46,7 +46,7 @@ HOLDERS: Mapping[str, tuple[str, tuple[Role, ...]]] = {
     "gateway": ("participant", (Role.GATEWAY,)),
     "auditor": ("participant", (Role.AUDITOR,)),
 }
-"""Maps each certificate holder in a node's folder to the name of its Ed25519 key and to its roles."""
+"""For each holder of a certificate: (name of its Ed25519 key file, its roles)."""
 _PEM = re.compile(rb"-----BEGIN ([A-Z ]+)-----.*?-----END \1-----\n?", re.DOTALL)
 
 
@@ -176,9 +176,9 @@ def certify_all(
 def check_tls_keys(output: Path, organization: str, certificates: bytes, now: datetime.datetime) -> None:
     """Raise PeerRefused if a new certificate reuses the TLS key of a revoked or expired one.
 
-    Otherwise a thief who stole that key could get a new certificate. The thief would need only two more things. One is
-    the holder's current certificate. The other is the Ed25519 signature with which the holder once approved the stolen
-    TLS key. Neither is secret: certificates are public, and the revoked or expired one contains the signature.
+    Otherwise a thief who stole that key could get a new certificate. Everything else that a request needs is public.
+    The holder's current certificate is no secret. The holder's Ed25519 signature, which approves the TLS key, can be
+    copied from the old certificate.
     """
     issued, trusted = _issued_file(output, organization), certificate_pem(authority_in(output).certificate)
     revoked = Home.read_revoked(output / AUTHORITY / "revoked.pem", trusted)

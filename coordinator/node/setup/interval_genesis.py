@@ -24,12 +24,12 @@ intervals:
                                      # the default seed is a block's digest, which nobody can predict
   tie_meters:                        # settle differences between metered and scheduled exchange; off by default
     tolerance_wh: 1000               # if the readings at the two ends differ by at most this, their mean is used
-    disagreement: schedule           # the value used otherwise: mean, smaller, larger, from_end, to_end or schedule
+    disagreement: schedule           # if they differ more, use: mean, smaller, larger, from_end, to_end or schedule
     patience_s: 600                  # after the first region's readings, the hub waits this long for the others
     collateral: 100000000000         # additional collateral of each region until the differences are settled
   suspects:                          # rules for meters that seem to under-report, judging by the feeder meter
     substitute: feeder               # suspects pay for the unaccounted energy; alternatives: schedule, reading
-    unaccounted: everyone            # who pays if there is no suspect: the feeder's customers; alternative: operator
+    unaccounted: everyone            # without a suspect, all customers of the feeder pay; alternative: operator
     accredited: [delta]              # participants whose check meters override suspected meters
   least_score: 200                   # owners with a lower score cannot sell energy
 
@@ -256,7 +256,7 @@ class CutGrid:
         """Return the permissions that let other regions collect contract payments from accounts in this region.
 
         A contract is billed in the region of its meter, but a party may have its account here instead. Each permission
-        lets the meter's region take up to `collateral` from one party's account.
+        covers one party's account. Its limit is the amount in `settings.collateral`.
         """
         region_of = {one["name"]: other for other, own in self.resources.items() for one in own}
         return [

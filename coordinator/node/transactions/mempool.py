@@ -58,7 +58,7 @@ class Mempool:
         self._used_by: Counter[str] = Counter()
         """The bytes of the queue that each signer uses."""
         self._missing: dict[str, int] = {}
-        """The sequence number at which `next_sequence` starts to search, by signer. All lower ones are in use."""
+        """For each signer, where to start looking for a free sequence number. All lower numbers are in use."""
 
     def __len__(self) -> int:
         return len(self._digests)

@@ -193,8 +193,8 @@ class Interchain:
         """Return how long all settlements may take after healing, in ns (I10).
 
         First, each chain may need up to its own `bound_ns` to recover. Then every settlement must be decided by its
-        deadline and applied. Along the way, a netting may be retried once per region. In the worst case, each hub block
-        has to wait until every stopped validator has missed its turn as leader.
+        deadline and applied. Along the way, a netting may be retried once per region. The bound assumes the worst case
+        for each hub block: every stopped validator becomes leader and times out before a running one proposes.
         """
         blocks = WINDOW_MAX + (len(self.regions) + 1) * NETTING_WINDOW + 20
         each_ns = (self.hub.options.max_faulty + 1) * (_HEARTBEAT_NS + 4 * DELTA_NS)
