@@ -205,7 +205,7 @@ def _matched(owner: str, found: matching.Matched, period: str) -> str:
         raise InvalidProof(f"the chain records no consumption by {owner} {period}")
     percent = found.matched_wh * 1000 // found.used_wh / 10
     covered = f"{decimal(found.matched_wh)} of {decimal(found.used_wh)} MWh ({percent} %)"
-    return f"{owner} covered {covered} with certificates of the same interval {period}"
+    return f"{owner} covered {covered} with time-matched certificates {period}"
 
 
 def _defaults(shown: Shown, owner: str) -> str:

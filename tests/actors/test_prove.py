@@ -78,8 +78,8 @@ SENTENCES = {
     "contract": "this contract was agreed: tariff: alice pays bob; billed + (withdrawn_wh * ",
     "payment": f"bob paid alice 792.333878 EUR under the contract 'tariff' {HOUR}",
     "defaults": "carol had defaulted on 1 of its contracts, on chain 3 (id ",
-    "matching": f" MWh (0.0 %) with certificates of the same interval {HOUR}",
-    "matching_score": " MWh (0.0 %) with certificates of the same interval in the month 2020-01 (UTC), on chain 1",
+    "matching": f" MWh (0.0 %) with time-matched certificates {HOUR}",
+    "matching_score": " MWh (0.0 %) with time-matched certificates in the month 2020-01 (UTC), on chain 1",
 }
 
 
