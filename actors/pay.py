@@ -70,7 +70,7 @@ def pay(
 
 def outcome(
     home: HomePath,
-    digest: Annotated[str, typer.Argument(metavar="DIGEST", help="The digest that `submit` or `pay` printed first.")],
+    digest: Annotated[str, typer.Argument(metavar="DIGEST", help="The digest, as printed by `submit` or `pay`.")],
     chain: Annotated[str, typer.Option(help="Name of the chain. Default: all chains of the folder.")] = "",
     address: Address = "",
     as_json: AsJson = False,

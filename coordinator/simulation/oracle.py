@@ -428,7 +428,8 @@ class Oracle:
         state = node.core.state
         most = self.highest_view.get(epoch, 0) - state.final_view + 4
         if state.epoch == epoch and len(state.rounds) > most:
-            # A replayed journal brings back views below the last final one. The next finalization drops them.
+            # After a restart, the node reloads views from its journal, even those older than the last final view. The
+            # next finalization drops them.
             kept = sum(view > state.final_view for view in state.rounds)
             require(kept <= most, f"node {node.number} keeps {kept} unfinalized views, but needs at most {most}")
         require(len(state.requests) <= _REQUESTS, f"node {node.number} keeps {len(state.requests)} requests")

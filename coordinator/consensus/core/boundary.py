@@ -82,7 +82,7 @@ def remember_boundary(state: State) -> None:
 
 
 def begin(state: State) -> None:
-    """Enter the view after the last final one.
+    """Enter the view that follows the last finalized view.
 
     If this node voted in later views before a restart, enter the highest of them instead.
     """

@@ -9,8 +9,9 @@ member/<region> 0x00 <sid>   the region takes part in this unclosed settlement
 <sid> is the settlement's id.
 
 A frozen region is one whose chain has contradicted itself. An undecided settlement with a frozen participant is filed
-under height 0. This makes it overdue at once, so the settlement is aborted at the end of the current block. The hub
-also closes a settlement without waiting for frozen participants to apply the decision.
+under height 0. This makes it overdue at once, so the settlement is aborted at the end of the current block. Before the
+hub closes a committed settlement, it normally waits for the participants to apply the decision. It does not wait for
+frozen participants.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Compares a validator's progress in an interval with the hub's: the current attempt, and the steps that are over."""
+"""Tells a validator how far the hub is in an interval: which attempt is running, and which steps are over."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from coordinator.interval.statements.topics import Step, Topic
 
 
 def follow_attempt(last: Topic | None, running: Running | None) -> Topic | None:
-    """Return the COMMIT topic of the attempt under way, or the last known one if no interval is under way."""
+    """Return the topic of the current attempt's COMMIT step. If no interval is running, return `last`."""
     if running is None:
         return last
     return replace(running.topic, step=Step.COMMIT, round=0)

@@ -23,7 +23,7 @@ from protos.gridaccord.v1 import coupling_pb2 as pb
 _UNITS, _BITS = 2, 36
 """Two numbers match if they differ by at most `_UNITS + largest / 2**_BITS`.
 
-`largest` is the largest absolute value among the message's numbers of the same kind, such as all its prices.
+Each kind of number has its own `largest`. For prices, it is the largest absolute price in the message.
 """
 _GAP_UNITS = 10**7 << PRICE_BITS
 """Tolerance for the gap of an optimality certificate: the cost of 1 W at 10 EUR/MWh.

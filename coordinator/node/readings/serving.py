@@ -108,7 +108,7 @@ class Serving:
 
 
 def _root_at(payload: bytes, place: int) -> bytes | None:
-    """Return the batch root in the block's transaction number `place`, or None if it has no such root."""
+    """Return the batch root of the transaction at index `place` in the block, or None if there is none."""
     transactions = decode_payload(payload)
     if place >= len(transactions) or transactions[place].transaction.kind != READINGS:
         return None
