@@ -34,7 +34,7 @@ ELECTRICITY = "electricity"
 INSIDE = "inside a converter"
 """The carrier of buses inside converters (see `topology.composites`). Results omit these buses."""
 LINK_LOSSES = "link losses"
-"""The `kind` of a converter that models a link's losses. All other converters must change the carrier."""
+"""The `kind` of a converter that models a link's losses. Only such a converter may feed the carrier that it draws."""
 
 
 def resource_name(prefix: str, element: str, longest: int = 38) -> str:
@@ -219,7 +219,10 @@ class Grid:
 
     @cached_property
     def link_ends(self) -> Mapping[str, str]:
-        """Maps the extra bus of each link with losses to the link's real destination (see `topology.composites`)."""
+        """Maps the extra bus of each link with losses to the link's real destination.
+
+        In the model, such a link ends at an extra bus (see `topology.composites`).
+        """
         lossy = {unit.bus for unit in self.resources if unit.kind == LINK_LOSSES}
         return {one.from_bus: one.outputs[0].bus for one in self.converters if one.id in lossy}
 

@@ -306,7 +306,7 @@ RESPONSES = Table(
 )
 CERTIFICATES = Table(
     "certificates_of_origin",
-    "interval, renewable unit and owner of its certificates of origin",
+    "interval, renewable unit and certificate holder",
     (
         _INTERVAL,
         _REGION,

@@ -130,7 +130,7 @@ class Contract(Record):
 class Cover(Record):
     """A contract's period, and its share of the meter's energy.
 
-    The contract sets the price for this share, `part_ppm`.
+    `part_ppm` is that share. For example, 300,000 means that the contract sets the price of 30 % of the energy.
     If the contract is a demand response event, `caller` is its payer. Otherwise `caller` is empty.
     """
 
@@ -544,7 +544,7 @@ def _after(context: Context, last: bytes) -> Iterator[tuple[bytes, Contract]]:
 
 
 def _pay(context: Context, interval: Interval, contract: bytes, found: Contract, rules: Rules) -> int:
-    """Pay a contract for an interval. Return the new amount minus the amount that was computed before, if any.
+    """Pay a contract for an interval. Return the amount. If the interval was paid before, return only the change.
 
     If the formula fails, the contract pays nothing for this interval and ends.
     """

@@ -44,7 +44,10 @@ class Site(Record):
     converts: Annotated[tuple[Share, ...], Size(0, 64)] = ()
 
     def by_carrier(self, amount: int) -> dict[str, int]:
-        """Return the injection into each carrier, given the power or energy of a resource at this site."""
+        """Return how much a resource injects into each carrier.
+
+        `amount` is its injection at a bus, or its input at a converter.
+        """
         return {one.carrier: amount * one.ratio // _ONE for one in self.converts} or {self.carrier: amount}
 
     def injected(self, amount: int) -> int:

@@ -52,7 +52,8 @@ How an interval begins and ends
 
     An excluded region clears its own market. `party/fallback.py` decides how much the region then exports or imports.
     In the next interval, this region gets a shorter deadline for COMMIT, so that it cannot keep holding up the others.
-    No region can delay payments: if a region sets no schedule, its collateral account pays or receives its transfer.
+    No region can delay payments by withholding its SCHEDULE statement. The hub then takes the region's debt from its
+    collateral account, or pays its earnings into that account.
 
 Restarts
     A validator that restarts computes the same messages as the others, because the chains hold all the history that it

@@ -64,9 +64,9 @@ def rounded_balanced(
     """Round quantities to whole watts within their bounds so that each group sums to its target exactly.
 
     Group g must sum to `target_w[g]`. The rounding remainder goes first to the quantities farthest from their bounds.
-    At equal distance, the earlier quantity comes first. Quantities at a bound are changed only as a last resort. To
-    leave them unchanged, a group may miss its target by up to `slack_w[g]` (default 0). Raises RoundingError if the
-    bounds leave too little room.
+    At equal distance, the earlier quantity comes first. Quantities at a bound are changed only as a last resort. The
+    exact sum has one exception. If only such quantities are left to change, group g may miss its target by up to
+    `slack_w[g]` (default 0). Raises RoundingError if the bounds leave too little room.
     """
     rounded = np.clip(np.rint(quantity_w).astype(np.int64), low_w, high_w)
     slacks = np.zeros_like(target_w) if slack_w is None else slack_w

@@ -126,7 +126,11 @@ class LinearProgram:
         )
 
     def solve_unscaled(self) -> Solution:
-        """Solve again from the current basis, without scaling. With scaling, a solution can violate rows too much."""
+        """Solve again from the current basis, without scaling.
+
+        HiGHS normally rescales the matrix, and its solution can then exceed the original row bounds by more than the
+        tolerance.
+        """
         self._set("simplex_scale_strategy", 0)
         return self.solve()
 

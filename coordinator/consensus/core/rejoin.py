@@ -52,9 +52,9 @@ def begin_next_epoch(state: State, must_ask: bool) -> None:
     """Decide whether a node that lost records also needs a floor in the epoch that now begins.
 
     Before the loss, this node may have been ahead of its peers, and may have voted in view 1 of the new epoch. It could
-    have reached view 2 only after a quorum had entered the new epoch. But when it asked its peers after the loss, a
-    quorum was still in the old epoch. So this node cannot have reached view 2. The floor in the new epoch is 1, and
-    later epochs need no floor.
+    have reached view 2 only after a quorum had entered the new epoch. But no quorum had entered it: even after the
+    loss, a quorum of peers still replied from the old epoch. So this node cannot have reached view 2. The floor in the
+    new epoch is 1, and later epochs need no floor.
 
     This argument holds only if both epochs have the same validators. If the validators differ, or if a quorum has not
     answered yet, this node asks the peers for their views again.
@@ -73,8 +73,9 @@ def begin_next_epoch(state: State, must_ask: bool) -> None:
 def restore(state: State, record: FloorRecord) -> None:
     """Restore the floor from the journal.
 
-    The record can belong to another epoch if this node crashed during a change of epochs. If such a record shows that
-    votes were lost only in earlier epochs, no floor is needed. Otherwise the node asks its peers for their views again.
+    The record can belong to another epoch if this node crashed during a change of epochs. No floor is needed if the
+    record is from an earlier epoch and its `next_epoch_too` is False. This node then cannot have lost a vote of the
+    current epoch. Otherwise the node asks its peers for their views again.
     """
     if record.epoch == state.epoch:
         state.floor, state.rejoin_nonce, state.rejoin_next_epoch_too = record.view, record.nonce, record.next_epoch_too

@@ -1,4 +1,6 @@
-"""R1: enters a view, and sets its timeouts or skips its leader.
+"""Rule R1: when a node enters a view, it sets the view's timeouts.
+
+If the leader has long been silent, the node skips the leader instead.
 
 See `coordinator.consensus` for the numbered rules (R) and pitfalls (P), the kinds of votes, and the cited sources.
 """

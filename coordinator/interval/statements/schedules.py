@@ -59,7 +59,7 @@ class Curve(Record):
 
     @property
     def highest_w(self) -> int:
-        """The highest possible power in W, reached if all offer steps are accepted and any remaining demand is shed."""
+        """The highest possible injection in W: `fixed_w` plus all steps, but at least 0, because a load can be shed."""
         return max(self.fixed_w + sum(step.width_w for step in self.steps), 0)
 
     @staticmethod
@@ -130,8 +130,8 @@ class Metered(Record):
     """The metered energy of a resource or a tie-line, injection positive.
 
     `substituted` is True if the energy includes an estimate, because readings are missing or a meter is suspected.
-    `estimated_wh` says how much is estimated, and is never negative. It adds up the scheduled energy of metering points
-    without readings, and the corrections for suspected meters.
+    `estimated_wh` says how much is estimated, and is never negative. This amount has two parts: the scheduled energy
+    that replaces missing readings, and the corrections for suspected meters.
     """
 
     resource: str
@@ -210,10 +210,10 @@ def scheduled_wh(power_w: int, duration_s: int, silent: int = 1, points: int = 1
 
 @dataclass(frozen=True, slots=True)
 class Setpoint(Record):
-    """The instruction to one resource for one interval: a leaf under the root of a `Dispatch`.
+    """The instruction to one resource for one interval.
 
-    The Merkle proof of one instruction contains hashes of other instructions. Without the salt, the recipient could
-    discover those instructions by hashing guesses.
+    The instructions form a Merkle tree, and `Dispatch` holds its root. The Merkle proof of one instruction contains
+    hashes of other instructions. Without the salt, the recipient could discover those instructions by hashing guesses.
     """
 
     interval: Interval

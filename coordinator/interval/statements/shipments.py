@@ -1,8 +1,8 @@
 """Shipments: certificates of origin and contract payments on their way from one region to another.
 
-All shipments travel through the hub. A region keeps a queue of numbered shipments for the hub, and the hub keeps one
-for the region. The region's validators read both chains, and copy queued shipments to the receiving chain with a
-SHIPMENTS statement. The numbering ensures that shipments arrive exactly once, and in order.
+All shipments travel through the hub. Between a region and the hub, each direction has a queue of numbered shipments.
+The sending chain stores the queue. The region's validators read both chains, and copy queued shipments to the receiving
+chain with a SHIPMENTS statement. The numbering ensures that shipments arrive exactly once, and in order.
 
 Key                     entry
 <prefix>counts          Counts

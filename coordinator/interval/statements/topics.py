@@ -39,7 +39,7 @@ class Step(IntEnum):
     SCHEDULE = 9
     """Region: its schedule is set, and it agrees to its part of the netting."""
     METERED = 10
-    """Region, on its own chain: metered energy. The topic's round is the version of the bill."""
+    """Region, on its own chain: metered energy. In this step, `Topic.round` holds the bill's version number."""
     TIES = 11
     """Region, after the interval: metered energy at its ends of tie-lines."""
     ACCEPT = 12

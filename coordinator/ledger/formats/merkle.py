@@ -7,8 +7,8 @@ hashes.
 
 A `SaltTree` derives one 16-byte salt per leaf from a secret. Every node has a seed, from which the seeds of its two
 children are derived. The root's seed is the secret, and the leaves' seeds are the salts. One seed thus reveals all
-salts below it, so at most 2 log2 n seeds reveal a contiguous range. No other salt can be derived from those seeds
-(Goldreich, Goldwasser, Micali, "How to construct random functions", J. ACM 33(4), 1986).
+salts below it. Revealing the salts of a contiguous range of leaves takes at most 2 log2 n seeds. No other salt can be
+derived from those seeds (Goldreich, Goldwasser, Micali, "How to construct random functions", J. ACM 33(4), 1986).
 """
 
 from __future__ import annotations

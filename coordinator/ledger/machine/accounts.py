@@ -18,7 +18,7 @@ from coordinator.ledger.machine.view import View
 ROUNDING_OWNER = "rounding"
 """Owner of the rounding account, which absorbs rounding differences. No participant can register this name."""
 QUORUM = "quorum"
-"""The signer's name for changes made by a quorum of validators. No participant can register this name."""
+"""When a quorum of validators makes a change, this name is used as the signer. No participant can register it."""
 
 
 def account(view: View, owner: str, asset: str) -> Account:

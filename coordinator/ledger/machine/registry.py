@@ -104,7 +104,9 @@ def committee(view: View, slot: str) -> Committee:
     Epoch 0 has no previous committee.
     """
     found = view.find(Committee.key(slot), Committee)
-    assert found is not None, f"genesis, or the end of the first epoch, writes the committee {slot}"
+    assert found is not None, (
+        f"the {slot} committee is missing; it should have been written at genesis or at the end of the first epoch"
+    )
     return found
 
 

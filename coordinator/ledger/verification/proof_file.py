@@ -147,7 +147,10 @@ class Shown:
         return decode_signed_part(content)
 
     def leaf(self, root: bytes) -> bytes:
-        """Return the file's leaf after checking it against a Merkle root, such as a root from the receipt's events."""
+        """Return the proven content, such as one reading.
+
+        First check that it is a leaf of the Merkle tree with this `root`.
+        """
         if climb(self._outcome.content, self._outcome.content_path) != root:
             raise InvalidProof("content: its path does not lead to the root in the receipt")
         return self._outcome.content

@@ -13,7 +13,10 @@ from protos.gridaccord.v1 import coupling_pb2 as pb
 from topology.arrays import BoolArray, FloatArray, IntArray
 
 MARGINAL_MICRO = 1_000.0
-"""Offer steps priced this close to the last LMP are always published: the hub needs some to balance the market."""
+"""The smallest half-width to which a window can shrink, in micro-units per MWh.
+
+The hub needs some offer steps near the last LMP to balance the market.
+"""
 
 
 @dataclass(frozen=True, slots=True)

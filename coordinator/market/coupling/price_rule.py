@@ -142,9 +142,10 @@ def _signed_displacement(problem: DisplacedProblem, result: pb.IntervalResult) -
 
 
 def _interdependent(problem: DisplacedProblem, result: pb.IntervalResult) -> BoolArray:
-    """Return True for each component whose ability to absorb a displacement may depend on other components.
+    """Return True for each component that may need help from others to balance its displaced demand.
 
-    Only a solver could check such a component. A component without links or converters always gets False.
+    Links and converters make such help possible. Only a solver could check such a component. A component without links
+    or converters always gets False.
 
     Components that have links or converters all get the same answer. It is True in either of two cases:
     - At least one of these components cannot absorb its displacement with its own published offer steps.

@@ -50,9 +50,11 @@ class ActiveFlowgate:
     """A line whose limit the hub enforces. `row` has the flow on the line per W injected at each boundary bus.
 
     (`owner`, `branch`) identifies the flowgate. `owner` is the number of the region that contains the line. For a
-    tie-line, `owner` is TIE and `line` is the number of the tie-line. Phase shifters in tie-lines cause a constant flow
-    on this line; `base_fine` is that flow, in 2**-10 W. `published_row_fine` is the row that the owner published: the
-    line's flow per rad of angle at each of the owner's boundary buses. For a tie-line, `published_row_fine` is empty.
+    tie-line, `owner` is TIE and `line` is the number of the tie-line. Phase shifters in tie-lines can cause a constant
+    flow on any flowgate, whether it is a tie-line or not. `base_fine` is that flow, in 2**-10 W. `row` is derived from
+    `published_row_fine`, which the owner published. That array has one entry for each of the owner's boundary buses.
+    The entry says how much the line's flow changes if the bus's angle rises by 1 rad. For a tie-line,
+    `published_row_fine` is empty.
     """
 
     owner: int
@@ -241,8 +243,9 @@ class PublicNetwork:
 
 
 def objection_margin(round_number: int) -> float:
-    """Return the margin for nearly full lines. An objection also lists the lines within this margin of their limit.
+    """Return the margin for nearly full lines.
 
+    When a region objects to a result, it lists the overloaded lines, and also those within this margin of their limit.
     The margin is 5 % of the limit in the first round, 10 % in the second, and 20 % after that. Reporting a line before
     it is overloaded can save a later objection. The margin halves the number of rounds for a congested grid that starts
     with no active flowgates.

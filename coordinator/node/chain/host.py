@@ -275,7 +275,7 @@ class ChainHost:
         self.add_input(PeerConnected(peer))
 
     def waiting_transactions(self) -> list[bytes]:
-        """Return the queued transactions, for a validator that may lack them."""
+        """Return the queued transactions, so that they can be sent to a peer that may have missed them."""
         return self.mempool.encoded()
 
     def add_input(self, event: Input) -> None:

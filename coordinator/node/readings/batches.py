@@ -76,7 +76,10 @@ class _Ahead:
 
 
 class Batches:
-    """The batches of one chain. `delivered` returns the state after the last block that consensus has delivered."""
+    """The batches of one chain.
+
+    The argument `delivered` is a function. It returns the chain's state as of the latest final block from consensus.
+    """
 
     def __init__(
         self,

@@ -81,9 +81,10 @@ def check_roles(chains: Mapping[str, ChainSettlement]) -> None:
 def windows(validators: int, pace: Pace, slowest: Pace) -> Windows:
     """Return settlement windows that are long enough for the slowest region to vote.
 
-    A region's vote takes several network delays on both chains. The shortest window covers the blocks that a busy hub
-    makes in this time, assuming `delay_ms / 5` per block. The window also has spare blocks, because several faulty
-    leaders in a row may leave the region's vote out of their blocks.
+    A region's vote takes several network delays on both chains. Windows are measured in hub blocks, so this time is
+    converted to blocks. A busy hub is assumed to make one every `delay_ms / 5`, unless `minimum_interval_ms` is longer.
+    The window also has spare blocks, because several faulty leaders in a row may leave the region's vote out of their
+    blocks.
     """
     block_ms = max(pace.minimum_interval_ms, pace.delay_ms // _DELAYS_PER_TIMEOUT, 1)
     round_trip_ms = _DELAYS_PER_ROUND_TRIP * (pace.delay_ms + slowest.delay_ms) + 2 * slowest.minimum_interval_ms
