@@ -9,6 +9,7 @@ from typing import Annotated, Any, Literal, Protocol
 from pydantic import AfterValidator
 
 from coordinator.node.setup.errors import ConfigurationError
+from coordinator.node.setup.home import is_address
 
 Unit = Literal["Wh", "kWh"]
 _WH = {"Wh": 1, "kWh": 1000}
@@ -54,9 +55,9 @@ class MessageSource(Protocol):
 
 def host_and_port(address: str) -> tuple[str, int]:
     """Return the two parts of an address. Raises ValueError."""
-    host, _, port = address.rpartition(":")
-    if not host or not port.isdecimal() or not 0 < int(port) < 2**16:
+    if not is_address(address):
         raise ValueError(f"{address!r} is not an address; give HOST:PORT, such as 127.0.0.1:1883")
+    host, _, port = address.rpartition(":")
     return host, int(port)
 
 

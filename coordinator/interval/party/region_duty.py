@@ -168,7 +168,7 @@ class RegionDuty:
         if running is None:
             return self._attempt if self._attempt == self._attempt_of(on_hub, here) else None
         # The region may already have closed its next gate while the hub still waits for the previous interval's
-        # SCHEDULE statement. That statement is still due.
+        # SCHEDULE statement. The region must still send it.
         is_current = running.interval == here.gate or running.topic == here.scheduled_topic
         waits = running.topic.step in REGION_STEPS and is_current
         is_done = self._number in running.excluded or self._number in on_hub.received_from()

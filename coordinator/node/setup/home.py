@@ -45,6 +45,12 @@ _VALUES_MAX = 1_000_000
 _Settings = TypeVar("_Settings", bound=BaseModel)
 
 
+def is_address(text: str) -> bool:
+    """Return whether a text has the form HOST:PORT, with a port from 1 to 65535."""
+    host, _, port = text.rpartition(":")
+    return bool(host) and port.isdecimal() and 0 < int(port) < 2**16
+
+
 class Strict(BaseModel):
     """Base class for settings. It refuses unknown keys, and reads a number as text where needed, as in `bus: 309`."""
 

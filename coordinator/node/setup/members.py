@@ -30,11 +30,7 @@ from coordinator.consensus.signing import Signer
 from coordinator.escrow.ledger.registration import region_section
 from coordinator.ledger.formats.envelope import ANY_CHAIN, Holder, KeyClaim, prove_possession
 from coordinator.ledger.formats.records import VALIDATOR
-from coordinator.ledger.storage.files import (
-    create_private,
-    replace_file,
-    sync_folder,
-)
+from coordinator.ledger.storage.files import create_private, replace_file, sync_folder
 from coordinator.ledger.storage.keys import create_key, load_key
 from coordinator.node.setup.certificates import HOLDERS, certificate_name, write_private
 from coordinator.node.setup.errors import ConfigurationError, PeerRefused
@@ -50,6 +46,7 @@ from coordinator.node.setup.home import (
     NodeSettings,
     PeerSettings,
     Strict,
+    is_address,
     read_settings,
 )
 from coordinator.node.setup.identity import Authority, certificate_pem, certify, read_identity, request_certificate
@@ -89,8 +86,7 @@ class Organization(Strict):
     @field_validator("address")
     @classmethod
     def _has_port(cls, address: str) -> str:
-        host, _, port = address.rpartition(":")
-        if not host or not port.isdecimal() or not 0 < int(port) < 2**16:
+        if not is_address(address):
             raise ValueError(f"{address!r} is not a host with a port; write it like node.example.org:7101")
         return address
 
