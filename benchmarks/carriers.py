@@ -23,8 +23,8 @@ from typing import Any, NamedTuple
 
 import numpy as np
 
-from actors.scenario.cases import market_intervals
-from actors.study.study import Settings, Study
+from gridaccord.scenario.cases import market_intervals
+from gridaccord.study.study import Settings, Study
 from topology.case_files import read_case
 from topology.grid import ELECTRICITY, Case
 from topology.pypsa_export import write_pypsa

@@ -24,8 +24,8 @@ from typing import Annotated, Any
 import pyarrow.parquet as pq
 import typer
 
-from actors.results.tables import FOLDER
 from benchmarks.cases import progress
+from gridaccord.results.tables import FOLDER
 
 EXAMPLE = Path(__file__).parents[1] / "examples" / "five_buses" / "day.yaml"
 RECOVERY_S = 20.0

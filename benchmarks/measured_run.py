@@ -22,16 +22,16 @@ import ray
 
 import benchmarks
 from actors.cluster.ray_backend import RayBackend
-from actors.results.run_ledgers import chain_files
-from actors.runner.driver import Driver, Run
-from actors.runner.events import Events, Value
-from actors.runner.prepare import prepare
-from actors.runner.run_folder import RunFolder
-from actors.scenario.scenario import Devices, Market, Scenario
 from benchmarks.cases import Row
 from benchmarks.process_clocks import Clocks, Role, clocks, cpu_difference, peak_mb, processes
 from benchmarks.run_parts import RayParts, encoded_bytes, measure_parts, measure_ray
 from coordinator.node.setup.home import Pace
+from gridaccord.results.run_ledgers import chain_files
+from gridaccord.runner.driver import Driver, Run
+from gridaccord.runner.events import Events, Value
+from gridaccord.runner.prepare import prepare
+from gridaccord.runner.run_folder import RunFolder
+from gridaccord.scenario.scenario import Devices, Market, Scenario
 
 KIND = "run"
 CASE = Path(__file__).resolve().parent.parent / "examples" / "rts_gmlc" / "2020-01-27"

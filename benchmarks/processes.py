@@ -22,7 +22,7 @@ from multiprocessing.connection import Connection
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
-SERVE = ("-c", "import typer; from actors.serve import serve; typer.run(serve)")
+SERVE = ("-c", "import typer; from gridaccord.cli.consortium.serve import serve; typer.run(serve)")
 """The arguments for Python that run a node. The folder of the node follows."""
 
 
@@ -38,7 +38,7 @@ def environment() -> dict[str, str]:
 
 def gridaccord(*arguments: str | Path, check: bool = True) -> subprocess.CompletedProcess[str]:
     """Run a `gridaccord` command of this checkout."""
-    command = [sys.executable, "-m", "actors.cli", *map(str, arguments)]
+    command = [sys.executable, "-m", "gridaccord.cli", *map(str, arguments)]
     return subprocess.run(
         command, capture_output=True, text=True, check=check, cwd=ROOT, timeout=120, env=environment()
     )
@@ -95,7 +95,7 @@ def _forking() -> tuple[socket.socket, subprocess.Popen[bytes]]:
 def _fork_on_request(control: socket.socket) -> None:
     """Fork a supervisor for each connection that arrives, until the other end is closed."""
     import_module("coordinator.node.node")
-    import_module("actors.serve")
+    import_module("gridaccord.cli.consortium.serve")
     signal.signal(signal.SIGCHLD, signal.SIG_IGN)
     while descriptors := socket.recv_fds(control, 1, 1)[1]:
         if os.fork():

@@ -16,13 +16,13 @@ from pathlib import Path
 
 import numpy as np
 
-from actors.scenario.cases import interval_demand_w, interval_offers, run_intervals
-from actors.study.study import Settings, Study
 from benchmarks.cases import Criterion, Row
 from coordinator.market.central import solve_central
 from coordinator.market.clearing import Problem
 from coordinator.market.costs import DEFAULT_SEGMENTS
 from coordinator.market.offers import MICRO, MarketRules, StepTable, build_book, tabulate
+from gridaccord.scenario.cases import interval_demand_w, interval_offers, run_intervals
+from gridaccord.study.study import Settings, Study
 from topology.arrays import FloatArray, IntArray
 from topology.case_files import read_case
 from topology.dc import DcNetwork, build_dc_network

@@ -16,10 +16,10 @@ from typing import Any, TypeVar
 
 import ray
 
-from actors.scenario.cases import run_intervals
-from actors.study.study import Settings, Study
 from coordinator.consensus.signing import Ed25519Scheme, Ed25519Signer
 from coordinator.ledger.machine.readings import Column, MeterBatch, check_signature, decode_batch, sign_column
+from gridaccord.scenario.cases import run_intervals
+from gridaccord.study.study import Settings, Study
 from topology.case_files import read_case
 
 _COLUMNS = 2_000

@@ -14,7 +14,7 @@ from time import time_ns
 from types import SimpleNamespace
 from unittest.mock import patch
 
-from actors import cli
+from gridaccord import cli
 
 
 class SkippingClock:
@@ -42,7 +42,7 @@ def main() -> None:
     with ExitStack() as stack:
         stack.enter_context(patch.multiple("time", time=clock.now_s, time_ns=clock.now_ns))
         if sys.argv[1] == "gateway":
-            stack.enter_context(patch("actors.gateway.mqtt.time", SimpleNamespace(monotonic=clock.now_s)))
+            stack.enter_context(patch("gridaccord.gateway.mqtt.time", SimpleNamespace(monotonic=clock.now_s)))
         cli.main()
 
 

@@ -29,13 +29,13 @@ import pyarrow.parquet as pq
 import typer
 import yaml
 
-from actors.runner.ports import free_ports
 from benchmarks.cases import Column, Criterion, JsonOption, RowFile, conclude, print_table, progress
 from benchmarks.process_clocks import Role, peak_mb, processes
 from coordinator.ledger.machine.accounts import balance
 from coordinator.ledger.machine.state import LedgerState
 from coordinator.ledger.storage.keys import load_key
 from coordinator.ledger.storage.store import Store
+from gridaccord.runner.ports import free_ports
 
 ROOT = Path(__file__).parents[1]
 GRID = ROOT / "examples" / "five_buses" / "grid"
@@ -245,7 +245,7 @@ def main(
     scenario, run, case, release = base / "soak.yaml", base / "run", base / "grid", base / "release"
     shutil.copytree(GRID, case, ignore=shutil.ignore_patterns("series.csv"))
     scenario.write_text(yaml.safe_dump(scenario_of(intervals, case)), encoding="utf-8")
-    for package in ("actors", "coordinator", "protos", "topology"):
+    for package in ("actors", "coordinator", "gridaccord", "gridaccord_base", "protos", "topology"):
         shutil.copytree(ROOT / package, release / package)
     os.environ["PYTHONPATH"] = str(release)
     rows, samples = RowFile(("interval",), json_file, None), list[Sample]()

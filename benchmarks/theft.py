@@ -19,11 +19,6 @@ import typer
 
 from actors.fleet.devices import devices_of
 from actors.fleet.plan import LOAD
-from actors.scenario.case_plan import buses_of_resources
-from actors.scenario.market import ScenarioMarket, market_of
-from actors.scenario.scenario import Scenario
-from actors.study.market import RegionalMarket
-from actors.sweep.exchange import Coupled
 from benchmarks.ac_flows import branch_wh, feeder_wh
 from benchmarks.cases import Criterion, conclude
 from benchmarks.meters import FEEDER_CLASS, HOUSEHOLD_CLASS, LOSSES, TOLERANCES, upper_bound
@@ -35,6 +30,11 @@ from coordinator.interval.metering.grid_check import Blame, GridCheck, Misfit
 from coordinator.interval.metering.slow_meters import BusReadings, find_slow_meters
 from coordinator.interval.party.dispatch import offered, scheduled
 from coordinator.interval.statements.topics import Interval
+from gridaccord.scenario.case_plan import buses_of_resources
+from gridaccord.scenario.market import ScenarioMarket, market_of
+from gridaccord.scenario.scenario import Scenario
+from gridaccord.study.market import RegionalMarket
+from gridaccord.sweep.exchange import Coupled
 from topology.arrays import FloatArray
 from topology.case_files import read_case
 from topology.dc import build_dc_network

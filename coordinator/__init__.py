@@ -11,3 +11,7 @@ economy/     contracts between participants, with payments computed from bills
 simulation/  simulated chains with random faults, reproducible from a seed
 node/        the process that an organization runs, with its gRPC services
 """
+
+from gridaccord_base import aliases
+
+aliases.install()

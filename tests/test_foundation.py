@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 ROOT = Path(__file__).resolve().parent.parent
-PACKAGES = ("topology", "coordinator", "actors", "protos", "tools")
+PACKAGES = ("gridaccord_base", "topology", "coordinator", "actors", "gridaccord", "protos", "tools")
 MODULES = sorted(
     path.relative_to(ROOT).as_posix()
     for package in PACKAGES
@@ -71,7 +71,7 @@ def test_lock_pins_every_dependency_with_hashes_and_names_no_index() -> None:
     assert not REGISTRY_OPTION.search(lock)
     pins = {name.lower() for name in re.findall(r"^([\w.-]+)==.*\\\n    --hash=sha256:", lock, re.MULTILINE)}
     project = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))["project"]
-    extras = {name: extra for name, extra in project["optional-dependencies"].items() if name != "pypsa"}
+    extras = project["optional-dependencies"]
     wanted = [*project["dependencies"], *(requirement for extra in extras.values() for requirement in extra)]
     names = {re.split(r"[<>=\[ ;]", requirement)[0].lower() for requirement in wanted} - {"gridaccord"}
     assert names <= pins

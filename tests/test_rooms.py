@@ -16,13 +16,19 @@ from pathlib import Path
 
 import pytest
 
+from gridaccord.cli import COMMANDS
+
 ROOT = Path(__file__).resolve().parent.parent
 MOST_MODULES = 16
 ENTRY = re.compile(r"^(\w+/?) {2,}\S", re.MULTILINE)
 STANDARD_LIBRARY = {"_exit", "_fields", "_field_defaults", "_replace", "_value2member_map_"}
 """Names of os, named tuples and enums that look private and are not."""
 
-INITS = [path for top in ("topology", "coordinator", "actors") for path in (ROOT / top).rglob("__init__.py")]
+INITS = [
+    path
+    for top in ("gridaccord_base", "topology", "coordinator", "actors", "gridaccord")
+    for path in (ROOT / top).rglob("__init__.py")
+]
 PACKAGES = sorted(path.parent.relative_to(ROOT).as_posix() for path in INITS)
 MODULES = [path for package in PACKAGES for path in sorted((ROOT / package).glob("*.py")) if path.name != "__init__.py"]
 
@@ -102,8 +108,8 @@ def test_no_module_reads_private_state_of_others() -> None:
 
 
 def test_commands_of_operators_load_no_solver() -> None:
-    commands = ("members", "certificates", "pay", "bills", "contract", "origin", "prove", "audit")
-    loaded = modules_after_import(*(f"actors.{name}" for name in commands))
+    commands = ("admit", "renew", "pay", "bills", "contract", "origin", "prove", "audit")
+    loaded = modules_after_import(*(COMMANDS[name][1] for name in commands))
     assert not loaded & {"networkx", "scipy"}, "each command then needs a second more to start"
 
 

@@ -3,6 +3,8 @@
 from collections.abc import Iterable
 from difflib import get_close_matches
 
+from gridaccord_base.errors import GridAccordError
+
 _FEW = 12
 
 
@@ -20,7 +22,7 @@ def suggestion(given: str, known: Iterable[str]) -> str:
     return f"; use {', '.join(names[:_FEW])}{', ...' if len(names) > _FEW else ''}" if names else "; there is none"
 
 
-class GridError(ValueError):
+class GridError(GridAccordError, ValueError):
     """Input that does not describe a usable grid. The message is one line: place, problem, remedy.
 
     `source` is the name of the file or grid, and `where` is the row or element in it.

@@ -3,13 +3,12 @@
 Nodes use gRPC for votes and for all messages between regions, so consensus does not depend on Ray. Ray only carries
 offers, dispatch orders and readings between a fleet and its gateway.
 
+settings        the machines on which the actors run
 sources         packs the source code for Ray's workers, and computes its hash
 connection      the connection to a Ray cluster
 restarts        retries a call if its actor was killed and restarted
 equivocator     validators that break the rules on purpose
 node_thread     a node in a thread with its own event loop
-node_calls      a gateway's calls to nodes, with failover if a node does not answer
-reading_intake  filters out the readings of broken meters
 fleet_handle    the interface of a fleet in this process or another one
 region_gateway  takes one region through an interval: offers, schedule, dispatch, readings
 remote_fleet    a fleet in another process

@@ -21,8 +21,8 @@ from actors.cluster.device_fleet import DeviceFleet
 from actors.cluster.region_actor import RegionActor
 from actors.cluster.region_gateway import RegionGateway, RegionInterval
 from actors.cluster.restarts import Forgot, persistently
+from actors.cluster.settings import Cluster
 from actors.cluster.validator_host import ValidatorHost
-from actors.scenario.scenario import Cluster
 from coordinator.node.setup.errors import ServiceError
 
 _STARTS = 1_000

@@ -16,10 +16,8 @@ from pathlib import Path
 from typing import Any
 
 from actors.cluster.fleet_handle import FleetHandle
-from actors.cluster.node_calls import NodeCalls
-from actors.cluster.reading_intake import ReadingIntake, RefusedReading
+from actors.fleet.area_price import scheduled_lmp
 from actors.fleet.orders import Reason, Refusal, make_order
-from actors.study.area_price import scheduled_lmp
 from coordinator.economy.contracts import NAME as CONTRACTS
 from coordinator.economy.contracts import blocks_to_pay
 from coordinator.interval.chain.hub_books import NAME as HUB
@@ -36,19 +34,15 @@ from coordinator.interval.statements.topics import ALONE, Interval, Step, Topic
 from coordinator.ledger.formats.receipt import Receipt
 from coordinator.ledger.machine.readings import MeterBatch, SignedColumn, decode_batch
 from coordinator.market.sites import electric_shares
+from coordinator.node.network.node_calls import COLUMNS_PER_BATCH, NodeCalls, event_proof
+from coordinator.node.network.reading_intake import ReadingIntake, RefusedReading
 from coordinator.node.setup.errors import CallFailed, ServiceError
 from coordinator.node.setup.home import GRID, Home
-from protos.gridaccord.v1 import ledger_pb2 as ledger_pb
 from protos.gridaccord.v1 import service_pb2 as pb
 from topology.region_files import read_region
 from topology.regions import link_name, tie_name
 from topology.units import W_PER_MW
 
-COLUMNS_PER_BATCH = 2**12
-"""The largest batch that the gateway sends.
-
-The gateway has to wait while the validators check a batch. On two cores, a batch of 33,000 columns took too long.
-"""
 _DONE_BEFORE = ("gate_closed", "not_sealed")
 """Harmless rejections. They occur when a restarted gateway repeats a step that it had already completed."""
 
@@ -326,18 +320,3 @@ class RegionGateway:
             self._intake.delivered(columns)
             break
         return sum(len(signed.column.clocks_ms) for signed in columns), refused
-
-
-def event_proof(proof: pb.ReceiptProof, event: int) -> bytes:
-    """Return the encoded proof of one event of a receipt. Devices and other chains can verify it."""
-    finality = proof.finality
-    return ledger_pb.EventProof(
-        certificate=finality.certificate,
-        certified=finality.certified,
-        history=finality.history,
-        header=finality.header,
-        receipt=proof.receipt,
-        inclusion=proof.inclusion,
-        receipts=proof.receipts,
-        event=event,
-    ).SerializeToString()

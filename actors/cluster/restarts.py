@@ -8,11 +8,13 @@ from typing import TypeVar
 
 from ray.exceptions import RayActorError, RayTaskError
 
+from gridaccord_base.errors import GridAccordError
+
 _PAUSE_S = 0.5
 _T = TypeVar("_T")
 
 
-class Forgot(RuntimeError):
+class Forgot(GridAccordError, RuntimeError):
     """An actor was restarted and has lost its state."""
 
 

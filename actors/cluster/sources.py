@@ -10,7 +10,7 @@ from pathlib import Path
 from platform import python_version_tuple
 from zipfile import ZipFile, ZipInfo
 
-_PACKAGES = ("actors", "coordinator", "protos", "topology")
+_PACKAGES = ("actors", "coordinator", "gridaccord", "gridaccord_base", "protos", "topology")
 _DIGITS = 12
 
 

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from gridaccord_base.errors import GridAccordError
 
-class FleetError(ValueError):
+
+class FleetError(GridAccordError, ValueError):
     """A plan is invalid, or a call comes out of order. The message names the problem and the remedy."""

@@ -25,6 +25,7 @@ from coordinator.ledger.formats.merkle import MerkleTree, leaf_hash
 from coordinator.ledger.machine.boundary import decode_boundary, follow
 from coordinator.ledger.machine.genesis import Genesis
 from coordinator.ledger.verification.proofs import decode_event_proof, verify_event
+from gridaccord_base.errors import GridAccordError
 
 
 class Reason(StrEnum):
@@ -84,7 +85,7 @@ class DispatchOrder:
     instructions: tuple[Instruction, ...]
 
 
-class InstructionRefused(Exception):
+class InstructionRefused(GridAccordError):
     """A device refuses an instruction."""
 
     def __init__(self, reason: Reason, detail: str) -> None:

@@ -143,7 +143,7 @@ def stored_price(prices_micro_per_mwh: Sequence[int], store: PlannedStore) -> in
     pumps, cannot sell their energy. For these stores, the value is the cost of storing another MWh at the mean price.
 
     Stores call this function with their forecasts, to value the energy left at the end of a run. The result tables also
-    call the function, but pass the prices from `actors.scenario.forecast`, which have no random error.
+    call the function, but pass the prices from `gridaccord.scenario.forecast`, which have no random error.
     """
     mean = store.charging_price(sum(prices_micro_per_mwh) // max(1, len(prices_micro_per_mwh)))
     if any(limits.discharge_w for limits in store.limits):

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+from gridaccord_base.errors import GridAccordError
 
-class DecodeError(ValueError):
+
+class DecodeError(GridAccordError, ValueError):
     """Bytes that are not a valid encoding. The message names the field and the reason."""
 
 
-class InvalidCertificate(ValueError):
+class InvalidCertificate(GridAccordError, ValueError):
     """A well-formed certificate that is not valid for these validators."""
 
     def __init__(self, reason: str) -> None:
@@ -15,7 +17,7 @@ class InvalidCertificate(ValueError):
         self.reason = reason
 
 
-class LocalMisuse(RuntimeError):
+class LocalMisuse(GridAccordError, RuntimeError):
     """The host used the core wrongly. The message names the input and the remedy."""
 
 
@@ -26,14 +28,14 @@ class UnsupportedVersion(LocalMisuse):
     """
 
 
-class SafetyViolation(RuntimeError):
+class SafetyViolation(GridAccordError, RuntimeError):
     """More validators are faulty than the protocol tolerates, or the application is not deterministic.
 
     The node must stop, because it cannot repair this.
     """
 
 
-class InvalidEvidence(ValueError):
+class InvalidEvidence(GridAccordError, ValueError):
     """Two votes that do not prove that their signer broke the protocol."""
 
 

@@ -21,6 +21,7 @@ from types import CodeType
 from typing import NoReturn
 
 from coordinator.ledger.formats.codec import INT64_MAX, INT64_MIN
+from gridaccord_base.errors import GridAccordError
 
 LENGTH_MAX = 1_000
 _DEPTH_MAX = 32
@@ -39,7 +40,7 @@ _RESERVED = (
 """Words that CEL reserves. The list must not depend on the version of Python."""
 
 
-class FormulaError(ValueError):
+class FormulaError(GridAccordError, ValueError):
     """A formula cannot be read or evaluated."""
 
 

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+from gridaccord_base.errors import GridAccordError
 
-class RoundingError(ValueError):
+
+class RoundingError(GridAccordError, ValueError):
     """The quantities of a group cannot be rounded to their target sum.
 
     `missing_w` is the shortfall in watts, and is negative for a surplus.
@@ -17,15 +19,15 @@ class RoundingError(ValueError):
         )
 
 
-class FixedPointRangeError(ArithmeticError):
+class FixedPointRangeError(GridAccordError, ArithmeticError):
     """A value is too large for the agreed integer format; the message names the value and the bound."""
 
 
-class OfferError(ValueError):
+class OfferError(GridAccordError, ValueError):
     """An offer that cannot enter the market. The message names the offer, the problem and the remedy in one line."""
 
 
-class CertificateError(ValueError):
+class CertificateError(GridAccordError, ValueError):
     """A clearing that fails a check.
 
     `condition` is the name of the check, such as "balance" (see `coordinator.market.certificate`). `element` is the
@@ -40,7 +42,7 @@ class CertificateError(ValueError):
         super().__init__(f"certificate refused ({condition}): {element}: {problem}")
 
 
-class SolverError(RuntimeError):
+class SolverError(GridAccordError, RuntimeError):
     """The solver found no optimum, or its result cannot be used. The message says why."""
 
 
@@ -48,7 +50,7 @@ class InfeasibleError(SolverError):
     """The solver found that no solution satisfies all rows and bounds."""
 
 
-class ProtocolError(ValueError):
+class ProtocolError(GridAccordError, ValueError):
     """A message that breaks the protocol. The text names the region that sent it (or the hub) and what is wrong."""
 
     def __init__(self, region: int, problem: str) -> None:
@@ -56,7 +58,7 @@ class ProtocolError(ValueError):
         super().__init__(f"{'hub' if region < 0 else f'region {region}'}: {problem}")
 
 
-class RoundLimitError(RuntimeError):
+class RoundLimitError(GridAccordError, RuntimeError):
     """The regions did not agree within the allowed rounds, so the consortium's fallback rule applies.
 
     The message names the regions that still object.

@@ -36,6 +36,7 @@ from coordinator.consensus.core.rejoin import NEVER
 from coordinator.consensus.errors import DecodeError
 from coordinator.consensus.header import HEADER_BYTES, Header, decode_header
 from coordinator.consensus.journal import FloorRecord, Record, VoteRecord, decode_record, encode_record
+from gridaccord_base.errors import GridAccordError
 
 _MAGIC = b"\xa5GAJ"
 _HEAD_BYTES = 12
@@ -62,7 +63,7 @@ class Recovery:
     finding: str
 
 
-class DiskFull(Exception):
+class DiskFull(GridAccordError):
     """Nothing more can be made durable."""
 
 

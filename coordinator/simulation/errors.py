@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+from gridaccord_base.errors import GridAccordError
 
-class SafetyFailure(AssertionError):
+
+class SafetyFailure(GridAccordError, AssertionError):
     """Something that must never happen has happened."""
 
 
-class LivenessFailure(AssertionError):
+class LivenessFailure(GridAccordError, AssertionError):
     """A node or a settlement did not make the required progress in time after the network healed."""

@@ -5,8 +5,8 @@ from __future__ import annotations
 from enum import Enum
 from typing import Any
 
-from actors.cli import COMMANDS, load
 from docs.extension.text import inline, table
+from gridaccord.cli import COMMANDS, load
 
 
 def commands() -> str:

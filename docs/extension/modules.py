@@ -9,7 +9,7 @@ from pathlib import Path
 from docs.extension.text import inline, prose, table
 
 ROOT = Path(__file__).resolve().parents[2]
-PACKAGES = ("topology", "coordinator", "actors")
+PACKAGES = ("gridaccord_base", "topology", "coordinator", "actors", "gridaccord")
 _ENTRY = re.compile(r"^(\w+)(/?) {2,}\S.*(?:\n {2,}\S.*)*\n?", re.MULTILINE)
 
 

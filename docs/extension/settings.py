@@ -13,12 +13,12 @@ from typing import Any
 
 from pydantic import BaseModel
 
-from actors.scenario.scenario import Fault, Scenario
-from actors.sweep.combinations import Study, SweepFile
 from coordinator.node.setup.consortium import Consortium
 from coordinator.node.setup.home import NodeSettings
 from coordinator.node.setup.interval_genesis import IntervalSettings
 from docs.extension.text import inline, sentence, table
+from gridaccord.scenario.scenario import Fault, Scenario
+from gridaccord.sweep.combinations import Study, SweepFile
 
 MEANINGS = {
     "Scenario.name": "The title of the run and of its report.",

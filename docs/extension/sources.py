@@ -1,6 +1,6 @@
 """Files outside this folder that the site shows: CONTRIBUTING.md, and the source files that pages link to.
 
-A link such as `../../actors/cli.py` leads to the file itself wherever the plain pages are read. On the site it leads to
+A link such as `../../cluster.yaml` leads to the file itself wherever the plain pages are read. On the site it leads to
 a copy of the file as a page, so that a browser shows it instead of saving it.
 """
 

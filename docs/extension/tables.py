@@ -6,10 +6,10 @@ from collections.abc import Iterable, Sequence
 
 import pyarrow as pa
 
-from actors.results.tables import PROOFS, TABLES, Column, Table
-from actors.sweep.columns import COMBINATION, ERROR, FIGURES, LMP, PROFIT, SEED
 from coordinator.node.setup.metrics import NodeMetrics
 from docs.extension.text import inline, sentence, table
+from gridaccord.results.tables import PROOFS, TABLES, Column, Table
+from gridaccord.sweep.columns import COMBINATION, ERROR, FIGURES, LMP, PROFIT, SEED
 
 
 def run_tables() -> str:

@@ -8,7 +8,6 @@ import numpy as np
 import pytest
 from scipy.optimize import linprog
 
-from actors.runner.events import Value
 from benchmarks import pypsa_peer, run
 from benchmarks.cases import Criterion, Row, RowFile
 from benchmarks.measured_run import (
@@ -37,6 +36,7 @@ from benchmarks.process_clocks import (
 )
 from coordinator.market.central import solve_central
 from coordinator.market.offers import MICRO
+from gridaccord.runner.events import Value
 
 CONFIG = Config(1_000, 3, 2)
 HOST, FLEET = 10, 20

@@ -25,9 +25,9 @@ from difflib import SequenceMatcher
 from importlib.util import find_spec
 from pathlib import Path
 
-from actors.runner.ports import free_ports
 from benchmarks.processes import environment
-from tests.actors.gateway.mqtt_broker import mosquitto
+from gridaccord.runner.ports import free_ports
+from tests.gridaccord.gateway.mqtt_broker import mosquitto
 
 ROOT = Path(__file__).resolve().parents[2]
 DOCS = ROOT / "docs"

@@ -13,7 +13,7 @@ import pytest
 import typer
 from typer.main import get_command
 
-from actors import cli
+from gridaccord import cli
 from tests.docs.pages import PAGES, ROOT, blocks
 
 TARGETS = re.findall(r"^([a-z-]+):", (ROOT / "Makefile").read_text(encoding="utf-8"), re.MULTILINE)
@@ -49,7 +49,9 @@ def unknown(commands: str) -> Iterator[str]:
         if command and hasattr(command, "commands") and arguments.split():
             command = command.commands.get(arguments.split()[0])
         yield from set(OPTION.findall(arguments)) - options(command) if command else [name + arguments]
-    for module, arguments in re.findall(rf"python -m ((?:actors|benchmarks|coordinator|tests)[\w.]*){ARGUMENTS}", text):
+    for module, arguments in re.findall(
+        rf"python -m ((?:gridaccord|benchmarks|coordinator|tests)[\w.]*){ARGUMENTS}", text
+    ):
         if not source(module).is_file():
             yield module
         elif used := set(OPTION.findall(arguments)):

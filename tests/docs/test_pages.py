@@ -10,13 +10,13 @@ from typing import Any
 import pytest
 from pydantic import BaseModel
 
-from actors.gateway.settings import GatewaySettings
-from actors.scenario.scenario import Scenario
-from actors.sweep.combinations import SweepFile
 from coordinator.node.setup.consortium import Consortium
 from coordinator.node.setup.contract_file import ContractFile
 from coordinator.node.setup.errors import ConfigurationError
 from coordinator.node.setup.home import read_settings
+from gridaccord.gateway.settings import GatewaySettings
+from gridaccord.scenario.scenario import Scenario
+from gridaccord.sweep.combinations import SweepFile
 from tests.docs.pages import LONG_WALKS, PAGES, QUICK_WALKS, Block, blocks, walk
 
 ALL = [block for page in PAGES for block in blocks(page)]

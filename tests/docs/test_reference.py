@@ -6,12 +6,12 @@ import csv
 import re
 from pathlib import Path
 
-from actors.results.tables import PROOFS, TABLES
-from actors.scenario.scenario import Fault, FaultKind
-from actors.sweep.columns import COMBINATION, ERROR, FIGURES, LMP, PROFIT, SEED
 from docs.extension import GENERATED, expanded, settings
-from tests.actors.support import gridaccord
+from gridaccord.results.tables import PROOFS, TABLES
+from gridaccord.scenario.scenario import Fault, FaultKind
+from gridaccord.sweep.columns import COMBINATION, ERROR, FIGURES, LMP, PROFIT, SEED
 from tests.docs.pages import DOCS, ROOT
+from tests.gridaccord.support import gridaccord
 
 GRID = ROOT / "examples" / "five_buses" / "grid"
 
@@ -64,7 +64,7 @@ def test_every_column_of_a_run_and_of_a_sweep_is_there() -> None:
 
 
 def test_the_checks_of_a_run_are_there() -> None:
-    text = (ROOT / "actors" / "report" / "agreement.js").read_text(encoding="utf-8")
+    text = (ROOT / "gridaccord" / "report" / "agreement.js").read_text(encoding="utf-8")
     known = re.findall(r"^  (\w+): \"", text.partition("CHECK_MEANINGS")[2].partition("};")[0], re.MULTILINE)
     assert sorted(known) == sorted(row[0].strip("`") for row in rows("reference/tables", "Check"))
 

@@ -17,7 +17,18 @@ from tests.docs.pages import DOCS, ROOT
 OUTSIDE = [*ROOT.glob("*.md"), *(ROOT / "examples").rglob("*.md")]
 """Pages that are no part of the site."""
 LINK = re.compile(r"\]\(([^)#\s]+)?(?:#([\w-]+))?\)")
-CODE = ("actors", "benchmarks", "coordinator", "examples", "protos", "tests", "tools", "topology")
+CODE = (
+    "actors",
+    "benchmarks",
+    "coordinator",
+    "examples",
+    "gridaccord",
+    "gridaccord_base",
+    "protos",
+    "tests",
+    "tools",
+    "topology",
+)
 
 
 class Anchors(HTMLParser):

@@ -14,13 +14,13 @@ import pytest
 import yaml
 from prometheus_client import generate_latest
 
-from actors.members import signal
-from actors.scenario.scenario import Scenario
 from coordinator.node.api.alerts import Kind
 from coordinator.node.setup.consortium import Consortium, create_consortium
 from coordinator.node.setup.errors import ConfigurationError
 from coordinator.node.setup.home import Home, read_settings
 from coordinator.node.setup.metrics import NodeMetrics
+from gridaccord.cli.consortium.members import signal
+from gridaccord.scenario.scenario import Scenario
 
 FOLDER = Path(__file__).parents[2] / "examples" / "consortium"
 METRIC = re.compile(r"gridaccord_[a-z_]+")

@@ -9,15 +9,15 @@ from pathlib import Path
 import pytest
 
 from actors.fleet.errors import FleetError
-from actors.scenario.cases import market_intervals
-from actors.scenario.market import market_of
-from actors.scenario.scenario import read_scenario
-from actors.scenario.stores import ChpPlant
-from actors.study.study import Settings, Study
-from actors.sweep import combinations
-from actors.sweep.market_day import run_day
-from tests.actors.scenario.test_stores import cost_of_week
-from tests.actors.support import ROOT
+from gridaccord.scenario.cases import market_intervals
+from gridaccord.scenario.market import market_of
+from gridaccord.scenario.scenario import read_scenario
+from gridaccord.scenario.stores import ChpPlant
+from gridaccord.study.study import Settings, Study
+from gridaccord.sweep import combinations
+from gridaccord.sweep.market_day import run_day
+from tests.gridaccord.scenario.test_stores import cost_of_week
+from tests.gridaccord.support import ROOT
 from topology.case_files import read_case
 from topology.csv_folder import write_csv_folder
 from topology.errors import GridError

@@ -9,12 +9,12 @@ from typing import Any
 
 import pytest
 
-from actors.scenario.cases import market_intervals
-from actors.scenario.scenario import Devices, Scenario
-from actors.study.study import Settings, Study
-from actors.sweep import combinations
-from actors.sweep.market_day import run_day
 from benchmarks.carriers import random_network
+from gridaccord.scenario.cases import market_intervals
+from gridaccord.scenario.scenario import Devices, Scenario
+from gridaccord.study.study import Settings, Study
+from gridaccord.sweep import combinations
+from gridaccord.sweep.market_day import run_day
 from topology.case_files import read_case
 from topology.errors import GridError
 from topology.grid import Case

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from coordinator.ledger.errors import Contradiction
+from gridaccord_base.errors import GridAccordError
 
 
-class InvalidSettlement(ValueError):
+class InvalidSettlement(GridAccordError, ValueError):
     """The input violates a rule, and nothing changed. `rule` is the rule's id, as listed in `coordinator.escrow`."""
 
     def __init__(self, rule: str, reason: str) -> None:
@@ -24,7 +25,7 @@ class RegionHalted(Contradiction):
     """
 
 
-class InvariantViolated(AssertionError):
+class InvariantViolated(GridAccordError, AssertionError):
     """An invariant of `coordinator.simulation.escrow.invariants` does not hold. `name` is its id, I1 to I10."""
 
     def __init__(self, name: str, reason: str) -> None:

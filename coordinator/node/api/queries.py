@@ -15,12 +15,13 @@ from coordinator.ledger.verification.proofs import prove_finality
 from coordinator.node.chain.store_thread import StoreThread
 from coordinator.node.chain.writer import Writer
 from coordinator.node.transactions.transaction_index import TransactionIndex
+from gridaccord_base.errors import GridAccordError
 from protos.gridaccord.v1 import service_pb2 as pb
 
 _T = TypeVar("_T")
 
 
-class NotFound(LookupError):
+class NotFound(GridAccordError, LookupError):
     """The requested object does not exist, or not yet."""
 
 

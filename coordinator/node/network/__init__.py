@@ -1,8 +1,10 @@
 """Connections between nodes, and from clients to nodes, over gRPC with mutual TLS.
 
-waiting    waits for the first of several events
-frames     packs consensus messages into the frames of a stream
-access     decides who may call which method, how often and for how long
-transport  one stream between each pair of nodes, for all chains
-client     calls the API of a node
+waiting         waits for the first of several events
+frames          packs consensus messages into the frames of a stream
+access          decides who may call which method, how often and for how long
+transport       one stream between each pair of nodes, for all chains
+client          calls the API of a node
+node_calls      a gateway's calls to nodes, with failover if a node does not answer
+reading_intake  filters out the readings of broken meters
 """

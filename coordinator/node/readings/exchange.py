@@ -18,6 +18,7 @@ from coordinator.ledger.formats.transaction import Transaction
 from coordinator.ledger.machine.handlers import READINGS
 from coordinator.ledger.machine.readings import BATCH_MAX, BATCH_READINGS_MAX
 from coordinator.node.network.frames import CHUNK_BYTES
+from gridaccord_base.errors import GridAccordError
 from protos.gridaccord.v1 import ledger_pb2
 from protos.gridaccord.v1 import service_pb2 as pb
 
@@ -68,7 +69,7 @@ def check_commitment(transaction: Transaction) -> None:
         raise InvalidTransaction("readings: the batch's root, number of columns or number of readings is invalid")
 
 
-class BatchNotFound(Exception):
+class BatchNotFound(GridAccordError):
     """The peer replied that it does not have the batch."""
 
 

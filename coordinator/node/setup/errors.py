@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+from gridaccord_base.errors import GridAccordError
 
-class ServiceError(RuntimeError):
+
+class ServiceError(GridAccordError, RuntimeError):
     """Base class: a problem with this node, its folder or a call."""
 
 

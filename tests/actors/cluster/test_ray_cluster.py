@@ -13,16 +13,16 @@ import ray
 
 from actors.cluster import ray_backend
 from actors.cluster.ray_backend import RayBackend
-from actors.results.run_grid import open_run
-from actors.runner.driver import Driver
-from actors.runner.events import Events, Value
-from actors.runner.prepare import prepare
-from actors.runner.run_folder import RunFolder
-from actors.scenario.scenario import Cluster, Fault, FaultKind, Market, Scenario
 from coordinator.ledger.machine.misconduct import offences
 from coordinator.node.setup.errors import ServiceError
+from gridaccord.results.run_grid import open_run
+from gridaccord.runner.driver import Driver
+from gridaccord.runner.events import Events, Value
+from gridaccord.runner.prepare import prepare
+from gridaccord.runner.run_folder import RunFolder
+from gridaccord.scenario.scenario import Cluster, Fault, FaultKind, Market, Scenario
 from tests.actors.cluster.ray_nodes import ENVIRONMENT, ray_nodes
-from tests.actors.support import folder_that_hides_modules
+from tests.gridaccord.support import folder_that_hides_modules
 
 CASE = Path(__file__).parents[3] / "examples" / "rts_gmlc" / "2020-01-27"
 ORGANIZATIONS = ("alpha", "bravo", "charlie", "delta")

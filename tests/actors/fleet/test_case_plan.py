@@ -10,8 +10,6 @@ from actors.fleet.errors import FleetError
 from actors.fleet.fleet import Fleet
 from actors.fleet.orders import make_order
 from actors.fleet.plan import FleetPlan, Limits, PlannedStore, shards
-from actors.scenario.case_plan import FleetParameters, StoreSite, plans_of_case
-from actors.scenario.cases import run_intervals
 from coordinator.interval.chain.region import DISPATCH_EVENT, RegionIntervals
 from coordinator.interval.conduct.meter_names import FEEDER
 from coordinator.interval.statements.schedules import Curve, Scheduled
@@ -19,6 +17,8 @@ from coordinator.ledger.machine.readings import SignedColumn
 from coordinator.market.central import solve_central
 from coordinator.market.clearing import Problem
 from coordinator.market.offers import Offer, build_book, check_offer, tabulate
+from gridaccord.scenario.case_plan import FleetParameters, StoreSite, plans_of_case
+from gridaccord.scenario.cases import run_intervals
 from tests.coordinator.interval.interval_chain import event_proof
 from tests.coordinator.interval.interval_support import HUB_NUMBERS, RULES, IntervalNet
 from tests.coordinator.interval.test_intervals import DAY, rts_day

@@ -11,14 +11,14 @@ import pytest
 from actors.fleet.errors import FleetError
 from actors.fleet.plan import FleetPlan, PlannedStrategy
 from actors.fleet.resources import Resources
-from actors.scenario.scenario import read_scenario
-from actors.sweep.combinations import Study
-from actors.sweep.market_day import run_day
 from coordinator.interval.statements.schedules import Curve
 from coordinator.market.fixed_point import PRICE_BITS
 from coordinator.market.offers import Step
+from gridaccord.scenario.scenario import read_scenario
+from gridaccord.sweep.combinations import Study
+from gridaccord.sweep.market_day import run_day
 from tests.actors.fleet.support import plan
-from tests.actors.support import ROOT
+from tests.gridaccord.support import ROOT
 from topology.case_files import read_case
 
 EXAMPLE = ROOT / "examples" / "strategies"

@@ -5,11 +5,6 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
-from actors.results.checks.contract_rules import settled_intervals
-from actors.results.checks.economy import check_certificates, check_contracts, check_deliveries
-from actors.results.checks.verdict import Check
-from actors.results.ledger_blocks import LedgerBlock
-from actors.results.region_history import RegionHistory
 from coordinator.economy.contracts import CONTRACTS, RegionContracts
 from coordinator.economy.origin import ORIGIN
 from coordinator.economy.terms import Contracts, Terms
@@ -27,6 +22,11 @@ from coordinator.ledger.machine.agreements import Accepted, Agreement
 from coordinator.ledger.machine.handlers import CORE
 from coordinator.ledger.machine.state import ACCEPT, PROPOSE, SIGNAL, Change
 from coordinator.market.offers import Step as OfferStep
+from gridaccord.results.checks.contract_rules import settled_intervals
+from gridaccord.results.checks.economy import check_certificates, check_contracts, check_deliveries
+from gridaccord.results.checks.verdict import Check
+from gridaccord.results.ledger_blocks import LedgerBlock
+from gridaccord.results.region_history import RegionHistory
 from protos.gridaccord.v1 import ledger_pb2 as pb
 from tests.coordinator.interval.interval_chain import IntervalChain
 from tests.coordinator.interval.test_interval_region import region

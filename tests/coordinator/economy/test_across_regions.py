@@ -6,9 +6,6 @@ from dataclasses import replace
 
 import pytest
 
-from actors.results.checks.economy import check_shipped_money
-from actors.results.checks.verdict import Check
-from actors.results.hub_history import Shipments
 from coordinator.economy.origin import CLAIM, Certificates, Claim
 from coordinator.economy.pseudonyms import NEW_PSEUDONYM, NewPseudonym
 from coordinator.economy.remittances import ALLOW, Allowance
@@ -25,6 +22,9 @@ from coordinator.interval.statements.schedules import Bill, Curve, Metered, Offe
 from coordinator.interval.statements.shipments import BATCH_MAX, Batch, Cargo, Shipment
 from coordinator.interval.statements.topics import Amount, Step, Topic
 from coordinator.ledger.machine.accounts import balance
+from gridaccord.results.checks.economy import check_shipped_money
+from gridaccord.results.checks.verdict import Check
+from gridaccord.results.hub_history import Shipments
 from tests.coordinator.economy.economy_support import MODULES, Region, history_of, hour, objections
 from tests.coordinator.interval.interval_chain import COLLATERAL, IntervalChain
 from tests.coordinator.interval.test_interval_hub import HOUR, NAMES, Net

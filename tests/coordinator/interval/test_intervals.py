@@ -5,7 +5,6 @@ from __future__ import annotations
 from functools import cache
 from pathlib import Path
 
-from actors.scenario.cases import interval_demand_w, interval_offers, run_intervals
 from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.chain.hub_exchange import Exchanges
 from coordinator.interval.chain.region import RegionIntervals
@@ -18,6 +17,7 @@ from coordinator.market.clearing import Problem
 from coordinator.market.costs import DEFAULT_SEGMENTS
 from coordinator.market.fixed_point import divide_half_even
 from coordinator.market.offers import build_book, tabulate
+from gridaccord.scenario.cases import interval_demand_w, interval_offers, run_intervals
 from tests.coordinator.interval.interval_chain import COLLATERAL
 from tests.coordinator.interval.interval_support import HUB_NUMBERS, RULES, IntervalNet
 from topology.case_files import choose_regions, read_case

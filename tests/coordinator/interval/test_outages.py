@@ -8,12 +8,12 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from actors.contents import encode_content
 from coordinator.interval.chain.region import OUTAGE, RegionIntervals
 from coordinator.interval.statements.decisions import Committed
 from coordinator.interval.statements.outages import Breaker, Outage
 from coordinator.interval.statements.topics import Interval, Step, Topic
 from coordinator.market.coupling.wire import topology_without
+from gridaccord.cli.consortium.contents import encode_content
 from tests.coordinator.interval.test_interval_hub import HOUR, NEXT, TOPOLOGY, Net
 
 TIES = {"tie-1": ("A", "B"), "tie-2": ("B", "C")}

@@ -6,7 +6,6 @@ import json
 
 import pytest
 
-from actors.contents import encode_change
 from coordinator.interval.chain.region import OUTAGE, are_offers_final, check_meter_name
 from coordinator.interval.metering.energy import feeders, meters
 from coordinator.interval.statements.decisions import NextRound
@@ -18,6 +17,7 @@ from coordinator.ledger.machine.accounts import balance
 from coordinator.ledger.machine.registry import device_of
 from coordinator.ledger.machine.state import SIGNAL
 from coordinator.node.setup.errors import ConfigurationError
+from gridaccord.cli.consortium.contents import encode_change
 from tests.coordinator.escrow.test_escrow_ledger import LIMIT, START, EscrowChain, Ledgers
 from tests.coordinator.interval.interval_chain import COLLATERAL, QUORUM
 from tests.coordinator.interval.test_billing import metered_household

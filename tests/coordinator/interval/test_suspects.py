@@ -10,7 +10,6 @@ from itertools import pairwise
 
 import pytest
 
-from actors.results.checks import bill_rules
 from coordinator.interval.conduct.suspects import Suspect, Suspects
 from coordinator.interval.metering.billing import Billing, DueBill
 from coordinator.interval.metering.suspicion import SuspectSearch
@@ -20,6 +19,7 @@ from coordinator.ledger.errors import GenesisError
 from coordinator.ledger.formats.envelope import Holder, KeyClaim, prove_possession
 from coordinator.ledger.machine.readings import Column, MeterBatch, SignedColumn
 from coordinator.ledger.machine.registry import add_device
+from gridaccord.results.checks import bill_rules
 from protos.gridaccord.v1.ledger_pb2 import NewDevice
 from tests.coordinator.interval.interval_chain import IntervalChain
 from tests.coordinator.interval.test_interval_region import FIRST, LOAD, PRICE, SECOND, books, offer, region, state

@@ -9,7 +9,6 @@ from dataclasses import replace
 import numpy as np
 import pytest
 
-from actors.scenario.cases import interval_demand_w, interval_offers, market_intervals
 from coordinator.market.alone import clear_alone
 from coordinator.market.central import solve_central
 from coordinator.market.certificate import verify
@@ -22,8 +21,9 @@ from coordinator.market.coupling.region import RegionAgent
 from coordinator.market.coupling.session import split_book
 from coordinator.market.errors import CertificateError, InfeasibleError, ProtocolError
 from coordinator.market.offers import MICRO, MarketRules
+from gridaccord.scenario.cases import interval_demand_w, interval_offers, market_intervals
 from protos.gridaccord.v1 import coupling_pb2 as pb
-from tests.actors.support import EXAMPLE
+from tests.gridaccord.support import EXAMPLE
 from tests.support.coupling import MW, STANDARD_WINDOW, generator, interval, small_market
 from tests.support.random_grids import Market, Recipe, make_market
 from topology.arrays import IntArray

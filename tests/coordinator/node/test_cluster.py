@@ -14,7 +14,6 @@ from pathlib import Path
 
 import pytest
 
-from actors.results.run_ledgers import read_ledger
 from benchmarks.cluster import ORGANIZATIONS, Cluster
 from benchmarks.processes import gridaccord
 from coordinator.consensus.signing import Ed25519Scheme
@@ -24,8 +23,9 @@ from coordinator.node.api.proving import verify_account, verify_receipt
 from coordinator.node.setup.errors import CallFailed
 from coordinator.node.setup.home import Home
 from coordinator.node.setup.modules import MODULES
+from gridaccord.results.run_ledgers import read_ledger
 from protos.gridaccord.v1 import service_pb2 as pb
-from tests.actors import support
+from tests.gridaccord import support
 
 PACE = {"delay_ms": 100, "heartbeat_ms": 200}
 MONEY = 10**12
@@ -233,7 +233,7 @@ def test_a_payment_that_timed_out_and_became_final_is_not_repeated(
     content = '{"to": "beta", "asset": "EUR", "amount": 77}'
     payment = ("submit", running.home("gamma"), "transfer", content, "--key", "late")
     before = accounts.balance(read_ledger(running.ledger("gamma")), "beta", "EUR")
-    monkeypatch.setattr("actors.serve.FINAL_WITHIN_S", 0.5)
+    monkeypatch.setattr("gridaccord.cli.consortium.serve.FINAL_WITHIN_S", 0.5)
     paused = [running.processes[name].pid for name in ("beta", "delta")]
     try:
         for pid in paused:

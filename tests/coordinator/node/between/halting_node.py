@@ -10,10 +10,10 @@ import signal
 import sys
 from pathlib import Path
 
-from actors.serve import serve
 from coordinator.escrow.ledger.missing import Item, Kind
 from coordinator.node.between import interregional
 from coordinator.node.between.relay import Relay, Side
+from gridaccord.cli.consortium.serve import serve
 
 HALTED = "halted before"
 

@@ -17,7 +17,6 @@ from grpc_health.v1 import health_pb2, health_pb2_grpc
 from grpc_reflection.v1alpha.proto_reflection_descriptor_database import ProtoReflectionDescriptorDatabase
 from prometheus_client.parser import text_string_to_metric_families
 
-from actors.serve import submit_once
 from benchmarks.cluster import CHAIN, ORGANIZATIONS, Cluster
 from coordinator.consensus.certificate import decode_certificate
 from coordinator.consensus.header import Header
@@ -31,6 +30,7 @@ from coordinator.ledger.verification.checkpoint import Checkpoint, NoteKey, veri
 from coordinator.node.setup.errors import CallFailed
 from coordinator.node.setup.home import Home
 from coordinator.node.setup.identity import ANY_NODE
+from gridaccord.cli.consortium.serve import submit_once
 from protos.gridaccord.v1 import service_pb2 as pb
 
 SCHEME = Ed25519Scheme()

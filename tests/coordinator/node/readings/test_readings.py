@@ -31,14 +31,14 @@ MINUTE_S = 60
 PAST_S = int(time.time()) // MINUTE_S * MINUTE_S - 20 * 86_400
 WITHHOLDING = """
 import typer
-from actors.serve import serve
+from gridaccord.cli.consortium.serve import serve
 from coordinator.node.readings.serving import Serving
 Serving.requested = lambda self, peer, request: None
 typer.run(serve)
 """
 LYING = """
 import typer
-from actors.serve import serve
+from gridaccord.cli.consortium.serve import serve
 from coordinator.node.readings.serving import Serving
 from protos.gridaccord.v1 import service_pb2 as pb
 honest = Serving._window
@@ -52,7 +52,7 @@ typer.run(serve)
 
 UNCHECKING = """
 import typer
-from actors.serve import serve
+from gridaccord.cli.consortium.serve import serve
 from coordinator.node.readings.checks import BatchChecks
 BatchChecks._check = lambda self, copy, below, state, now_s: None
 typer.run(serve)

@@ -8,7 +8,6 @@ from pathlib import Path
 
 import pytest
 
-from actors.members import admit
 from coordinator.ledger.storage.keys import load_key
 from coordinator.node.setup.certificates import authority_in
 from coordinator.node.setup.consortium import AssetSettings, Consortium, ConsortiumChain, create_consortium
@@ -16,6 +15,7 @@ from coordinator.node.setup.errors import CallFailed, ConfigurationError, PeerRe
 from coordinator.node.setup.home import Home, read_settings
 from coordinator.node.setup.identity import read_identity
 from coordinator.node.setup.members import MEMBER, Member, Organization, certify_member, create_member
+from gridaccord.cli.consortium.members import admit
 
 NOW = datetime.datetime(2026, 12, 1, tzinfo=datetime.UTC)
 CHAIN = ConsortiumChain(name="hub", assets=(AssetSettings(name="EUR", issuer="alpha"),))

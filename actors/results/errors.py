@@ -1,7 +1,0 @@
-"""The exception for a folder that does not hold a readable run."""
-
-from __future__ import annotations
-
-
-class RunError(ValueError):
-    """A folder is not a run, or lacks a required file. The message names the file and the remedy in one line."""

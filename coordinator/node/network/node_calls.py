@@ -1,0 +1,214 @@
+"""The client through which a region's gateway calls the nodes of its consortium.
+
+The gateway calls the node of its own organization first. If that node does not answer, it tries the others in turn.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import AsyncIterator, Awaitable, Callable
+from pathlib import Path
+from typing import TypeVar
+
+from coordinator.interval.statements.schedules import Offers
+from coordinator.interval.statements.sealed import OpenedOffers, with_salt
+from coordinator.interval.statements.signed import STATEMENT, Statement
+from coordinator.interval.statements.topics import Topic
+from coordinator.ledger.formats.block import decode_block, decode_payload
+from coordinator.ledger.formats.receipt import DONE, Receipt
+from coordinator.ledger.formats.transaction import Transaction, sign_transaction
+from coordinator.ledger.machine.genesis import Genesis
+from coordinator.ledger.machine.readings import MeterBatch
+from coordinator.ledger.storage.keys import load_key
+from coordinator.node.network.client import Client
+from coordinator.node.setup.errors import CallFailed
+from coordinator.node.setup.home import Home
+from protos.gridaccord.v1 import ledger_pb2 as ledger_pb
+from protos.gridaccord.v1 import service_pb2 as pb
+
+COLUMNS_PER_BATCH = 2**12
+"""The largest batch that the gateway sends.
+
+The gateway has to wait while the validators check a batch. On two cores, a batch of 33,000 columns took too long.
+"""
+_VALID_BLOCKS = 10_000
+_PAUSE_S = 0.2
+_PATIENCE_S = 180.0
+"""How long a failed call is retried, so that killed nodes have time to restart."""
+_GATHER_S = 20.0
+"""How long `ready` waits for all nodes to connect. After that, it returns once the chain has a final block."""
+_T = TypeVar("_T")
+
+
+class NodeCalls:
+    """Makes calls to the nodes of one chain, using the TLS certificate of an organization's gateway."""
+
+    def __init__(self, home: Path, chain: str) -> None:
+        """Raises ConfigurationError if the organization's folder `home` is not usable."""
+        opened = Home(home)
+        self.genesis: Genesis = opened.genesis(chain)
+        self.organization = opened.settings.organization
+        self._signer = load_key(home / "keys" / "participant.key")
+        self._credentials = opened.credentials("gateway")
+        self._addresses = (opened.settings.listen, *(peer.address for peer in opened.settings.peers))
+        self._client: Client | None = None
+        self._turn = 0
+        self._sending = asyncio.Lock()
+
+    async def close(self) -> None:
+        """Close the connection."""
+        if self._client is not None:
+            await self._client.__aexit__(None, None, None)
+            self._client = None
+
+    async def again(self, call: Callable[[Client], Awaitable[_T]]) -> _T:
+        """Repeat a call until a node answers, and return the reply.
+
+        A node may execute the call more than once. Raises CallFailed after `_PATIENCE_S` seconds, or at once if a retry
+        cannot help.
+        """
+        deadline = time.monotonic() + _PATIENCE_S
+        while True:
+            client = self._connected()
+            try:
+                return await call(client)
+            except CallFailed as error:
+                if not error.is_transient or time.monotonic() > deadline:
+                    raise
+                await self._next_node(client)
+
+    async def ready(self) -> tuple[str, ...]:
+        """Wait until the chain finalizes blocks and all nodes are connected.
+
+        After `_GATHER_S` seconds, stop waiting for nodes to connect. Return the names of the nodes that are not
+        connected.
+        """
+
+        async def status(client: Client) -> pb.StatusReply:
+            reply: pb.StatusReply = await client.call("GetStatus", pb.StatusRequest(), 5.0)
+            return reply
+
+        deadline = time.monotonic() + _GATHER_S
+        while True:
+            reply = await self.again(status)
+            height = next(chain.height for chain in reply.chains if chain.name == self.genesis.name)
+            absent = tuple(peer.name for peer in reply.peers if not peer.connected)
+            if height >= 1 and (not absent or time.monotonic() > deadline):
+                return absent
+            await asyncio.sleep(_PAUSE_S)
+
+    def with_salt(self, offers: Offers) -> OpenedOffers:
+        """Add a secret salt to offers. Without it, others could guess the offers from their published hash."""
+        return with_salt(offers, self._signer, self.genesis.chain_id)
+
+    async def send(self, kind: str, content: bytes) -> pb.SubmitReply:
+        """Submit a transaction of this organization, and return the outcome once it is final. Raises CallFailed.
+
+        Transactions are sent one after another. If a node fails, the same signed transaction goes to another node, and
+        the chain carries it out only once. A transaction is signed again only if another transaction has used its
+        sequence number.
+        """
+        chain_id, signed = self.genesis.chain_id, None
+
+        async def attempt(client: Client) -> pb.SubmitReply:
+            nonlocal signed
+            known: pb.ParticipantReply = await client.call(
+                "GetParticipant", pb.ParticipantRequest(chain_id=chain_id, participant=self.organization)
+            )
+            # Ask for the outcome only after reading the sequence number. In the opposite order, the transaction could
+            # become final between the two calls. We would not notice, and would send a duplicate.
+            if signed is not None and (done := await client.outcome(chain_id, signed.digest(chain_id))):
+                return done
+            if signed is None or signed.transaction.sequence < known.next_sequence:
+                body = Transaction(self.organization, known.next_sequence, known.height + _VALID_BLOCKS, kind, content)
+                signed = sign_transaction(self._signer, chain_id, body)
+            request = pb.SubmitRequest(chain_id=chain_id, transaction=signed.encoded, wait=True)
+            reply: pb.SubmitReply = await client.call("Submit", request, _PATIENCE_S)
+            return reply
+
+        async with self._sending:
+            return await self.again(attempt)
+
+    async def deliver(self, batch: MeterBatch) -> pb.SubmitReply:
+        """Deliver readings, and return the outcome once they are final. Raises CallFailed.
+
+        If an earlier attempt has already delivered the readings, the node refuses them.
+        """
+        return await self.again(lambda client: client.submit_readings(self.genesis.chain_id, batch))
+
+    async def receipt(self, transaction: bytes) -> pb.ReceiptProof:
+        """Return the receipt of a final transaction, with its proof. Raises CallFailed."""
+        request = pb.TransactionRequest(chain_id=self.genesis.chain_id, digest=transaction)
+        return await self.again(lambda client: _call(client, "GetTransaction", request))
+
+    async def blocks(self, from_height: int) -> AsyncIterator[bytes]:
+        """Yield final blocks as they arrive. If a node fails, continue with the next node."""
+        height = from_height
+        while True:
+            client = self._connected()
+            try:
+                request = pb.StreamRequest(chain_id=self.genesis.chain_id, from_height=height)
+                async for reply in client.stream(request):
+                    height += 1
+                    yield reply.block
+            except CallFailed:
+                await self._next_node(client)
+
+    async def statements(
+        self, is_wanted: Callable[[Topic], bool], from_height: int, until_height: int | None = None
+    ) -> AsyncIterator[tuple[Statement, pb.ReceiptProof, int]]:
+        """Yield the accepted statements on the requested topics, as they arrive, up to the block `until_height`.
+
+        Each comes with the proof of its receipt and the height of its block.
+        """
+        async for encoded in self.blocks(from_height):
+            block = decode_block(encoded)
+            for signed in decode_payload(block.payload):
+                if signed.transaction.kind != STATEMENT:
+                    continue
+                statement = Statement.decode(signed.transaction.content)
+                if is_wanted(statement.topic):
+                    proof = await self.receipt(signed.digest(self.genesis.chain_id))
+                    if Receipt.decode(proof.receipt).code == DONE:
+                        yield statement, proof, block.header.height
+            if until_height is not None and block.header.height >= until_height:
+                return
+
+    async def last_height(self) -> int:
+        """Return the height of the chain's last block. Raises CallFailed."""
+        reply: pb.StatusReply = await self.again(lambda client: client.call("GetStatus", pb.StatusRequest()))
+        return next(chain.height for chain in reply.chains if chain.name == self.genesis.name)
+
+    def _connected(self) -> Client:
+        if self._client is None:
+            address = self._addresses[self._turn % len(self._addresses)]
+            self._client = Client(address, self._credentials)
+        return self._client
+
+    async def _next_node(self, client: Client) -> None:
+        """Switch to the next node, unless another call has already done so."""
+        await asyncio.sleep(_PAUSE_S)
+        if self._client is client:
+            self._turn += 1
+            await self.close()
+
+
+async def _call(client: Client, method: str, request: pb.TransactionRequest) -> pb.ReceiptProof:
+    reply: pb.ReceiptProof = await client.call(method, request)
+    return reply
+
+
+def event_proof(proof: pb.ReceiptProof, event: int) -> bytes:
+    """Return the encoded proof of one event of a receipt. Devices and other chains can verify it."""
+    finality = proof.finality
+    return ledger_pb.EventProof(
+        certificate=finality.certificate,
+        certified=finality.certified,
+        history=finality.history,
+        header=finality.header,
+        receipt=proof.receipt,
+        inclusion=proof.inclusion,
+        receipts=proof.receipts,
+        event=event,
+    ).SerializeToString()

@@ -1,0 +1,163 @@
+"""The command `gridaccord`: lists the commands, imports the one that is called, and shows expected errors in one line.
+
+Results go to standard output, progress and errors to standard error. The exit code is 1 after an expected error, and 2
+after a wrong option.
+
+consortium/  commands that create and operate a consortium
+accounts/    commands for payments, bills and contracts
+proofs/      commands that check a ledger, or prove a fact in it
+simulate     `gridaccord simulate`
+run          `gridaccord run`
+__main__     `python -m gridaccord.cli`
+"""
+
+from __future__ import annotations
+
+import ast
+from collections.abc import Iterator
+from contextlib import contextmanager
+from importlib import import_module
+from importlib.metadata import version
+from importlib.util import find_spec
+from pathlib import Path
+from typing import Annotated, Any
+
+import typer
+from typer.core import TyperCommand, TyperGroup
+from typer.main import get_command
+
+from gridaccord_base.errors import GridAccordError
+
+PLAN, RESEARCH, OPERATE = "Plan a grid", "Research", "Operate a consortium"
+COMMANDS = {
+    "validate": (PLAN, "gridaccord.study.command"),
+    "clear": (PLAN, "gridaccord.study.command"),
+    "couple": (PLAN, "gridaccord.study.command"),
+    "convert": (PLAN, "gridaccord.study.command"),
+    "run": (PLAN, "gridaccord.cli.run"),
+    "report": (PLAN, "gridaccord.report.command"),
+    "sweep": (RESEARCH, "gridaccord.sweep.command"),
+    "simulate": (RESEARCH, "gridaccord.cli.simulate"),
+    "init": (OPERATE, "gridaccord.cli.consortium.serve"),
+    "serve": (OPERATE, "gridaccord.cli.consortium.serve"),
+    "status": (OPERATE, "gridaccord.cli.consortium.serve"),
+    "submit": (OPERATE, "gridaccord.cli.consortium.serve"),
+    "outcome": (OPERATE, "gridaccord.cli.accounts.pay"),
+    "keys": (OPERATE, "gridaccord.cli.consortium.members"),
+    "admit": (OPERATE, "gridaccord.cli.consortium.members"),
+    "join": (OPERATE, "gridaccord.cli.consortium.members"),
+    "rotate": (OPERATE, "gridaccord.cli.consortium.members"),
+    "dismiss": (OPERATE, "gridaccord.cli.consortium.members"),
+    "signal": (OPERATE, "gridaccord.cli.consortium.members"),
+    "renew": (OPERATE, "gridaccord.cli.consortium.certificates"),
+    "request": (OPERATE, "gridaccord.cli.consortium.certificates"),
+    "certify": (OPERATE, "gridaccord.cli.consortium.certificates"),
+    "install": (OPERATE, "gridaccord.cli.consortium.certificates"),
+    "revoke": (OPERATE, "gridaccord.cli.consortium.certificates"),
+    "extend": (OPERATE, "gridaccord.cli.consortium.certificates"),
+    "pay": (OPERATE, "gridaccord.cli.accounts.pay"),
+    "bills": (OPERATE, "gridaccord.cli.accounts.bills"),
+    "contract": (OPERATE, "gridaccord.cli.accounts.contract"),
+    "origin": (OPERATE, "gridaccord.cli.accounts.origin"),
+    "gateway": (OPERATE, "gridaccord.gateway.command"),
+    "openadr": (OPERATE, "gridaccord.openadr.command"),
+    "prove": (OPERATE, "gridaccord.cli.proofs.prove"),
+    "verify": (OPERATE, "gridaccord.cli.proofs.prove"),
+    "trace": (OPERATE, "gridaccord.cli.proofs.trace"),
+    "audit": (OPERATE, "gridaccord.cli.proofs.audit"),
+}
+"""Maps each command to its help group and its module. The module has a function named after the command."""
+WELCOME = """GridAccord clears one electricity market among regions that do not trust each other.
+
+Three things to try:
+  gridaccord run examples/five_buses/day.yaml           a small market for six hours, in a minute
+  gridaccord clear examples/rts_gmlc/2020-01-27 --check  the prices of one hour in a grid of 73 buses
+  gridaccord validate YOUR_CASE.m                       the contents and the faults of a MATPOWER file
+
+gridaccord --help lists all commands."""
+
+app = typer.Typer(
+    add_completion=False, pretty_exceptions_enable=False, context_settings={"help_option_names": ["-h", "--help"]}
+)
+
+
+def load(name: str) -> Any:
+    """Import a command, and return it with its options."""
+    group, module = COMMANDS[name]
+    found = import_module(module)
+    if hasattr(found, "commands"):
+        for command in found.commands.registered_commands:
+            command.callback = readable_errors()(command.callback)
+        return get_command(found.commands)
+    alone = typer.Typer(add_completion=False, pretty_exceptions_enable=False)
+    alone.command(name, rich_help_panel=group)(readable_errors()(getattr(found, name)))
+    return get_command(alone)
+
+
+class _Listed(TyperCommand):
+    """A command's entry in the help. To keep the help fast, the module is imported only when the command runs."""
+
+    def __init__(self, name: str) -> None:
+        group, module = COMMANDS[name]
+        super().__init__(name, help=_docstring(module, name), rich_help_panel=group)
+
+    def make_context(self, info_name: str | None, args: list[str], parent: Any = None, **extra: Any) -> Any:
+        """Import the command, and read its options."""
+        return load(str(self.name)).make_context(info_name, args, parent, **extra)
+
+
+class _Commands(TyperGroup):
+    def list_commands(self, ctx: Any) -> list[str]:
+        return list(COMMANDS)
+
+    def get_command(self, ctx: Any, cmd_name: str) -> Any:
+        return _Listed(cmd_name) if cmd_name in COMMANDS else None
+
+
+def _docstring(module: str, function: str) -> str | None:
+    """Return a function's docstring from the source, without importing its module."""
+    found = find_spec(module)
+    assert found is not None
+    assert found.origin is not None
+    tree = ast.parse(Path(found.origin).read_text(encoding="utf-8"))
+    functions = (node for node in tree.body if isinstance(node, ast.FunctionDef))
+    return next(ast.get_docstring(node) for node in functions if node.name == function)
+
+
+@contextmanager
+def readable_errors() -> Iterator[None]:
+    """Turn expected errors into one line on standard error and exit code 1."""
+    try:
+        yield
+    except (GridAccordError, OSError) as error:
+        typer.echo(f"error: {_one_line(error)}", err=True)
+        raise typer.Exit(1) from None
+
+
+def _one_line(error: BaseException) -> str:
+    if isinstance(error, OSError) and error.filename and error.strerror:
+        return f"{error.filename}: {error.strerror}; check the path and its permissions"
+    return " ".join(str(error).split())
+
+
+def _show_version(wanted: bool) -> None:
+    if wanted:
+        typer.echo(f"gridaccord {version('gridaccord')}")
+        raise typer.Exit
+
+
+@app.callback(invoke_without_command=True, cls=_Commands)
+def options(
+    context: typer.Context,
+    show_version: Annotated[
+        bool, typer.Option("--version", callback=_show_version, is_eager=True, help="Print the version.")
+    ] = False,
+) -> None:
+    """Clear one electricity market among regions that do not trust each other."""
+    if context.invoked_subcommand is None:
+        typer.echo(WELCOME)
+
+
+def main() -> None:
+    """Run the command line."""
+    app(prog_name="gridaccord")

@@ -1,0 +1,425 @@
+"""`gridaccord contract`: write terms, try them on a past run, agree on them, and see what they have paid."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Collection
+from dataclasses import replace
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+from rich.console import Console
+from rich.table import Table
+
+from coordinator.economy.baseline import baseline_wh
+from coordinator.economy.contracts import END, Contract, End, RegionContracts, signer_for
+from coordinator.economy.formula import FormulaError
+from coordinator.economy.prices import Prices, bus_prices
+from coordinator.economy.pseudonyms import NEW_PSEUDONYM, NewPseudonym
+from coordinator.economy.templates import TEMPLATES
+from coordinator.economy.terms import PPM, RENT, Contracts, Terms, month_of, payment
+from coordinator.interval.chain.hub_books import NAME as HUB_MODULE
+from coordinator.interval.chain.region import CONNECTION, RegionIntervals
+from coordinator.interval.chain.region_records import NamedResource, Resource
+from coordinator.interval.statements.topics import Interval
+from coordinator.ledger.formats.codec import Record
+from coordinator.ledger.machine.agreements import Accepted, Agreement, proposals
+from coordinator.ledger.machine.state import ACCEPT, PROPOSE
+from coordinator.ledger.machine.view import View
+from coordinator.market.offers import MICRO
+from coordinator.node.setup.contract_file import ContractFile, ContractTerms
+from coordinator.node.setup.errors import ConfigurationError
+from coordinator.node.setup.home import Home, read_settings
+from gridaccord.cli.consortium.serve import (
+    Address,
+    AsJson,
+    ChainName,
+    HomePath,
+    carry_out,
+    check_bus,
+    view_of,
+    with_client,
+)
+from gridaccord.report.plot import plot_payments
+from gridaccord.results.errors import RunError
+from gridaccord.results.run_ledgers import region_files
+from topology.errors import suggestion
+from topology.units import W_PER_MW
+
+if TYPE_CHECKING:
+    from coordinator.node.network.client import Client
+
+
+def contract() -> None:
+    """Agree on contracts, such as tariffs and power purchase agreements. Their payments are computed from bills."""
+
+
+commands = typer.Typer(callback=contract, no_args_is_help=True, add_completion=False)
+
+TermsFile = Annotated[Path, typer.Argument(metavar="TERMS", help="A YAML file; `gridaccord contract new` writes one.")]
+ContractId = Annotated[str, typer.Argument(metavar="ID", help="The first digits of the contract's or proposal's id.")]
+_OPEN = timedelta(days=30)
+_BAR = 24
+_OPTIONAL_TERMS = ("from_bus", "bus", "payer_region", "payee_region", "currency")
+
+
+@commands.command()
+def new(
+    template: Annotated[str, typer.Argument(help=f"One of {', '.join(TEMPLATES)}.")] = "",
+) -> None:
+    """Print a template for a common kind of contract, for you to fill in."""
+    if not template:
+        for name, one in TEMPLATES.items():
+            typer.echo(f"{name:<22} {one.purpose}")
+        return
+    if template not in TEMPLATES:
+        raise ConfigurationError(f"there is no template {template}{suggestion(template, TEMPLATES)}")
+    found = TEMPLATES[template]
+    keys = {
+        "payer": f"alpha           # {found.payer}",
+        "payee": f"beta            # {found.payee}",
+        "resources": "[load-101]  # payments depend on this meter",
+        "begins": "2030-01-01T00:00:00+00:00",
+        "ends": "2031-01-01T00:00:00+00:00",
+        **found.keys,
+        **({"baseline_days": f"{found.baseline_days}  # days in the baseline"} if found.baseline_days else {}),
+        "zone": "UTC",
+        "covers_percent": found.covers_ppm * 100 // PPM,
+        "formula": f">-\n      {found.formula}",
+    }
+    typer.echo(f"# {found.purpose}\n# Money and prices are in micro-units: 30 EUR/MWh is 30000000.")
+    typer.echo(f"contracts:\n  - name: {template}")
+    typer.echo("".join(f"    {key}: {text}\n" for key, text in keys.items()) + "    values:")
+    typer.echo("\n".join(f"      {name}: {value}" for name, value in found.values.items()))
+
+
+@commands.command(name="try")
+def try_(
+    file: TermsFile,
+    run: Annotated[Path, typer.Option(metavar="RUN", help="The folder of a finished run, or of a node.")],
+    plot: Annotated[Path | None, typer.Option(metavar="FILE", help="Draw the payments in this SVG file.")] = None,
+    as_json: AsJson = False,
+) -> None:
+    """Show what contracts would have paid in a past run, interval by interval, before anybody agrees to them."""
+    views = [chain.view() for chain in region_files(run)]
+    document, charts = [], []
+    for one in read_settings(file, ContractFile).contracts:
+        terms, rows = _tried(one, views)
+        total = sum(amount for _, amount in rows)
+        document.append({"contract": terms.name, "total": total / MICRO, "payments": _values(rows)})
+        title = f"{terms.name}: {terms.payer} pays {terms.payee} {total / MICRO:,.2f}"
+        charts.append((printable(title), _values(rows)))
+        if not as_json:
+            _show(title, rows)
+    if plot is not None:
+        plot.write_text(plot_payments(charts), encoding="utf-8")
+    if as_json:
+        typer.echo(json.dumps(document, indent=2))
+
+
+def _tried(one: ContractTerms, views: list[View]) -> tuple[Terms, list[tuple[Interval, int]]]:
+    """Apply a contract to a past run. Return its terms, and the payment that it would have made in each interval."""
+    books = next((found for found in map(RegionIntervals.of, views) if found.resource(one.resources[0])), None)
+    intervals = [] if books is None else [one for one in books.scheduled() if not books.is_settled(one)]
+    if books is None or not intervals:
+        raise RunError(f"contract {one.name}: no region has a schedule for resource {one.resources[0]}")
+    period = {
+        "begins": _start(intervals[0]),
+        "ends": _start(intervals[-1]) + timedelta(seconds=intervals[-1].duration_s),
+    }
+    terms, rows = (one if one.baseline_days else one.model_copy(update=period)).terms(), []
+    month_wh: dict[int, tuple[int, int]] = {}
+    for interval in intervals:
+        if not terms.from_s <= interval.start_s < terms.until_s:
+            continue
+        expected_wh = baseline_wh(terms, interval, books, ()) if terms.baseline_days else 0
+        positions = {name: row for name, row in books.positions(interval).items() if name in terms.resources}
+        month, own = month_of(terms.offsets, interval.start_s), positions.get(terms.resources[0])
+        earlier_wh = month_wh.get(month, (0, 0))
+        try:
+            amount = payment(terms, interval, positions, *_prices(books, terms, interval), expected_wh, earlier_wh)
+        except FormulaError as error:
+            raise RunError(f"contract {terms.name}: {_time(interval)}: {error}") from None
+        rows.append((interval, amount))
+        energy_wh = 0 if own is None else own.metered_wh
+        month_wh[month] = (earlier_wh[0] + max(0, energy_wh), earlier_wh[1] + max(0, -energy_wh))
+    if not rows:
+        raise RunError(f"contract {terms.name}: the run has no interval between `begins` and `ends`")
+    return terms, rows
+
+
+def _prices(books: RegionIntervals, terms: Terms, interval: Interval) -> tuple[Prices, dict[str, int]]:
+    """Return the prices of a past interval.
+
+    All transmission rights are paid from the interval's congestion rent. `Prices.wanted` is the amount needed to pay
+    all rights in full. If `terms` describe a new right, this function adds that right's payment to `wanted`.
+    """
+    prices = RegionContracts.of(books.context.view).prices(interval)
+    if prices is None:
+        raise RunError(f"contract {terms.name}: the chain has no prices for {_time(interval)}; use a newer run")
+    at_buses = bus_prices(books, books.positions(interval)) if terms.buses else {}
+    more = max(0, payment(terms, interval, {}, Prices(prices.mean), at_buses)) if terms.payer == RENT else 0
+    return replace(prices, wanted=prices.wanted + more), at_buses
+
+
+@commands.command()
+def propose(home: HomePath, file: TermsFile, chain: ChainName = "", address: Address = "") -> None:
+    """Propose contracts to the other parties. All parties must accept within 30 days."""
+    given, opened = read_settings(file, ContractFile).contracts, Home(home)
+    contracts = tuple(one.terms() for one in given)
+    name = _region(opened, chain)
+    books = RegionIntervals.of(view_of(opened, name))
+    for one in given:
+        one.check_places({found.bus for found in books.resources().values()}, _all_regions(opened))
+    owners = {found.owner for one in contracts for resource in one.resources if (found := books.resource(resource))}
+    parties = {party for one in contracts for party in (one.payer, one.payee)} | owners
+    _propose(home, address, name, "contracts", {signer_for(books, party) for party in parties}, Contracts(contracts))
+
+
+def _propose(path: Path, address: str, chain: str, kind: str, parties: Collection[str], content: Record) -> None:
+    """Submit a proposal, and print the parties that still have to accept it."""
+    until_ms = int((datetime.now(UTC) + _OPEN).timestamp() * 1000)
+    agreement = Agreement(tuple(sorted(parties)), until_ms, kind, content.encode())
+    _submit(path, address, chain, PROPOSE, agreement.encode())
+    others, number = sorted({*parties} - {Home(path).settings.organization}), agreement.id.hex()
+    typer.echo(number)
+    if others:
+        typer.echo(f"{', '.join(others)} must accept it: gridaccord contract accept HOME {number[:12]}")
+
+
+@commands.command()
+def connect(
+    home: HomePath,
+    resource: Annotated[str, typer.Argument(help="Name of the unit, load or battery.")],
+    bus: Annotated[str, typer.Option(help="Bus of the region's grid.")],
+    kind: Annotated[str, typer.Option(help="load, battery, wind, ... Default: load.")] = "",
+    owner: Annotated[str, typer.Option(help="Participant that gets its bills. Default: your organization.")] = "",
+    withdraws_mw: Annotated[float | None, typer.Option(min=0, help="The most power that it may withdraw.")] = None,
+    injects_mw: Annotated[float | None, typer.Option(min=0, help="The most power that it may inject.")] = None,
+    chain: ChainName = "",
+    address: Address = "",
+) -> None:
+    """Propose to connect a resource to the grid, or to change its owner or limits. The grid's operator must agree.
+
+    If the resource exists already, omitted options keep their values. Setting both limits to 0 takes the resource out
+    of service.
+    """
+    opened = Home(home)
+    name = _region(opened, chain)
+    books = RegionIntervals.of(view_of(opened, name))
+    before = books.resource(resource)
+    old = before or Resource(bus, opened.settings.organization, "load", 0, 0)
+    who = owner or old.owner
+    check_bus(opened, name, bus)
+    lowest_w = old.lowest_w if withdraws_mw is None else -round(withdraws_mw * W_PER_MW)
+    highest_w = old.highest_w if injects_mw is None else round(injects_mw * W_PER_MW)
+    parties = {who, books.parameters.operator, before.owner if before else who} - {""}
+    agent = old.agent if who == old.owner else ""
+    wanted = NamedResource(resource, Resource(bus, who, kind or old.kind, lowest_w, highest_w, agent))
+    _propose(home, address, name, CONNECTION, parties, wanted)
+
+
+@commands.command()
+def accept(home: HomePath, wanted: ContractId, chain: ChainName = "", address: Address = "") -> None:
+    """Accept a proposal. Read it first with `gridaccord contract show`."""
+    opened = Home(home)
+    name = _region(opened, chain)
+    found = _one(wanted, list(proposals(view_of(opened, name))))
+    _submit(home, address, name, ACCEPT, Accepted(found).encode())
+    typer.echo(f"accepted {found.hex()}")
+
+
+@commands.command(name="list")
+def list_(home: HomePath, chain: ChainName = "", as_json: AsJson = False) -> None:
+    """List the contracts in force, and the proposals that are still waiting to be accepted."""
+    opened = Home(home)
+    view = view_of(opened, _region(opened, chain))
+    now_s = RegionIntervals.of(view).first_open_s
+    rows = [_row(number, one, now_s) for number, one in RegionContracts.of(view).all().items()]
+    for number, proposal in proposals(view).items():
+        missing = sorted({*proposal.agreement.parties} - {*proposal.accepted})
+        if proposal.agreement.kind == CONNECTION:
+            meter = NamedResource.decode(proposal.agreement.content).name
+            empty = dict.fromkeys(("payer", "payee", "ends"), "")
+            state = f"waits for {', '.join(missing)}"
+            rows.append({"id": number.hex(), "name": "connection", **empty, "meter": meter, "state": state})
+        elif proposal.agreement.kind == "contracts":
+            for terms in Contracts.decode(proposal.agreement.content).contracts:
+                proposed = _row(number, Contract(terms, terms.until_s, 0), now_s)
+                rows.append({**proposed, "state": f"waits for {', '.join(missing)}"})
+    if as_json:
+        typer.echo(json.dumps(rows, indent=2))
+        return
+    table = Table(box=None, pad_edge=False)
+    for name in ("id", "name", "payer", "payee", "meter", "ends", "state"):
+        table.add_column(name, no_wrap=True)
+    for row in rows:
+        texts = (row[name] for name in ("name", "payer", "payee", "meter", "ends", "state"))
+        table.add_row(row["id"][:12], *map(printable, texts))
+    Console(width=160, markup=False, emoji=False).print(table)
+
+
+@commands.command()
+def show(home: HomePath, wanted: ContractId, chain: ChainName = "", as_json: AsJson = False) -> None:
+    """Show the terms of a contract or a proposal, and what the contract has paid."""
+    opened = Home(home)
+    view = view_of(opened, _region(opened, chain))
+    books, waiting = RegionContracts.of(view), proposals(view)
+    number = _one(wanted, [*books.all(), *waiting])
+    if number in waiting:
+        text = _proposed(waiting[number].agreement)
+        typer.echo(json.dumps({"id": number.hex(), "proposal": text}, indent=2) if as_json else text)
+        return
+    found, now_s = books.find(number), RegionIntervals.of(view).first_open_s
+    assert found is not None, "its id was listed"
+    paid = {interval: books.paid(interval) for interval in RegionIntervals.of(view).scheduled()}
+    rows = [(interval, amounts[number]) for interval, amounts in paid.items() if number in amounts]
+    if as_json:
+        typer.echo(json.dumps({**_row(number, found, now_s), "payments": _values(rows)}, indent=2))
+        return
+    typer.echo(described(found.terms))
+    # The chain deletes its record of a payment once late readings can no longer change the amount.
+    since = f" since {_time(next(iter(paid)))}" if paid else ""
+    total = sum(amount for _, amount in rows) / MICRO
+    _show(f"{_row(number, found, now_s)['state']}; paid {total:,.2f}{since}", rows)
+
+
+@commands.command()
+def end(
+    home: HomePath,
+    wanted: ContractId,
+    at: Annotated[datetime, typer.Option(help="The start of the first interval without the contract, in UTC.")],
+    chain: ChainName = "",
+    address: Address = "",
+) -> None:
+    """End a contract early, observing the notice period in its terms."""
+    opened = Home(home)
+    name = _region(opened, chain)
+    number = _one(wanted, list(RegionContracts.of(view_of(opened, name)).all()))
+    _submit(home, address, name, END, End(number, int(at.replace(tzinfo=UTC).timestamp())).encode())
+    typer.echo(f"ends at {at.isoformat()}")
+
+
+def _all_regions(home: Home) -> list[str]:
+    """Return the names of the consortium's regions, from the genesis of the hub."""
+    found = (home.genesis(one.name).content["modules"] for one in (*home.settings.chains, *home.settings.follows))
+    return [name for one in found if isinstance(one, dict) and HUB_MODULE in one for name in one[HUB_MODULE]["regions"]]
+
+
+def _region(home: Home, chain: str) -> str:
+    """Return the name of a region's chain on the node. The default is the node's first region."""
+    regions = [one.name for one in home.settings.chains if home.genesis(one.name).has_module("interval_region")]
+    if not regions:
+        raise ConfigurationError(f"{home.path}: contracts are kept on regional chains, but this node validates none")
+    if chain and chain not in regions:
+        raise ConfigurationError(f"--chain {chain}: the node validates no such region; use {' or '.join(regions)}")
+    return chain or regions[0]
+
+
+def _one(wanted: str, known: list[bytes]) -> bytes:
+    """Return the only id that begins with these digits."""
+    found = [number for number in known if number.hex().startswith(wanted)]
+    if len(found) != 1:
+        problem = f"{len(found) or 'no'} contracts or proposals have an id that begins with these digits"
+        raise ConfigurationError(f"{wanted}: {problem}; see `gridaccord contract list`")
+    return found[0]
+
+
+def _submit(path: Path, address: str, chain: str, kind: str, content: bytes) -> None:
+    async def work(client: Client, home: Home) -> None:
+        await carry_out(client, home, chain, kind, content)
+
+    with_client(path, address, "gateway", work)
+
+
+def printable(text: str) -> str:
+    """Make another participant's text safe to print. Control characters could hide a part of it on a terminal."""
+    return "".join(character if character.isprintable() else "?" for character in text)
+
+
+def _row(number: bytes, found: Contract, now_s: int) -> dict[str, str]:
+    """Return a contract as a row of the list. `now_s` is the start of the first interval still open for offers."""
+    terms = found.terms
+    problems = {
+        "formula": "ended: its formula failed",
+        "price": "ended: one of its buses had no price",
+        "unpaid": "ended: a debt was not paid",
+        "owner": "ended: its meter has changed owner",
+    }
+    state = "ended" if found.until_s <= now_s else "in force" if terms.from_s <= now_s else "not begun"
+    debt = (
+        f"; {abs(found.owed) / MICRO:,.2f} owed by {terms.payer if found.owed > 0 else terms.payee}"
+        if found.owed
+        else ""
+    )
+    return {
+        "id": number.hex(),
+        "name": terms.name,
+        "payer": terms.payer,
+        "payee": terms.payee,
+        "meter": terms.resources[0],
+        "ends": datetime.fromtimestamp(found.until_s, UTC).isoformat(),
+        "state": problems.get(found.problem, state) + debt,
+    }
+
+
+def _proposed(agreement: Agreement) -> str:
+    """Describe a proposal."""
+    if agreement.kind == NEW_PSEUDONYM:
+        names = NewPseudonym.decode(agreement.content)
+        return printable(f"{names.new} takes over the account, the debts and the score of {names.old}")
+    if agreement.kind != CONNECTION:
+        return "\n".join(described(terms) for terms in Contracts.decode(agreement.content).contracts)
+    named = NamedResource.decode(agreement.content)
+    found = named.resource
+    limits = f"withdraws up to {-found.lowest_w / W_PER_MW:g} MW, injects up to {found.highest_w / W_PER_MW:g} MW"
+    agent = f"; {found.agent} makes its offers" if found.agent else ""
+    return printable(f"connection of {named.name}: {found.kind} of {found.owner} at bus {found.bus}, {limits}{agent}")
+
+
+def described(terms: Terms) -> str:
+    """Describe a contract in full, so that nobody overlooks terms such as the collateral or the notice period."""
+    meter, *others = terms.resources
+    period = " to ".join(datetime.fromtimestamp(at_s, UTC).isoformat() for at_s in (terms.from_s, terms.until_s))
+    sides = ((terms.payer, terms.payer_collateral), (terms.payee, terms.payee_collateral))
+    lines = (
+        f"{terms.name}: {terms.payer} pays {terms.payee}",
+        terms.formula,
+        ", ".join(f"{name} {value}" for name, value in terms.values),
+        f"{period}, meter {meter}",
+        f"covers {terms.covers_ppm * 100 / PPM:g} % of the meter" if terms.covers_ppm else "",
+        f"uses the energy of {', '.join(others)} as well" if others else "",
+        _baseline(terms),
+        *(f"{key}: {getattr(terms, key)}" for key in _OPTIONAL_TERMS if getattr(terms, key)),
+        *(f"{name} deposits {amount / MICRO:,.2f}" for name, amount in sides if amount),
+        f"notice: {terms.notice_s / 86_400:g} days",
+    )
+    return "\n  ".join(printable(line) for line in lines if line)
+
+
+def _baseline(terms: Terms) -> str:
+    noticed = datetime.fromtimestamp(terms.noticed_s, UTC).isoformat()
+    return f"baseline: mean of the last {terms.baseline_days} days before {noticed}" if terms.baseline_days else ""
+
+
+def _values(rows: list[tuple[Interval, int]]) -> dict[str, float]:
+    return {_time(interval): amount / MICRO for interval, amount in rows}
+
+
+def _start(interval: Interval) -> datetime:
+    return datetime.fromtimestamp(interval.start_s, UTC)
+
+
+def _time(interval: Interval) -> str:
+    return _start(interval).isoformat().removesuffix("+00:00")
+
+
+def _show(title: str, rows: list[tuple[Interval, int]]) -> None:
+    """Print the payments as a bar chart."""
+    typer.echo(title)
+    largest = max((abs(amount) for _, amount in rows), default=0) or 1
+    for interval, amount in rows:
+        bar = ("+" if amount > 0 else "-") * round(_BAR * abs(amount) / largest)
+        typer.echo(f"  {_time(interval)}  {amount / MICRO:>14,.2f}  {bar}")

@@ -1,0 +1,164 @@
+"""`gridaccord pay` pays between regions, through the hub's escrow. `gridaccord outcome` looks up any transaction."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import re
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from coordinator.node.setup.errors import CallFailed, ConfigurationError
+from gridaccord.cli.consortium.serve import (
+    Address,
+    AsJson,
+    HomePath,
+    SubmitKey,
+    chain_of,
+    outcome_command,
+    show_outcome,
+    submit_once,
+    with_client,
+)
+
+if TYPE_CHECKING:
+    from coordinator.escrow.protocol.types import SettlementId
+    from coordinator.ledger.machine.genesis import Genesis
+    from coordinator.node.between.paying import Payment
+    from coordinator.node.network.client import Client
+    from coordinator.node.setup.home import Home
+    from protos.gridaccord.v1 import service_pb2 as pb
+
+_POLL_S = 0.2
+
+
+def pay(
+    home: HomePath,
+    source: Annotated[
+        str, typer.Option("--from", metavar="REGION", help="The region with the organization's account.")
+    ],
+    target: Annotated[str, typer.Option("--to", metavar="REGION:ACCOUNT", help="The account to pay, and its region.")],
+    asset: Annotated[str, typer.Option(help="The currency, such as EUR.")],
+    amount: Annotated[int, typer.Option(metavar="MICRO", help="The amount in micro-units.")],
+    wait: Annotated[
+        bool, typer.Option("--wait", help="Wait until the payment is applied in both regions, or refused.")
+    ] = False,
+    key: SubmitKey = "",
+    address: Address = "",
+    as_json: AsJson = False,
+) -> None:
+    """Pay from the organization's account in one region to an account in another, either in full or not at all."""
+    from coordinator.node.between.paying import hub_of, payment
+
+    async def work(client: Client, opened: Home) -> None:
+        hub = hub_of(opened)
+        wanted = payment(opened.settings.organization, source, target, asset, amount)
+        digest = await _open(client, opened, hub, wanted, key)
+        try:
+            (sid,) = await _settlements(client, hub, digest)
+            reply = await _settlement(client, hub, sid, wait=wait)
+        except CallFailed as error:
+            check = outcome_command(client, opened, hub.name, digest)
+            raise CallFailed(
+                f"the hub has the payment, so do not pay again; check it with `{check}` ({error})"
+            ) from None
+        _show_settlement(sid, reply, as_json)
+
+    with_client(home, address, "gateway", work)
+
+
+def outcome(
+    home: HomePath,
+    digest: Annotated[str, typer.Argument(metavar="DIGEST", help="The digest, as printed by `submit` or `pay`.")],
+    chain: Annotated[str, typer.Option(help="Name of the chain. Default: all chains of the folder.")] = "",
+    address: Address = "",
+    as_json: AsJson = False,
+) -> None:
+    """Show whether a transaction is final. The exit code is 0 only if the chain has carried it out.
+
+    For a payment between regions, the exit code is 0 only if the hub has decided that the payment goes through.
+    """
+    from coordinator.escrow.ledger.registration import is_hub
+
+    if not re.fullmatch("[0-9a-fA-F]{64}", digest):
+        raise ConfigurationError(f"{digest[:70]} is not a digest; give all 64 digits that `submit` or `pay` printed")
+
+    async def ask(client: Client, opened: Home) -> None:
+        genesis, final = await _find(client, opened, chain, bytes.fromhex(digest))
+        sids = await _settlements(client, genesis, final.digest) if is_hub(genesis) else []
+        if not sids:
+            show_outcome(final, as_json)
+        for sid in sids:
+            reply = await _settlement(client, genesis, sid, wait=False)
+            _show_settlement(sid, reply, as_json)
+            if reply.state == "open":
+                raise CallFailed("the hub has not decided yet; do not pay again, but ask again later")
+
+    with_client(home, address, "gateway", ask)
+
+
+async def _find(client: Client, home: Home, chain: str, digest: bytes) -> tuple[Genesis, pb.SubmitReply]:
+    """Return a transaction's chain and outcome. Raises CallFailed unless the node knows that it is final."""
+    known = [one.name for one in (*home.settings.chains, *home.settings.follows)]
+    names, failures = [chain_of(home, chain)] if chain else known, []
+    for genesis in map(home.genesis, names):
+        try:
+            if reply := await client.outcome(genesis.chain_id, digest):
+                return genesis, reply
+        except CallFailed as error:
+            failures.append(f"no answer for chain {genesis.name}: {error}")
+    if failures:
+        remedy = "give the transaction's chain with --chain, and one of its validators with --address"
+        raise CallFailed(f"the outcome is unknown, so do not pay again; {remedy} ({failures[0]})")
+    raise CallFailed(
+        f"transaction {digest.hex()} is not final on this node; unless it has expired, it may still become final"
+    )
+
+
+async def _open(client: Client, home: Home, hub: Genesis, wanted: Payment, key: str) -> bytes:
+    """Sign and submit a payment. Return the digest of its transaction once that is final."""
+    from coordinator.ledger.storage.keys import load_key
+    from coordinator.node.between.paying import sign_payment
+    from protos.gridaccord.v1 import service_pb2 as pb
+
+    signer, chain_id = load_key(home.path / "keys" / "participant.key"), hub.chain_id
+    known = await client.call("GetParticipant", pb.ParticipantRequest(chain_id=chain_id, participant=wanted.owner))
+    content = sign_payment(wanted, hub, known.height, signer).encoded
+    reply = await submit_once(client, home, hub, "escrow_open", content, key, purpose=repr(wanted).encode())
+    if reply.code:
+        raise CallFailed(f"the hub refused the payment: {reply.code}: {reply.detail}")
+    return reply.digest
+
+
+async def _settlements(client: Client, hub: Genesis, digest: bytes) -> list[SettlementId]:
+    """Verify the hub's receipt of a transaction, and return the settlements that the transaction started."""
+    from coordinator.consensus.signing import Ed25519Scheme
+    from coordinator.node.api.proving import verify_receipt
+    from coordinator.node.between.paying import settlements_in
+    from protos.gridaccord.v1 import service_pb2 as pb
+
+    proof = await client.call("GetTransaction", pb.TransactionRequest(chain_id=hub.chain_id, digest=digest))
+    return settlements_in(verify_receipt(proof, digest, hub, Ed25519Scheme())[1])
+
+
+async def _settlement(client: Client, hub: Genesis, sid: SettlementId, *, wait: bool) -> pb.SettlementReply:
+    from coordinator.node.between.paying import is_done
+    from protos.gridaccord.v1 import service_pb2 as pb
+
+    request = pb.SettlementRequest(chain_id=hub.chain_id, height=sid.height, index=sid.index)
+    while True:
+        reply: pb.SettlementReply = await client.call("GetSettlement", request)
+        if not wait or is_done(reply):
+            return reply
+        await asyncio.sleep(_POLL_S)
+
+
+def _show_settlement(sid: SettlementId, reply: pb.SettlementReply, as_json: bool) -> None:
+    """Print the state of a payment. Raises CallFailed if the payment was aborted."""
+    from coordinator.node.between.paying import refusal
+
+    document = {"sid": str(sid), "state": reply.state, "reason": reply.reason, "deadline": reply.deadline_height}
+    typer.echo(json.dumps(document) if as_json else f"{sid}  {reply.state}")
+    if reply.state == "abort":
+        raise CallFailed(f"not paid: {refusal(reply)}")

@@ -1,0 +1,350 @@
+"""`gridaccord keys`, `admit`, `join`, `rotate`, `dismiss` and `signal`: the commands for members, keys and changes.
+
+An organization signals a change by submitting a transaction that requests the change. The chain makes the
+change when a quorum has signalled it.
+"""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+from pydantic import ValidationError
+
+from coordinator.consensus.signing import Signer
+from coordinator.interval.chain.hub_books import HubIntervals
+from coordinator.interval.chain.region import RESOURCE
+from coordinator.interval.chain.region_records import NamedResource
+from coordinator.ledger.formats.envelope import ANY_CHAIN, Holder, KeyClaim, prove_possession
+from coordinator.ledger.formats.transaction import Transaction, sign_transaction
+from coordinator.ledger.machine import registry
+from coordinator.ledger.machine.handlers import VERSION
+from coordinator.ledger.machine.state import SIGNAL, Change
+from coordinator.ledger.storage.keys import create_key, load_key
+from coordinator.node.between.paying import hub_of
+from coordinator.node.network.client import Client
+from coordinator.node.setup.errors import CallFailed, ConfigurationError
+from coordinator.node.setup.home import Home, read_settings
+from coordinator.node.setup.members import (
+    MEMBER,
+    NEXT_KEY,
+    Member,
+    Organization,
+    add_peer,
+    create_member,
+    finish_rotation,
+    merge_first_files,
+    validator_of,
+    write_first_files,
+)
+from coordinator.node.setup.setting_errors import explain
+from gridaccord.cli.consortium.contents import encode_change
+from gridaccord.cli.consortium.serve import (
+    FINAL_WITHIN_S,
+    VALID_BLOCKS,
+    Address,
+    ChainName,
+    HomePath,
+    carry_out,
+    chain_of,
+    check_bus,
+    view_of,
+    with_client,
+)
+from protos.gridaccord.v1 import ledger_pb2 as pb
+from protos.gridaccord.v1 import service_pb2 as service_pb
+
+if TYPE_CHECKING:
+    from google.protobuf.message import Message
+
+MemberFile = Annotated[Path, typer.Argument(metavar="MEMBER", help="The member.yaml that `gridaccord keys` wrote.")]
+Chains = Annotated[
+    list[str] | None, typer.Option("--chain", help="A chain. Default: all chains on which this node votes.")
+]
+
+
+def keys(
+    home: Annotated[Path, typer.Argument(metavar="HOME", help="A new folder, named after the organization.")],
+    address: Annotated[str, typer.Option(metavar="HOST:PORT", help="The address at which other nodes reach the node.")],
+    listen: Annotated[str, typer.Option(metavar="HOST:PORT", help="Address to listen on. Default: --address.")] = "",
+    metrics: Annotated[str, typer.Option(metavar="HOST:PORT", help="Prometheus reads the node's metrics here.")] = "",
+) -> None:
+    """Create the keys of an organization, and the file member.yaml with the public keys.
+
+    Send that file to the other organizations. It contains no secrets.
+    """
+    given = {"name": home.resolve().name, "address": address, "listen": listen, "metrics": metrics}
+    try:
+        organization = Organization.model_validate(given)
+    except ValidationError as error:
+        remedy = "; rename the folder" if error.errors()[0]["loc"] == ("name",) else ""
+        raise ConfigurationError(f"{home}: {explain(error, Organization, given)}{remedy}") from None
+    create_member(home, organization)
+    typer.echo(f"{home / MEMBER}: send this file to the other organizations")
+
+
+def admit(
+    home: HomePath,
+    member: MemberFile,
+    chain: Chains = None,
+    output: Annotated[
+        Path | None,
+        typer.Option("-o", "--output", metavar="DIR", help="A new folder for the files that the member's node needs."),
+    ] = None,
+    address: Address = "",
+) -> None:
+    """Admit a new organization, or accept an existing member's new keys.
+
+    This command connects your node to the organization's node, registers the organization's keys, and signals that the
+    organization should get a seat. A quorum of the members must run this command. The organization then gets its seat
+    after the next full epoch.
+
+    If the members do not all validate the same chains, use --chain to list the chains that the organization will
+    validate. Every member must give the same list.
+    """
+    new, opened = read_settings(member, Member), Home(home)
+    own = _own_chains(opened, None)
+    chains = chain or own
+    if output is not None and output.exists():
+        raise ConfigurationError(f"{output}: exists already; remove it, or choose another folder")
+
+    async def work(client: Client, opened: Home) -> None:
+        known = await _known_chains(client)
+        if unknown := sorted({*chains} - known):
+            raise ConfigurationError(f"--chain: there is no chain {unknown[0]}; use {', '.join(sorted(known))}")
+        if add_peer(opened, new):
+            typer.echo(f"{opened.settings.name} now connects to {new.name} at {new.address}")
+        # Even without a seat on a chain, the member needs registered keys there to hold money and to relay to the hub.
+        for name in own:
+            await _register(client, opened, name, new)
+        for name in chains:
+            if name not in own:
+                typer.echo(f"{name}: not signalled, because this node votes only on {', '.join(own)}")
+                continue
+            seated, voter = _next_seats(opened, name), validator_of(new.name)
+            await _signal_seats(client, opened, name, seated if voter in seated else (*seated, voter), new)
+
+    with_client(home, address, "gateway", work)
+    # The folder is written last, so that the operator can repeat a command that has failed.
+    if output is not None:
+        write_first_files(opened, new, chains, output)
+        typer.echo(f"{output}: send this folder to {new.name}")
+
+
+def join(
+    home: HomePath,
+    folders: Annotated[list[Path], typer.Argument(metavar="DIR...", help="The folders from `gridaccord admit -o`.")],
+) -> None:
+    """Set up your node's folder with the files that other members created for you with `admit`."""
+    settings = merge_first_files(home, folders)
+    for verb, chains in (("validates", settings.chains), ("follows", settings.follows)):
+        if chains:
+            typer.echo(f"{settings.name} {verb} {', '.join(chain.name for chain in chains)}")
+
+
+def rotate(home: HomePath, address: Address = "") -> None:
+    """Replace the key that signs your organization's transactions, on your node's chains and in all regions.
+
+    If the command fails or is interrupted, repeat it. It continues with the same new key.
+    """
+
+    async def work(client: Client, opened: Home) -> None:
+        names = sorted(await _known_chains(client))
+        validators = {name: await _find_validator(client, opened, name) for name in names}
+        new = load_key(home / NEXT_KEY) if (home / NEXT_KEY).exists() else create_key(home / NEXT_KEY)
+        for name, (chain_id, at) in validators.items():
+            try:
+                async with Client(at, opened.credentials("gateway")) as validator:
+                    typer.echo(f"{name}: {await _rotate_on(validator, opened, chain_id, new)}")
+            except CallFailed as error:
+                raise CallFailed(f"chain {name}: {error}; repeat the command to finish the rotation") from None
+        finish_rotation(opened)
+        typer.echo(f"{home / MEMBER}: send this file to the certificate authority")
+
+    with_client(home, address, "gateway", work)
+
+
+async def _known_chains(client: Client) -> set[str]:
+    """Return the names of a node's chains, and of all regions that the hub has registered."""
+    status = await client.call("GetStatus", service_pb.StatusRequest())
+    return {name for chain in status.chains for name in (chain.name, *chain.regions)}
+
+
+async def _find_validator(client: Client, home: Home, chain: str) -> tuple[bytes, str]:
+    """Return a chain's id and the address of a healthy validator. Raises CallFailed.
+
+    The list of validators comes from this node's own ledgers, so no other member can pose as a validator.
+    """
+    if chain in _own_chains(home, None):
+        return home.genesis(chain).chain_id, client.address
+    chain_id, seated = _seats_of(home, chain)
+    for peer in (peer for peer in home.settings.peers if bytes.fromhex(peer.public_key) in seated):
+        try:
+            async with Client(peer.address, home.credentials("gateway")) as other:
+                status = await other.call("GetStatus", service_pb.StatusRequest())
+        except CallFailed as error:
+            typer.echo(f"skipped {error}", err=True)
+            continue
+        if any(one.chain_id == chain_id and one.healthy for one in status.chains):
+            return chain_id, peer.address
+    raise CallFailed(f"no healthy validator of {chain} answers; repeat the command when all chains run")
+
+
+def _seats_of(home: Home, chain: str) -> tuple[bytes, tuple[bytes, ...]]:
+    """Return a chain's id and its validators' keys. If this node does not follow the chain, use the hub's records."""
+    if any(one.name == chain for one in home.settings.follows):
+        return home.genesis(chain).chain_id, registry.committee(view_of(home, chain), registry.CURRENT).public_keys
+    hub = HubIntervals.of(view_of(home, hub_of(home).name)).escrow
+    region = hub.region(chain)
+    if region is None:
+        raise CallFailed(f"this node's ledger of the hub has no region {chain}; wait until the node has caught up")
+    return region.chain_id, hub.chains.validators(region.chain_id, hub.chains.epoch(region.chain_id)).public_keys
+
+
+def _signer_with(home: Home, public_key: bytes) -> Signer:
+    """Return the private key that matches `public_key`.
+
+    Retired keys are searched too, because a chain that missed an earlier rotation still expects an old key.
+    """
+    folder = home.path / "keys"
+    for signer in map(load_key, (folder / "participant.key", *folder.glob("retired-*.key"))):
+        if signer.public_key == public_key:
+            return signer
+    raise ConfigurationError(f"{folder}: lacks the registered key {public_key.hex()[:16]}; restore it from a backup")
+
+
+async def _rotate_on(client: Client, home: Home, chain_id: bytes, new: Signer) -> str:
+    """Register a new key on a chain, unless the chain has it already. Return the result in words."""
+    name = home.settings.organization
+    try:
+        known = await client.call("GetParticipant", service_pb.ParticipantRequest(chain_id=chain_id, participant=name))
+    except CallFailed as error:
+        if error.is_missing:
+            return f"{name} is not registered"
+        raise
+    if known.public_key != new.public_key:
+        proof = prove_possession(new, ANY_CHAIN, KeyClaim(Holder.PARTICIPANT, name))
+        content = pb.NewKey(public_key=new.public_key, possession=proof).SerializeToString()
+        body = Transaction(name, known.next_sequence, known.height + VALID_BLOCKS, "rotate_key", content)
+        signed = sign_transaction(_signer_with(home, known.public_key), chain_id, body)
+        request = service_pb.SubmitRequest(chain_id=chain_id, transaction=signed.encoded, wait=True)
+        reply = await client.call("Submit", request, FINAL_WITHIN_S)
+        if reply.code:
+            raise CallFailed(f"the new key was refused: {reply.code}: {reply.detail}")
+    return f"{name} has the new key"
+
+
+def dismiss(
+    home: HomePath,
+    organization: Annotated[str, typer.Argument(help="The organization that loses its seat.")],
+    chain: Chains = None,
+    address: Address = "",
+) -> None:
+    """Signal that an organization should lose its seat.
+
+    A quorum of the members must run this command. The organization then loses its seat after the next full epoch.
+    """
+    here, voter = Home(home), validator_of(organization)
+    chains = _own_chains(here, chain)
+    if not any(registry.participant_of(view_of(here, name), voter) for name in chains):
+        raise ConfigurationError(f"{organization}: no such organization on {', '.join(chains)}; check the name")
+
+    async def work(client: Client, opened: Home) -> None:
+        for name in chains:
+            remaining = tuple(one for one in _next_seats(opened, name) if one != voter)
+            await _signal_seats(client, opened, name, remaining)
+
+    with_client(home, address, "gateway", work)
+
+
+def signal(
+    home: HomePath,
+    kind: Annotated[str, typer.Argument(metavar="KIND", help="Kind of the change: limit, mint, resource, ...")],
+    content: Annotated[
+        str, typer.Argument(metavar="JSON", help='Content, such as {"name": "late_limit_s", "value": 86400}')
+    ],
+    chain: ChainName = "",
+    address: Address = "",
+) -> None:
+    """Signal that your organization wants a change. The chain makes it when a quorum has signalled the same change.
+
+    Without --chain, a new `version` is signalled on all chains on which the node votes.
+    """
+    encoded = encode_change(kind, content)
+    if kind == RESOURCE:
+        here, named = Home(home), NamedResource.decode(Change.decode(encoded).content)
+        check_bus(here, chain_of(here, chain), named.resource.bus)
+
+    async def work(client: Client, opened: Home) -> None:
+        if kind == VERSION:
+            await _signal_version(client, opened, _own_chains(opened, [chain] if chain else None), encoded)
+            return
+        await carry_out(client, opened, chain_of(opened, chain), SIGNAL, encoded)
+
+    with_client(home, address, "gateway", work)
+
+
+def _own_chains(home: Home, wanted: list[str] | None) -> list[str]:
+    own = [chain.name for chain in home.settings.chains]
+    unknown = [name for name in wanted or () if name not in own]
+    if unknown:
+        raise ConfigurationError(f"{home.path}: this node has no vote on chain {unknown[0]}; use {', '.join(own)}")
+    return wanted or own
+
+
+def _next_seats(home: Home, chain: str) -> tuple[str, ...]:
+    """Return the names of the validators that a quorum chose most recently."""
+    return registry.committee(view_of(home, chain), registry.PENDING).names
+
+
+async def _register(client: Client, home: Home, chain: str, new: Member) -> None:
+    """Register a member's keys. If it already has other keys, signal a change: only a quorum can replace them."""
+    view, replaced = view_of(home, chain), []
+    for name, (public_key, proof) in new.keys.items():
+        message = pb.NewParticipant(participant=name, public_key=public_key, possession=proof)
+        known = registry.participant_of(view, name)
+        if known is None:
+            # Another member may register the same key at the same time.
+            await carry_out(client, home, chain, "register_participant", message.SerializeToString(), "name_taken")
+        elif known.public_key != public_key:
+            replaced.append(message)
+    if replaced:
+        typer.echo(f"{chain}: this replaces the current keys of {new.name}")
+        await _signal_change(client, home, chain, "participants", pb.Participants(participants=replaced))
+
+
+async def _signal_seats(
+    client: Client, home: Home, chain: str, names: tuple[str, ...], new: Member | None = None
+) -> None:
+    """Signal a new set of validators for a chain, unless a quorum has already chosen this set.
+
+    Then print whether a quorum agrees to these validators, and to the keys of a new member.
+    """
+    if _next_seats(home, chain) != names:
+        await _signal_change(client, home, chain, "validators", pb.Validators(validators=names))
+    view = view_of(home, chain)
+    known = [registry.participant_of(view, name) for name in (new.keys if new else ())]
+    has_keys = new is None or [one and one.public_key for one in known] == [key for key, _ in new.keys.values()]
+    if has_keys and registry.committee(view, registry.PENDING).names == names:
+        typer.echo(f"{chain}: a quorum agrees; after the next epoch, {len(names)} organizations vote")
+    else:
+        quorum = registry.committee(view, registry.CURRENT).quorum
+        typer.echo(f"{chain}: signalled; it takes effect if {quorum} organizations signal the same change")
+
+
+async def _signal_version(client: Client, home: Home, chains: list[str], encoded: bytes) -> None:
+    """Signal a protocol version on each chain, unless a quorum has already chosen this version there."""
+    version = pb.Version.FromString(Change.decode(encoded).content).version
+
+    def is_chosen(chain: str) -> bool:
+        return registry.protocol(view_of(home, chain)).pending_version == version
+
+    for chain in chains:
+        if not is_chosen(chain):
+            await carry_out(client, home, chain, SIGNAL, encoded)
+        typer.echo(f"{chain}: {'a quorum agrees on' if is_chosen(chain) else 'signalled'} version {version}")
+
+
+async def _signal_change(client: Client, home: Home, chain: str, kind: str, message: Message) -> None:
+    await carry_out(client, home, chain, SIGNAL, Change(kind, message.SerializeToString()).encode())

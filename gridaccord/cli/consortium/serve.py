@@ -1,0 +1,419 @@
+"""`gridaccord init`, `serve`, `status` and `submit`: the commands for consortiums and nodes.
+
+gRPC is imported only where a command needs it, so that other commands start fast.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import datetime
+import hashlib
+import json
+import shlex
+from collections.abc import Awaitable, Callable, Mapping
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from coordinator.node.setup.errors import ConfigurationError
+
+if TYPE_CHECKING:
+    from google.protobuf.message import Message
+
+    from coordinator.ledger.formats.transaction import SignedTransaction
+    from coordinator.ledger.machine.genesis import Genesis
+    from coordinator.ledger.machine.view import View
+    from coordinator.node.network.client import Client
+    from coordinator.node.setup.home import Home
+    from protos.gridaccord.v1 import service_pb2 as pb
+
+VALID_BLOCKS = 1_000
+"""A transaction submitted by a command expires after this many blocks."""
+FINAL_WITHIN_S = 60.0
+"""A command waits this long for its transaction to become final."""
+_BY_VALIDATORS = ("signal", "register_participant")
+"""Only validators may submit these kinds of transactions. The participant `<organization>-validator` signs them."""
+
+HomePath = Annotated[Path, typer.Argument(metavar="HOME", help="The folder of a node.")]
+ConsortiumFile = Annotated[Path, typer.Argument(metavar="CONSORTIUM", help="The YAML file of the consortium.")]
+Output = Annotated[Path, typer.Option("-o", "--output", metavar="DIR", help="A new folder.")]
+ChainName = Annotated[str, typer.Option("--chain", help="Name of the chain. Default: the first chain of the node.")]
+Address = Annotated[str, typer.Option(help="HOST:PORT of the node to call. Default: the node of the folder.")]
+AsJson = Annotated[bool, typer.Option("--json", help="Print one JSON object.")]
+SubmitKey = Annotated[
+    str,
+    typer.Option(
+        "--key",
+        metavar="NAME",
+        help="A name of your choice that makes retries safe. Commands with the same --key take effect only once.",
+    ),
+]
+
+
+def init(consortium: ConsortiumFile, output: Output) -> None:
+    """Create a consortium: a folder with keys, certificates and genesis files for each organization."""
+    from coordinator.node.setup.consortium import Consortium, create_consortium
+    from coordinator.node.setup.home import Home, read_settings
+
+    settings = read_settings(consortium, Consortium)
+    created = create_consortium(settings, output, datetime.datetime.now(datetime.UTC), consortium.parent)
+    for organization in created.organizations:
+        typer.echo(f"{output / organization.name}  listens on {organization.listen or organization.address}")
+    for chain in created.chains:
+        genesis = Home(output / created.seats(chain)[0]).genesis(chain.name)
+        typer.echo(f"chain {chain.name}  {genesis.chain_id.hex()}")
+
+
+def serve(
+    home: HomePath,
+    rejoin: Annotated[
+        bool,
+        typer.Option("--rejoin", help="Use once after losing a disk or restoring a backup. Prevents double votes."),
+    ] = False,
+) -> None:
+    """Run a node until it is stopped. Logs go to standard error, one JSON object a line."""
+    from coordinator.node.node import Node, logged_failure
+    from coordinator.node.setup.home import Home
+    from coordinator.node.setup.log import Log, log_all
+
+    log = Log()
+    log_all(log)
+
+    async def run() -> None:
+        try:
+            with logged_failure(log):
+                node = Node(Home(home), log)
+            await node.run(rejoin)
+        except Exception:
+            raise typer.Exit(1) from None
+
+    asyncio.run(run())
+
+
+def status(
+    home: HomePath,
+    address: Address = "",
+    watch: Annotated[bool, typer.Option("--watch", help="Show the status every second.")] = False,
+    wait: Annotated[
+        bool,
+        typer.Option("--wait", help="First wait until the node can vote and its regions are registered on the hub."),
+    ] = False,
+    as_json: AsJson = False,
+) -> None:
+    """Show the status of a node: heights, views, peers and finality latency, and the scores of its organization."""
+    from gridaccord.results.run_ledgers import scores_of
+    from protos.gridaccord.v1 import service_pb2 as pb
+
+    async def show(client: Client, opened: Home) -> None:
+        if wait:
+            await _ready(client, opened)
+        while True:
+            reply = await client.call("GetStatus", pb.StatusRequest())
+            scores = scores_of(opened, opened.settings.organization)
+            document = {**status_document(reply), "scores": scores}
+            typer.echo(json.dumps(document, indent=None if watch else 2) if as_json else _shown(reply, scores))
+            if not watch:
+                return
+            await asyncio.sleep(1.0)
+
+    with_client(home, address, "auditor", show)
+
+
+async def _ready(client: Client, home: Home) -> None:
+    """Wait until a node is ready. Print the reason for waiting to standard error whenever it changes."""
+    from coordinator.node.setup.errors import CallFailed
+    from protos.gridaccord.v1 import service_pb2 as pb
+
+    shown = ""
+    while True:
+        try:
+            reason = _reason_to_wait(await client.call("GetStatus", pb.StatusRequest()), home)
+        except CallFailed as error:
+            if not error.is_transient:
+                raise
+            reason = str(error)
+        if not reason:
+            return
+        if reason != shown:
+            typer.echo(f"waiting: {reason}", err=True)
+            shown = reason
+        await asyncio.sleep(0.5)
+
+
+def _reason_to_wait(reply: pb.StatusReply, home: Home) -> str:
+    """Return why a node is not ready, or an empty string."""
+    from coordinator.node.between.registering import regions_of
+
+    for chain in reply.chains:
+        if not chain.healthy:
+            return f"{chain.name}: no new blocks"
+        if not (chain.may_vote or chain.followed):
+            return f"{chain.name}: this node does not vote yet"
+        missing = {region.region for region in regions_of(home, chain.chain_id)}.difference(chain.regions)
+        if missing:
+            return f"{chain.name}: not yet registered: {', '.join(sorted(missing))}"
+    return ""
+
+
+def submit(
+    home: HomePath,
+    kind: Annotated[
+        str, typer.Argument(metavar="KIND", help="Kind of the transaction: transfer, mint, burn, credit_limit, ...")
+    ],
+    content: Annotated[
+        str, typer.Argument(metavar="JSON", help='Content, such as {"to": "beta", "asset": "EUR", "amount": 5}')
+    ],
+    key: SubmitKey = "",
+    chain: ChainName = "",
+    address: Address = "",
+    as_json: AsJson = False,
+) -> None:
+    """Sign a transaction, such as a payment on one chain, submit it, and wait until it is final.
+
+    The command normally signs with the organization's key. For transactions that only validators may submit, it uses
+    the validator's key.
+    """
+    from gridaccord.cli.consortium.contents import SEALED_KINDS, encode_content
+
+    encoded = encode_content(kind, content)
+
+    async def send(client: Client, opened: Home) -> None:
+        genesis = opened.genesis(chain_of(opened, chain))
+        whole = _sealed(kind, encoded, opened, genesis) if kind in SEALED_KINDS else encoded
+        show_outcome(await submit_once(client, opened, genesis, kind, whole, key), as_json)
+
+    with_client(home, address, "gateway", send)
+
+
+def outcome_command(client: Client, home: Home, chain: str, digest: bytes) -> str:
+    """Return the command that asks the same node about a transaction."""
+    options = ("--chain", chain, "--address", client.address)
+    return shlex.join(("gridaccord", "outcome", str(home.path), digest.hex(), *options))
+
+
+def show_outcome(reply: pb.SubmitReply, as_json: bool) -> None:
+    """Print the outcome of a final transaction. Exit with code 1 if the chain has refused it."""
+    shown = {"digest": reply.digest.hex(), "height": reply.height, "code": reply.code, "detail": reply.detail}
+    result = "refused" if reply.code else "final"
+    typer.echo(json.dumps(shown) if as_json else f"{reply.digest.hex()}  {result} at height {reply.height}")
+    if reply.code:
+        typer.echo(f"error: not carried out: {reply.code}: {reply.detail}".removesuffix(": "), err=True)
+        raise typer.Exit(1)
+
+
+async def submit_once(
+    client: Client, home: Home, genesis: Genesis, kind: str, content: bytes, key: str, purpose: bytes = b""
+) -> pb.SubmitReply:
+    """Sign a transaction, print its digest, submit it, and return the reply once it is final.
+
+    `key` is the idempotency key from the option `--key`, or empty. If it is given, the signed transaction is saved in
+    the node's folder. A later call with the same `key` reuses the saved transaction, which the chain carries out only
+    once. If that transaction was refused or has expired, the call signs a new one.
+
+    Reusing a `key` with different content is an error. But some content, such as a signed payment, differs on every
+    attempt. In that case, pass a `purpose` that stays the same. The call then compares `purpose`, not the content.
+    """
+    from coordinator.ledger.formats.transaction import Transaction, sign_transaction
+    from coordinator.ledger.storage.files import replace_file
+    from coordinator.ledger.storage.keys import load_key
+    from coordinator.node.setup.errors import CallFailed
+    from coordinator.node.setup.members import validator_of
+    from protos.gridaccord.v1 import service_pb2 as pb
+
+    chain_id, kept = genesis.chain_id, home.path / "submitted" / f"{genesis.name}-{key}"
+    if "/" in key:
+        raise ConfigurationError(f"--key {key}: a key must not contain a slash; use letters, digits, - and _")
+    wanted = hashlib.sha256(kind.encode() + b"\0" + (purpose or content)).digest()
+    by_validator = kind in _BY_VALIDATORS
+    name = validator_of(home.settings.organization) if by_validator else home.settings.organization
+    known = await client.call("GetParticipant", pb.ParticipantRequest(chain_id=chain_id, participant=name))
+    signed = None
+    if key and kept.exists():
+        signed, done = await _kept(client, chain_id, known, kept, wanted)
+        if done is not None:
+            typer.echo(f"transaction {done.digest.hex()}", err=True)
+            return done
+    was_sent_before = signed is not None
+    if signed is None:
+        signer = load_key(home.validator_key if by_validator else home.path / "keys" / "participant.key")
+        body = Transaction(name, known.next_sequence, known.height + VALID_BLOCKS, kind, content)
+        signed = sign_transaction(signer, chain_id, body)
+        if key:
+            kept.parent.mkdir(exist_ok=True)
+            replace_file(kept, wanted + signed.encoded)
+    digest = signed.digest(chain_id)
+    typer.echo(f"transaction {digest.hex()}", err=True)
+    try:
+        request = pb.SubmitRequest(chain_id=chain_id, transaction=signed.encoded, wait=True)
+        reply: pb.SubmitReply = await client.call("Submit", request, FINAL_WITHIN_S)
+        return reply
+    except CallFailed as error:
+        if error.is_invalid and not was_sent_before:
+            raise
+        until = signed.transaction.valid_until_height
+        again = f"with --key {key}" if key else f"only if the transaction is still not final after height {until}"
+        raise CallFailed(
+            f"{error}; the transaction may still become final until height {until}: check this with"
+            f" `{outcome_command(client, home, genesis.name, digest)}`. Repeat the command {again}"
+        ) from None
+
+
+async def carry_out(client: Client, home: Home, chain: str, kind: str, content: bytes, harmless: str = "") -> None:
+    """Submit a transaction, and wait until it is final. Raises CallFailed for any refusal code except `harmless`."""
+    from coordinator.node.setup.errors import CallFailed
+
+    reply = await submit_once(client, home, home.genesis(chain), kind, content, "")
+    if reply.code not in ("", harmless):
+        raise CallFailed(f"chain {chain} refused the transaction of kind {kind}: {reply.code}: {reply.detail}")
+
+
+async def _kept(
+    client: Client, chain_id: bytes, known: pb.ParticipantReply, path: Path, wanted: bytes
+) -> tuple[SignedTransaction | None, pb.SubmitReply | None]:
+    """Look up the transaction that an earlier call has saved.
+
+    Return (None, outcome) if it has succeeded, and (transaction, None) if it can still succeed. Otherwise return (None,
+    None).
+    """
+    from coordinator.ledger.formats.transaction import decode_transaction
+
+    data = path.read_bytes()
+    if not data.startswith(wanted):
+        raise ConfigurationError(f"{path}: this --key was already used for a different transaction; choose a new one")
+    signed = decode_transaction(data[len(wanted) :])
+    found = await client.outcome(chain_id, signed.digest(chain_id))
+    if found is not None:
+        return None, None if found.code else found
+    body = signed.transaction
+    is_possible = known.next_sequence <= body.sequence and known.height < body.valid_until_height
+    return (signed if is_possible else None), None
+
+
+def _sealed(kind: str, offers: bytes, home: Home, genesis: Genesis) -> bytes:
+    """Add a salt to the offers. Return their hash for `sealed_offers`, or the salted offers for `open_offers`."""
+    from coordinator.interval.statements.schedules import Offers
+    from coordinator.interval.statements.sealed import SealedOffers, with_salt
+    from coordinator.ledger.storage.keys import load_key
+
+    owner = load_key(home.path / "keys" / "participant.key")
+    opened = with_salt(Offers.decode(offers), owner, genesis.chain_id)
+    sealed = SealedOffers(opened.offers.interval, (opened.hash,))
+    return opened.encode() if kind == "open_offers" else sealed.encode()
+
+
+def with_client(path: Path, address: str, role: str, work: Callable[[Client, Home], Awaitable[None]]) -> None:
+    """Connect to a node and call `work` with the connection. The certificate for `role` comes from the folder `path`.
+
+    If `address` is empty, connect to the node of this folder.
+    """
+    from coordinator.node.network.client import Client
+    from coordinator.node.setup.home import Home
+
+    async def run() -> None:
+        opened = Home(path)
+        async with Client(address or opened.settings.listen, opened.credentials(role)) as client:
+            await work(client, opened)
+
+    try:
+        asyncio.run(run())
+    except KeyboardInterrupt:
+        raise typer.Exit(130) from None
+
+
+def chain_of(home: Home, name: str) -> str:
+    """Return `name` if the node has this chain, or the name of its first chain if `name` is empty.
+
+    Raises ConfigurationError.
+    """
+    names = [chain.name for chain in (*home.settings.chains, *home.settings.follows)]
+    if not names or (name and name not in names):
+        raise ConfigurationError(f"{home.path}: there is no chain {name!r}; the node has {', '.join(names) or 'none'}")
+    return name or names[0]
+
+
+def check_bus(home: Home, chain: str, bus: str) -> None:
+    """Raise ConfigurationError unless a region has this bus or converter. The chain itself does not know the grid."""
+    from coordinator.node.setup.home import GRID
+    from topology.errors import suggestion
+    from topology.region_files import read_region
+
+    path = home.chain_folder(chain) / GRID
+    if not path.exists():
+        raise ConfigurationError(f"{home.path} has no grid of {chain}; use --chain to name a region that you validate")
+    sites = read_region(path).network.site_ids
+    if bus not in sites:
+        raise ConfigurationError(f"region {chain} has no bus {bus}{suggestion(bus, sites)}")
+
+
+def view_of(home: Home, chain: str) -> View:
+    """Return the latest state of a chain, from the node's folder."""
+    from gridaccord.results.run_ledgers import LEDGER, read_ledger
+
+    return read_ledger(home.chain_folder(chain) / LEDGER)
+
+
+def status_document(reply: pb.StatusReply) -> dict[str, object]:
+    """Convert a node's status to a dictionary that can be written as JSON."""
+    from google.protobuf.message import Message
+
+    def plain(message: Message) -> dict[str, object]:
+        found: dict[str, object] = {}
+        for field in message.DESCRIPTOR.fields:
+            value = getattr(message, field.name)
+            if field.is_repeated:
+                found[field.name] = [plain(item) if isinstance(item, Message) else item for item in value]
+            else:
+                found[field.name] = value.hex() if isinstance(value, bytes) else value
+        return found
+
+    return {
+        "node": reply.node,
+        "organization": reply.organization,
+        "public_key": reply.public_key.hex(),
+        "chains": [plain(chain) for chain in reply.chains],
+        "peers": [plain(peer) for peer in reply.peers],
+        "alerts": [*reply.alerts],
+    }
+
+
+def _shown(reply: pb.StatusReply, scores: Mapping[str, int]) -> str:
+    from coordinator.interval.conduct.scores import BEST
+
+    lines = [f"{reply.node}  {reply.public_key.hex()[:16]}", *(f"  ALERT: {alert}" for alert in reply.alerts)]
+    for chain in reply.chains:
+        when = datetime.datetime.fromtimestamp(chain.time_ms / 1000, datetime.UTC)
+        place = f"  {chain.name:<12} height {chain.height:,}  {when:%Y-%m-%d %H:%M:%S} UTC  epoch {chain.epoch}"
+        lines.append(
+            f"{place}  {_following(chain)}"
+            if chain.followed
+            else f"{place}  view {chain.view}  {'healthy' if chain.healthy else 'NOT FINALIZING'}"
+            f"{'' if chain.may_vote else '  does not vote yet'}  {chain.waiting_transactions:,} waiting"
+            f"  finality p50 {chain.finality_p50_us / 1000:.1f} ms"
+        )
+        lines += _settlement_lines(chain)
+    lines += [
+        f"  peer {peer.name:<12} {'connected' if peer.connected else 'NOT connected: ' + peer.reason}"
+        for peer in reply.peers
+    ]
+    lines += [f"  score {score:,} of {BEST:,} in {region}" for region, score in scores.items()]
+    return "\n".join(lines)
+
+
+def _following(chain: pb.ChainStatus) -> str:
+    if chain.fault:
+        return f"NOT FOLLOWED any more: {chain.fault}"
+    state = "healthy" if chain.healthy else "NOT ADVANCING"
+    return f"followed from {', '.join(chain.sources) or 'nobody'}  {state}"
+
+
+def _settlement_lines(chain: pb.ChainStatus) -> list[str]:
+    counts = [f"{item.count:,} {item.state}" for item in chain.settlements if item.count]
+    lines = [f"    regions      {', '.join(chain.regions)}"] if chain.regions else []
+    lines += [f"    settlements  {', '.join(counts)}"] if counts else []
+    for item in chain.in_doubt:
+        since = datetime.datetime.fromtimestamp(item.since_ms / 1000, datetime.UTC)
+        lines.append(f"    in doubt     {item.sid} since height {item.since_height:,}, {since:%Y-%m-%d %H:%M:%S} UTC")
+    if chain.in_doubt_total > len(chain.in_doubt):
+        lines.append(f"    in doubt     {chain.in_doubt_total - len(chain.in_doubt):,} more")
+    return lines

@@ -1,0 +1,7 @@
+"""Commands that check a ledger, or prove a fact in it.
+
+audit     `gridaccord audit`
+provable  the facts that can be proven, and the sentence that describes each fact
+prove     `gridaccord prove`, `verify`
+trace     `gridaccord trace`
+"""

@@ -1,0 +1,136 @@
+"""`gridaccord audit`: verify a ledger file, trusting only its genesis, and report the first error.
+
+The exit code is 0 if the ledger is valid, and 1 if it is invalid or missing.
+"""
+
+from __future__ import annotations
+
+import json
+import time
+from collections.abc import Callable
+from dataclasses import asdict, replace
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from coordinator.consensus.signing import Ed25519Scheme
+from coordinator.interval.chain.region import RegionIntervals
+from coordinator.ledger.machine.readings import reading_rules
+from coordinator.ledger.verification.audit import AuditReport, Finding
+from coordinator.ledger.verification.audit import audit as audit_ledger
+from coordinator.node.setup.modules import MODULES
+from gridaccord.results.run_ledgers import chain_file, is_region
+
+LEDGER_FILE = "ledger.sqlite"
+_PROGRESS_AFTER_S = 2.0
+_CHAIN_ID_DIGITS = 64
+
+LedgerPath = Annotated[
+    Path, typer.Argument(metavar="PATH", help="A ledger file, or a folder with ledger.sqlite in it.")
+]
+ChainId = Annotated[
+    str | None,
+    typer.Option(metavar="HEX", help="The id that the chain must have. `gridaccord init` shows it."),
+]
+AsJson = Annotated[bool, typer.Option("--json", help="Print one JSON object.")]
+Quiet = Annotated[bool, typer.Option("--quiet", help="Show no progress.")]
+
+
+def audit(
+    path: LedgerPath,
+    chain_id: ChainId = None,
+    as_json: AsJson = False,
+    quiet: Quiet = False,
+    bills: Annotated[bool, typer.Option("--bills/--no-bills", help="Compare bills with meter readings.")] = True,
+) -> None:
+    """Verify a ledger's certificates, hashes, roots and invariants, and check its bills against the readings.
+
+    An error message names the table, the height and the field in which the error was found.
+    """
+    file = path / LEDGER_FILE if path.is_dir() else path
+    started = time.monotonic()
+    progress = _ignore if quiet else _Progress(time.monotonic)
+    report = audit_ledger(file, MODULES, Ed25519Scheme(), chain_id=read_chain_id(chain_id), progress=progress)
+    if bills and report.valid and is_region(file):
+        report = replace(report, finding=_wrong_bill(file, report))
+    seconds = time.monotonic() - started
+    if as_json:
+        document = {"valid": report.valid, **asdict(report), "seconds": round(seconds, 3)}
+        typer.echo(json.dumps(document, indent=2, allow_nan=False))
+    else:
+        _show(report, seconds, trusted=chain_id is not None)
+    if report.finding is not None:
+        if not as_json:
+            typer.echo(f"error: {report.finding}", err=True)
+        raise typer.Exit(1)
+
+
+def _wrong_bill(ledger: Path, report: AuditReport) -> Finding | None:
+    """Compare a region's bills with its meter readings, and return the first mismatch."""
+    from gridaccord.results.checks.energy import check_energy
+    from gridaccord.results.checks.verdict import Check
+    from gridaccord.results.region_history import read_region_history
+
+    chain, check = chain_file(ledger), Check("bills", 0.0, "Wh")
+    region = read_region_history(chain)
+    gate = RegionIntervals.of(region.view).gate
+    late_s = reading_rules(region.view).late_limit_s
+    from_s = gate.start_s - late_s + 2 * gate.duration_s if gate and report.readings_pruned else 0
+    check_energy(check, chain, region, from_s)
+    if not check.failures:
+        return None
+    first = check.failures[0]
+    bills = [bill for bill in region.bills if bill.interval == first.interval]
+    height = max(bill.height for bill in bills if first.element in [row.resource for row in bill.rows])
+    return Finding("blocks", height, "bill", str(first))
+
+
+def read_chain_id(text: str | None) -> bytes | None:
+    if text is None:
+        return None
+    try:
+        value = bytes.fromhex(text)
+    except ValueError:
+        value = b""
+    if len(text) != _CHAIN_ID_DIGITS or not value:
+        raise typer.BadParameter(f"a chain id has {_CHAIN_ID_DIGITS} hexadecimal digits", param_hint="--chain-id")
+    return value
+
+
+def _show(report: AuditReport, seconds: float, *, trusted: bool) -> None:
+    pairs = {
+        "ledger": report.path,
+        "chain": f"{report.chain} {report.chain_id}"
+        + ("" if trusted else " (from the file; check it with --chain-id)"),
+        "verified": f"genesis to height {report.height}, {_rate(report.blocks, 'blocks', seconds)}",
+        "transactions": f"{report.transactions:,}",
+        "certificates": f"{report.certificates:,}",
+        "readings": _rate(report.readings, "readings", seconds) + f"; {report.readings_pruned:,} pruned",
+        "result": "valid" if report.valid else "NOT valid",
+    }
+    for name, value in pairs.items():
+        typer.echo(f"{name:<12}  {value}")
+
+
+def _rate(number: int, unit: str, seconds: float) -> str:
+    rate = f", {number / seconds:,.0f}/s" if number and seconds > 0 else ""
+    return f"{number:,} {unit}{rate}"
+
+
+def _ignore(report: AuditReport) -> None:
+    """Show no progress."""
+
+
+class _Progress:
+    """Prints a line on standard error every two seconds."""
+
+    def __init__(self, clock: Callable[[], float]) -> None:
+        self._clock = clock
+        self._last = clock()
+
+    def __call__(self, report: AuditReport) -> None:
+        now = self._clock()
+        if now - self._last >= _PROGRESS_AFTER_S:
+            self._last = now
+            typer.echo(f"height {report.height:,}, {report.readings:,} readings", err=True)

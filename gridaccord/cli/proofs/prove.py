@@ -1,0 +1,81 @@
+"""`gridaccord prove` writes a proof of one thing on a chain, and `gridaccord verify` checks it without a node."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from coordinator.consensus.signing import Ed25519Scheme
+from coordinator.ledger.errors import InvalidProof
+from coordinator.ledger.storage.store import Store
+from coordinator.ledger.verification.proof_file import FILE_MAX, ProofFile, decode_proof_file
+from coordinator.node.setup.errors import ConfigurationError
+from gridaccord.cli.proofs.audit import ChainId, read_chain_id
+from gridaccord.cli.proofs.provable import KINDS, prove_from, sentence_of
+from gridaccord.results.run_ledgers import chain_files
+from topology.errors import suggestion
+
+_FORMS = [f"{name} {' '.join(kind.arguments)}" for name, kind in KINDS.items()]
+
+
+def prove(
+    home: Annotated[Path, typer.Argument(metavar="HOME", help="A node's folder, which may be inside a run.")],
+    kind: Annotated[str, typer.Argument(metavar="KIND", help=f"One of {', '.join(KINDS)}.")],
+    subject: Annotated[list[str], typer.Argument(metavar="SUBJECT", help=f"{'; '.join(_FORMS)}.")],
+    output: Annotated[Path | None, typer.Option("-o", "--output", metavar="FILE", help="Write the proof here.")] = None,
+    chain: Annotated[str, typer.Option(help="Name of the chain. Needed only if SUBJECT is on several chains.")] = "",
+) -> None:
+    """Prove a fact from the node's ledgers, such as a payment, a bill or a reading. Anybody can check the proof.
+
+    TIME is the start of the interval, such as 2030-01-31T06:00Z. The command also works while the node runs.
+    """
+    if kind not in KINDS:
+        raise ConfigurationError(f"there is no proof of the kind {kind}{suggestion(kind, KINDS)}")
+    if len(subject) != len(KINDS[kind].arguments):
+        raise ConfigurationError(f"write: gridaccord prove {home} {kind} {' '.join(KINDS[kind].arguments)}")
+    proof = _prove(home, kind, subject, chain)
+    typer.echo(proof.statement)
+    if output is not None:
+        output.write_text(proof.to_json(), encoding="utf-8")
+
+
+def _prove(home: Path, kind: str, subject: list[str], chain: str) -> ProofFile:
+    """Return the proof from the only chain that contains the subject."""
+    ledgers = {name: file for name, file in chain_files(home, "").items() if chain in ("", name)}
+    if not ledgers:
+        problem = f"there is no ledger of chain {chain}" if chain else "there is no ledger"
+        raise ConfigurationError(f"{home}: {problem}; give the folder of a node, or another chain")
+    found: dict[str, ProofFile] = {}
+    reasons = []
+    for name, file in ledgers.items():
+        if KINDS[kind].module and not file.genesis.has_module(KINDS[kind].module):
+            continue
+        try:
+            with Store.open(file.path, read_only=True) as store:
+                found[name] = prove_from(store, kind, subject, Ed25519Scheme())
+        except InvalidProof as error:
+            reasons.append(f"chain {name}: {error}")
+    if len(found) > 1:
+        raise ConfigurationError(f"several chains can prove this ({', '.join(found)}); choose one with --chain")
+    if not found:
+        raise InvalidProof("; ".join(reasons) or f"no chain in {home} has a {kind}")
+    return next(iter(found.values()))
+
+
+def verify(
+    file: Annotated[Path, typer.Argument(metavar="FILE", help="A proof that `gridaccord prove` wrote.")],
+    chain_id: ChainId = None,
+) -> None:
+    """Check a proof without a node or a ledger, and say what it proves."""
+    with file.open("rb") as stream:
+        proof = decode_proof_file(stream.read(FILE_MAX + 1))
+    expected = read_chain_id(chain_id)
+    if expected not in (None, proof.chain.chain_id):
+        raise InvalidProof(f"chain: the proof is for chain {proof.chain.chain_id.hex()}, but another one was expected")
+    typer.echo(sentence_of(proof, Ed25519Scheme()))
+    if expected is None:
+        typer.echo("valid for the chain that the file names; use --chain-id to check that it is the right one")
+    else:
+        typer.echo("valid on the chain with the expected id")

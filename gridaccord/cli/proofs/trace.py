@@ -1,0 +1,242 @@
+"""`gridaccord trace`: the evidence for what a device did, from its reading back to the offers of the market.
+
+A ledger records each link in this trail, along with who signed it. `gridaccord prove` proves a single link,
+and `gridaccord audit` verifies all of them.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import ExitStack
+from dataclasses import asdict, dataclass
+from pathlib import Path
+from typing import Annotated, TypeVar
+
+import typer
+
+from coordinator.interval.chain.hub import END_EVENT
+from coordinator.interval.chain.hub_books import NAME as HUB
+from coordinator.interval.chain.hub_books import Ended
+from coordinator.interval.chain.region import DISPATCH_EVENT, OFFERS, RegionIntervals
+from coordinator.interval.chain.region_records import Position
+from coordinator.interval.chain.sealing import OPEN, counted_offers
+from coordinator.interval.conduct.meter_names import parse_register_name
+from coordinator.interval.metering.energy import meters
+from coordinator.interval.statements.decisions import Agreed, decode_hub_message
+from coordinator.interval.statements.schedules import Bill, Curve, Dispatch, Offers
+from coordinator.interval.statements.signed import Statement, statements_in
+from coordinator.interval.statements.topics import ALONE, Interval, Step
+from coordinator.ledger.formats.block import Block, decode_payload
+from coordinator.ledger.formats.receipt import DONE, Receipt
+from coordinator.ledger.storage.store import Store
+from coordinator.market.fixed_point import PRICE_BITS
+from gridaccord.cli.consortium.serve import AsJson
+from gridaccord.cli.proofs.provable import decimal, during, money, seconds_of, signed_decimal
+from gridaccord.results.errors import RunError
+from gridaccord.results.ledger_blocks import validator_names
+from gridaccord.results.run_ledgers import LEDGER, ChainFile, chain_file, has_module, region_files
+
+_T = TypeVar("_T")
+_STEPS_SHOWN = 4
+
+
+@dataclass(frozen=True, slots=True)
+class Link:
+    """A link in the evidence: what happened, the block that records it, and the signers."""
+
+    step: str
+    text: str
+    chain: str
+    height: int
+    signed_by: tuple[str, ...]
+
+
+def trace(
+    place: Annotated[Path, typer.Argument(metavar="RUN_OR_HOME", help="The folder of a run or of a node.")],
+    device: Annotated[str, typer.Argument(metavar="DEVICE", help="A resource, or one of its meters.")],
+    time: Annotated[str, typer.Argument(metavar="TIME", help="Start of the interval, such as 2030-01-31T06:00Z.")],
+    as_json: AsJson = False,
+) -> None:
+    """Show the evidence for what a device did, from its reading back to the clearing and its offer."""
+    resource = (parse_register_name(device) or (device,))[0]
+    for chain in region_files(place):
+        with ExitStack() as stack:
+            store = stack.enter_context(Store.open(chain.path, read_only=True))
+            books = RegionIntervals.of(store.state.view)
+            interval = Interval(seconds_of(time), books.parameters.duration_s)
+            position = books.position(interval, resource)
+            if position is None:
+                continue
+            hub = _hub(chain)
+            hub_store = stack.enter_context(Store.open(hub.path, read_only=True)) if hub else None
+            region = _Ledger(chain.name, store, validator_names(chain))
+            center = _Ledger(hub.name, hub_store, validator_names(hub)) if hub and hub_store else None
+            links = [*_links(region, center, interval, device, resource, position)]
+        title = f"{device} {during(interval)}, region {chain.name}"
+        if as_json:
+            typer.echo(json.dumps({"about": title, "links": [asdict(link) for link in links]}, indent=2))
+        else:
+            _show(title, links)
+        return
+    raise RunError(f"{place}: {device} has no schedule for {time}; check the name, the time and the folder")
+
+
+def _hub(region: ChainFile) -> ChainFile | None:
+    """Return the hub's ledger from the node folder that holds this region's ledger, or None if it is missing."""
+    chains = map(chain_file, sorted(region.path.parents[1].glob(f"*/{LEDGER}")))
+    return next((chain for chain in chains if has_module(chain, HUB)), None)
+
+
+def _show(title: str, links: Sequence[Link]) -> None:
+    typer.echo(title)
+    for link in links:
+        typer.echo(f"  {link.step:<12} {link.text}")
+        typer.echo(f"  {'':<12} {link.chain}, block {link.height}, signed by {', '.join(link.signed_by)}")
+
+
+@dataclass(frozen=True, slots=True)
+class _Ledger:
+    """A chain's ledger, with the names of its validators by epoch."""
+
+    name: str
+    store: Store
+    validators: Mapping[int, Sequence[str]]
+
+    def link(self, step: str, text: str, height: int, signed_by: Sequence[str]) -> Link:
+        return Link(step, text, self.name, height, tuple(signed_by))
+
+    def signers(self, statement: Statement) -> list[str]:
+        """Return the validators that have signed a statement."""
+        return [self.validators[statement.epoch][place] for place, _ in statement.signatures]
+
+    def latest(self, height: int, find: Callable[[Block, Sequence[Receipt]], Iterator[_T]]) -> tuple[int, _T] | None:
+        """Call `find` on each block, backwards from `height`. Return the most recent match with its block's height."""
+        for at in range(height, 0, -1):
+            block = self.store.block(at)
+            assert block is not None, "a ledger has all blocks up to its last one"
+            for item in reversed([*find(block, self.store.receipts(at))]):
+                return at, item
+        return None
+
+    def statement(
+        self, height: int, interval: Interval, step: Step, is_meant: Callable[[bytes], bool] = lambda _: True
+    ) -> tuple[int, Statement] | None:
+        """Return the latest statement for this interval and step, up to `height`. `is_meant` filters by message."""
+
+        def find(block: Block, receipts: Sequence[Receipt]) -> Iterator[Statement]:
+            found = (statement for statement, _ in statements_in(block, receipts))
+            about = (one for one in found if one.topic.interval == interval and one.topic.step is step)
+            return (one for one in about if is_meant(one.message))
+
+        return self.latest(height, find)
+
+
+def _links(
+    region: _Ledger, hub: _Ledger | None, interval: Interval, device: str, resource: str, position: Position
+) -> Iterator[Link]:
+    yield from _readings(region, interval, device, resource)
+    if position.version:
+        yield _bill(region, interval, resource, position)
+    height = next(
+        receipt.height
+        for receipt in region.store.receipts_with(DISPATCH_EVENT.encode())
+        for event in receipt.events
+        if event.kind == DISPATCH_EVENT and Dispatch.decode(event.payload).interval == interval
+    )
+    power = f"{'withdraw' if position.power_w < 0 else 'inject'} {decimal(position.power_w)} MW"
+    _, schedule = _existing(region.statement(height, interval, Step.SCHEDULE))
+    yield region.link("instruction", power, height, region.signers(schedule))
+    yield _certificate(region, height)
+    price = money(position.price >> PRICE_BITS, RegionIntervals.of(region.store.state.view).parameters.asset)
+    is_alone = schedule.topic.attempt == ALONE
+    market = "its region cleared its own market" if is_alone else "from the common market of the regions"
+    yield region.link("schedule", f"{power} at {price} per MWh, {market}", height, region.signers(schedule))
+    if hub is not None and not is_alone:
+        yield _clearing(hub, interval, region.name)
+    yield _offer(region, height, interval, resource)
+
+
+def _readings(region: _Ledger, interval: Interval, device: str, resource: str) -> Iterator[Link]:
+    """Yield one link with the meters' net energy. Skip meters that lack a reading at the interval's start or end."""
+    view, readings = region.store.state.view, region.store.readings
+    signs = {register.device: register.sign for point in meters(view).get(resource, ()) for register in point}
+    registers = [device] if device != resource else list(signs)
+    before, after = (readings.registers_wh(registers, at_s) for at_s in (interval.start_s, interval.end_s))
+    known = [name for name in registers if name in before and name in after]
+    if known:
+        last = next(one for one in readings.between(known[0], interval.start_s, interval.end_s))
+        energy = decimal(sum(signs.get(name, 1) * (after[name] - before[name]) for name in known))
+        verb = f"meter {known[0]} showed" if len(known) == 1 else f"{len(known)} meters showed a total of"
+        signers = known if len(known) <= _STEPS_SHOWN else [*known[:_STEPS_SHOWN], f"{len(known) - _STEPS_SHOWN} more"]
+        yield region.link("reading", f"{verb} {energy} MWh", readings.place_of(last)[0], signers)
+
+
+def _bill(region: _Ledger, interval: Interval, resource: str, position: Position) -> Link:
+    def has_resource(message: bytes) -> bool:
+        return any(row.resource == resource for row in Bill.decode(message).rows)
+
+    last = region.store.state.header.height
+    height, statement = _existing(region.statement(last, interval, Step.METERED, has_resource))
+    asset = RegionIntervals.of(region.store.state.view).parameters.asset
+    estimate = ", estimated" if position.substituted else ""
+    energy = f"{decimal(position.metered_wh)} MWh {'withdrawn' if position.metered_wh < 0 else 'injected'}{estimate}"
+    verb = "received" if position.credited > 0 else "paid"
+    text = f"{position.owner} {verb} {money(abs(position.credited), asset)} for {energy}"
+    return region.link("bill", text, height, region.signers(statement))
+
+
+def _certificate(region: _Ledger, height: int) -> Link:
+    """Return the certificate that makes the instruction final."""
+    at = _existing(region.store.certified_from(height))
+    certificate, block = _existing(region.store.certificate(at)), _existing(region.store.block(at))
+    names = region.validators[block.header.epoch]
+    text = f"{len(certificate.signers)} of {len(names)} validators made block {height} final"
+    return region.link("certificate", text, at, [names[signer] for signer in certificate.signers])
+
+
+def _clearing(hub: _Ledger, interval: Interval, region: str) -> Link:
+    """Return the evidence that the regions agreed on the market result of an interval."""
+    receipts = hub.store.receipts_with(END_EVENT.encode())
+    found = [
+        receipt.height
+        for receipt in receipts
+        for event in receipt.events
+        if event.kind == END_EVENT and Ended.decode(event.payload).interval == interval
+    ]
+    height, statement = _existing(hub.statement(found[0] if found else 0, interval, Step.DECISION))
+    agreed = decode_hub_message(statement.message)
+    assert isinstance(agreed, Agreed), "the last decision about a coupled interval is an agreement"
+    amount = next(item.amount for item in agreed.regions if item.name == region)
+    names = ", ".join(item.name for item in agreed.regions)
+    verb = "pays" if amount < 0 else "receives"
+    text = f"{names} agreed in round {statement.topic.round}; {region} {verb} {decimal(amount, 2)}"
+    return hub.link("clearing", text, height, hub.signers(statement))
+
+
+def _offer(region: _Ledger, height: int, interval: Interval, resource: str) -> Link:
+    def find(block: Block, receipts: Sequence[Receipt]) -> Iterator[tuple[str, Curve]]:
+        for signed, receipt in zip(decode_payload(block.payload), receipts, strict=False):
+            transaction = signed.transaction
+            if transaction.kind not in (OFFERS, OPEN) or receipt.code != DONE:
+                continue
+            is_sealed = transaction.kind == OPEN
+            given = counted_offers(transaction.content, receipt) if is_sealed else Offers.decode(transaction.content)
+            if given.interval == interval and resource in dict(given.curves):
+                yield transaction.signer, dict(given.curves)[resource]
+
+    at, (owner, curve) = _existing(region.latest(height, find))
+    return region.link("offer", offer_text(curve), at, [owner])
+
+
+def offer_text(curve: Curve) -> str:
+    """Describe the fixed power and the first steps of an offer."""
+    steps = [f"{decimal(step.width_w)} MW at {signed_decimal(step.price_micro_per_mwh, 2)}" for step in curve.steps]
+    more = [f"{len(steps) - _STEPS_SHOWN} more steps"] if len(steps) > _STEPS_SHOWN else []
+    fixed = [f"{signed_decimal(curve.fixed_w)} MW at any price"] if curve.fixed_w else []
+    return "; ".join([*fixed, *steps[:_STEPS_SHOWN], *more]) or "0 MW"
+
+
+def _existing(found: _T | None) -> _T:
+    assert found is not None, "an interval with a schedule has its statements, offers and certificates"
+    return found

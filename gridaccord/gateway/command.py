@@ -1,0 +1,38 @@
+"""The command `gridaccord gateway`."""
+
+from __future__ import annotations
+
+import asyncio
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from coordinator.node.setup.home import read_settings
+from coordinator.node.setup.log import Log, log_all
+from gridaccord.gateway.gateway import Gateway
+from gridaccord.gateway.plan import plan
+from gridaccord.gateway.settings import GatewaySettings
+from gridaccord.runner.locking import locked_folder
+
+
+def gateway(
+    config: Annotated[Path, typer.Argument(metavar="CONFIG", help="The YAML file of the gateway.")],
+    check: Annotated[
+        bool, typer.Option("--check", help="Check the file against the chain, print what would be done, and exit.")
+    ] = False,
+    new_keys: Annotated[
+        bool, typer.Option("--new-keys", help="Give all meters new keys. Use it once after a key was lost or stolen.")
+    ] = False,
+) -> None:
+    """Connect meters and devices to a node: deliver readings, submit offers, and pass on verified instructions."""
+    settings, folder = read_settings(config, GatewaySettings), config.parent
+    lines = plan(settings, folder)
+    if check:
+        typer.echo("\n".join(lines))
+        return
+    state = folder / settings.home / "gateway" / settings.chain
+    with locked_folder(state, create=True):
+        log = Log()
+        log_all(log)
+        asyncio.run(Gateway(settings, folder, state, log, has_new_keys=new_keys).run())

@@ -1,0 +1,172 @@
+"""Runs the parts of a gateway concurrently: metering, making offers, following the chain and controlling devices.
+
+A part that fails is retried, so the gateway keeps running if a node, a broker or a device is temporarily unreachable.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import signal
+from collections.abc import Awaitable, Callable
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+from coordinator.consensus.signing import Ed25519Signer
+from coordinator.interval.statements.topics import Step, Topic
+from coordinator.ledger.errors import StoreError
+from coordinator.ledger.formats.envelope import Holder, KeyClaim, prove_possession
+from coordinator.ledger.formats.records import Device
+from coordinator.ledger.storage.keys import create_key, load_key
+from coordinator.node.network.node_calls import NodeCalls
+from coordinator.node.setup.errors import CallFailed, ConfigurationError, ServiceError
+from coordinator.node.setup.home import Home
+from coordinator.node.setup.log import Log
+from gridaccord.gateway.dispatch import Controlled, Dispatching, order_of
+from gridaccord.gateway.ledger import RegionLedger
+from gridaccord.gateway.metering import READERS, Meter, Metering, SigningMeter
+from gridaccord.gateway.offering import Offering
+from gridaccord.gateway.settings import GatewaySettings, MeterConnection
+from gridaccord.gateway.store import Store
+from protos.gridaccord.v1 import ledger_pb2 as ledger_pb
+
+_PAUSE_S = 1.0
+_Part = Callable[[Log], Awaitable[None]]
+
+
+class Gateway:
+    """The gateway of one organization in one region. `folder` contains the configuration file."""
+
+    def __init__(
+        self, settings: GatewaySettings, folder: Path, state: Path, log: Log, *, has_new_keys: bool = False
+    ) -> None:
+        """If `has_new_keys` is set, create a new key for every meter whose readings the gateway signs.
+
+        Raises ConfigurationError, StoreError.
+        """
+        self._log = log
+        self._state = state
+        self._has_new_keys = has_new_keys
+        home = folder / settings.home
+        self._calls = NodeCalls(home, settings.chain)
+        self._ledger = RegionLedger(Home(home), settings.chain)
+        self._store = Store(state / "gateway.sqlite")
+        parameters, devices = self._ledger.parameters, settings.devices
+        self._meters = [
+            self._meter(f"{name}.{register}", connection, folder)
+            for name, device in devices.items()
+            for register, connection in device.meters.items()
+        ]
+        self._unregistered = [meter for meter in self._meters if isinstance(meter, Meter)]
+        self._metering = Metering(self._meters, parameters, self._ledger, self._store, self._calls)
+        self._offering = Offering(devices, folder, self._ledger, self._store, self._calls)
+        controlled = {
+            name: Controlled(device.control, device.control.connect(folder))
+            for name, device in devices.items()
+            if device.control
+        }
+        self._dispatching = Dispatching(controlled, parameters, self._calls.genesis, self._store)
+
+    def _meter(self, device: str, connection: MeterConnection, folder: Path) -> Meter | SigningMeter:
+        if connection.public_key is not None:
+            return SigningMeter(device, connection.messages(folder), bytes.fromhex(connection.public_key))
+        return Meter(device, connection.connect(folder), self._key(device))
+
+    def _key(self, device: str) -> Ed25519Signer:
+        """Return the key of a meter. The first call creates it."""
+        path = self._state / "keys" / f"{device}.key"
+        path.parent.mkdir(exist_ok=True)
+        if self._has_new_keys:
+            path.unlink(missing_ok=True)
+        return load_key(path) if path.exists() else create_key(path)
+
+    async def run(self) -> None:
+        """Run until SIGTERM or SIGINT. Then put all devices into their safe states."""
+        loop, stopping = asyncio.get_running_loop(), asyncio.Event()
+        loop.set_default_executor(ThreadPoolExecutor(2 * READERS))  # Leaves spare threads to control devices.
+        for number in (signal.SIGTERM, signal.SIGINT):
+            loop.add_signal_handler(number, stopping.set)
+        parts: tuple[_Part, ...] = (
+            self._dispatching.control,
+            self._metering.read,
+            self._deliver,
+            self._offering.seal,
+            self._follow,
+        )
+        running = [asyncio.create_task(self._repeat(part)) for part in parts]
+        self._log.info("started", meters=len(self._meters))
+        ending = asyncio.create_task(stopping.wait())
+        try:
+            done, _ = await asyncio.wait((ending, *running), return_when=asyncio.FIRST_COMPLETED)
+            for task in done:
+                task.result()
+        finally:
+            for task in (ending, *running):
+                task.cancel()
+            await self._dispatching.stop(self._log)
+            await self._calls.close()
+            self._store.close()
+        self._log.info("stopped")
+
+    async def _repeat(self, part: _Part) -> None:
+        """Run a part again and again. If the same failure repeats, log it only once."""
+        problem = ""
+        while True:
+            try:
+                await part(self._log)
+                problem = ""
+            except (ServiceError, StoreError, OSError) as error:
+                if str(error) != problem:
+                    self._log.warning("trying again", part=part.__name__.strip("_"), reason=str(error))
+                problem = str(error)
+            await asyncio.sleep(_PAUSE_S)
+
+    async def _follow(self, log: Log) -> None:
+        """Follow the chain: reveal sealed offers at gate closure, and accept the instructions of each schedule."""
+        height = self._store.height
+        if height is None:
+            height = await self._calls.last_height()
+
+        def is_wanted(topic: Topic) -> bool:
+            return topic.step in (Step.GATE, Step.SCHEDULE)
+
+        async for statement, proof, found_at in self._calls.statements(is_wanted, height):
+            if statement.topic.step is Step.GATE:
+                await self._offering.open(statement.topic.interval, log)
+            else:
+                order = order_of(statement, proof, self._dispatching.resources, self._calls.genesis.secret)
+                if order is not None:
+                    self._dispatching.accept(order, log)
+            self._store.set_height(found_at)
+
+    async def _deliver(self, log: Log) -> None:
+        """Register new meters, then deliver readings."""
+        known = self._ledger.devices([meter.device for meter in self._unregistered]) if self._unregistered else {}
+        while self._unregistered:
+            meter = self._unregistered[-1]
+            await self._register(meter, known.get(meter.device), log)
+            self._unregistered.pop()
+        await self._metering.deliver(log)
+
+    async def _register(self, meter: Meter, known: Device | None, log: Log) -> None:
+        """Register a meter's key, unless the chain has it already.
+
+        If the chain has a different key for the meter, that key is replaced only with `--new-keys`.
+        """
+        device, owner, key = meter.device, self._calls.organization, meter.public_key
+        if known is not None and (known.owner, known.public_key) == (owner, key):
+            return
+        if known is not None and (known.owner != owner or not self._has_new_keys):
+            remedy = f"put that key into {self._state / 'keys'}. If the key is lost, start once with --new-keys"
+            raise ConfigurationError(f"{device}: {known.owner} has registered this meter with another key; {remedy}")
+        account = owner if known is None else known.account
+        claim = KeyClaim(Holder.DEVICE, device, owner, account)
+        possession = prove_possession(meter.signer, self._calls.genesis.chain_id, claim)
+        if known is None:
+            new = ledger_pb.NewDevice(device=device, account=account, public_key=key, possession=possession)
+            reply = await self._calls.send("register_device", new.SerializeToString())
+        else:
+            changed = ledger_pb.NewKey(device=device, public_key=key, possession=possession)
+            reply = await self._calls.send("rotate_device_key", changed.SerializeToString())
+        if reply.code:
+            raise CallFailed(f"{device}: the chain refused its key: {reply.code}: {reply.detail}")
+        log.info("meter registered", device=device)

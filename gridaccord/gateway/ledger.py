@@ -1,0 +1,72 @@
+"""Reads the region's ledger in the node's folder, while the node writes to it."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping
+
+from coordinator.interval.chain.region import RegionIntervals, check_meter_name
+from coordinator.interval.chain.region_records import Parameters, Resource
+from coordinator.interval.statements.topics import Interval
+from coordinator.ledger.errors import Rejected
+from coordinator.ledger.formats.records import Device
+from coordinator.ledger.machine.readings import Reading
+from coordinator.ledger.machine.registry import device_of
+from coordinator.ledger.storage.reading_store import StoredReadings
+from coordinator.node.setup.errors import ConfigurationError
+from coordinator.node.setup.home import Home
+from gridaccord.results.run_ledgers import LEDGER, is_region, open_view, reading
+
+
+class RegionLedger:
+    """The ledger of a region that the node validates."""
+
+    def __init__(self, home: Home, chain: str) -> None:
+        """Raises ConfigurationError if the node does not validate this chain, or if it is not a region's chain."""
+        validated = [one.name for one in home.settings.chains]
+        if chain not in validated:
+            problem = f"the node does not validate the chain {chain}, so it has no readings"
+            raise ConfigurationError(f"{home.path}: {problem}; choose one of {', '.join(validated)}")
+        self._path = home.chain_folder(chain) / LEDGER
+        if not self._path.exists():
+            raise ConfigurationError(f"{self._path}: there is no ledger yet; start the node with `gridaccord serve`")
+        if not is_region(self._path):
+            raise ConfigurationError(f"{home.path}: the chain {chain} is not a region; choose a region's chain")
+
+    @property
+    def parameters(self) -> Parameters:
+        """The current parameters of market intervals."""
+        with open_view(self._path) as view:
+            return RegionIntervals.of(view).parameters
+
+    def resources(self) -> Mapping[str, Resource]:
+        """Return the region's resources by name."""
+        with open_view(self._path) as view:
+            return RegionIntervals.of(view).resources()
+
+    def devices(self, names: Collection[str]) -> dict[str, Device]:
+        """Look up devices by name, and return the ones that are registered."""
+        with open_view(self._path) as view:
+            return {name: device for name in names if (device := device_of(view, name))}
+
+    def check_meter_names(self, names: Collection[str], organization: str) -> None:
+        """Raise ConfigurationError unless an organization may register these meters."""
+        with open_view(self._path) as view:
+            books = RegionIntervals.of(view)
+            try:
+                for name in names:
+                    check_meter_name(books, name, organization)
+            except Rejected as error:
+                raise ConfigurationError(f"devices: {error.detail}; correct its name, or remove it") from None
+
+    def final_readings(self, places: Collection[tuple[str, int]]) -> dict[tuple[str, int], Reading]:
+        """Look up readings by (device, interval start), and return the ones that are final."""
+        with reading(self._path) as connection:
+            stored = StoredReadings(connection)
+            found = ((place, stored.between(place[0], place[1], place[1] + 1)) for place in places)
+            return {place: readings[0] for place, readings in found if readings}
+
+
+def interval_at(parameters: Parameters, time_s: float) -> Interval:
+    """Return the interval that is under way at the given time."""
+    length = parameters.duration_s
+    return Interval(parameters.opens_s + int((time_s - parameters.opens_s) // length) * length, length)

@@ -1,0 +1,134 @@
+"""The configuration file of a gateway. All paths are relative to this file's folder."""
+
+from __future__ import annotations
+
+import csv
+from pathlib import Path
+from typing import Annotated, Self
+
+from pydantic import Field, field_validator, model_validator
+
+from coordinator.interval.conduct.meter_names import CHECK, FEEDER, parse_register_name
+from coordinator.interval.statements.schedules import STEPS_MAX, Curve
+from coordinator.interval.statements.topics import Interval
+from coordinator.market.offers import MICRO, Step
+from coordinator.node.setup.errors import ConfigurationError
+from coordinator.node.setup.home import File, Key, Name, Strict
+from gridaccord.gateway.adapter import Adapter, MessageSource
+from gridaccord.gateway.csv_file import CsvSettings
+from gridaccord.gateway.mqtt import MqttSettings
+from gridaccord.gateway.sunspec import SunSpecSettings
+
+
+class Connection(Strict):
+    """The connection to a meter or a device. Exactly one adapter must be configured."""
+
+    csv: CsvSettings | None = None
+    mqtt: MqttSettings | None = None
+    sunspec: SunSpecSettings | None = None
+
+    @model_validator(mode="after")
+    def _check_adapters(self) -> Self:
+        if len(self._given) != 1:
+            raise ValueError(f"give exactly one of {', '.join(Connection.model_fields)}")
+        return self
+
+    @property
+    def _given(self) -> list[CsvSettings | MqttSettings | SunSpecSettings]:
+        return [one for name in Connection.model_fields if (one := getattr(self, name)) is not None]
+
+    def connect(self, folder: Path) -> Adapter:
+        """Return the adapter. Raises ConfigurationError if its library is missing."""
+        return self._given[0].connect(folder)
+
+
+class MeterConnection(Connection):
+    """The connection through which the gateway reads one register of a meter."""
+
+    public_key: Key | None = None
+    """The key of a meter that signs its readings itself. The gateway forwards these readings unchanged."""
+
+    @model_validator(mode="after")
+    def _check_signing(self) -> Self:
+        if self.public_key is not None and self.sunspec is not None:
+            raise ValueError("an inverter cannot sign its readings; leave out public_key, or use csv or mqtt")
+        return self
+
+    def messages(self, folder: Path) -> MessageSource:
+        """Return the connection to a meter that signs readings. Raises ConfigurationError if its library is missing."""
+        settings = self.csv or self.mqtt
+        assert settings is not None, "only CSV files and MQTT topics have signed readings"
+        return settings.connect(folder)
+
+
+class Control(Connection):
+    """How to set a device's power. Instructions outside `lowest_w` to `highest_w` are refused."""
+
+    lowest_w: int
+    highest_w: int
+    safe_w: int
+    """The power that the device is set to when it has no valid instruction."""
+
+    @model_validator(mode="after")
+    def _check_limits(self) -> Self:
+        if not self.lowest_w <= self.safe_w <= self.highest_w:
+            raise ValueError("safe_w must be between lowest_w and highest_w")
+        return self
+
+
+class OfferStep(Strict):
+    """One step of an offer: additional power in W, and its price per MWh."""
+
+    power_w: Annotated[int, Field(gt=0)]
+    price_per_mwh: float
+
+
+class OfferSettings(Strict):
+    """A resource's offer for each interval: a fixed power, plus steps of additional power at rising prices."""
+
+    fixed_w: int = 0
+    """Power that is injected at any price. It is negative for a load."""
+    forecast: File | None = None
+    """A CSV file that overrides `fixed_w`. Each line has the start of an interval (Unix time) and a power in W."""
+    steps: Annotated[tuple[OfferStep, ...], Field(max_length=STEPS_MAX)] = ()
+
+    def curve(self, interval: Interval, folder: Path) -> Curve:
+        """Return the offer for an interval. Raises ConfigurationError if the forecast cannot be read."""
+        fixed_w = self.fixed_w if self.forecast is None else self._forecast_w(folder / self.forecast, interval)
+        return Curve(fixed_w, tuple(Step(step.power_w, round(step.price_per_mwh * MICRO)) for step in self.steps))
+
+    def _forecast_w(self, path: Path, interval: Interval) -> int:
+        try:
+            with path.open(encoding="utf-8", newline="") as stream:
+                _, *rows = filter(None, csv.reader(stream))
+            return {int(start_s): int(power_w) for start_s, power_w in rows}.get(interval.start_s, self.fixed_w)
+        except OSError as error:
+            raise ConfigurationError(f"{path}: {error.strerror}; check the path") from None
+        except ValueError as error:
+            form = "each line after the header must have a time and a power, both whole numbers"
+            raise ConfigurationError(f"{path}: {error}; {form}") from None
+
+
+class DeviceSettings(Strict):
+    """The settings of one resource. The keys of `meters` are register names, such as `injected` or `withdrawn.h17`."""
+
+    meters: dict[Name, MeterConnection] = Field(default_factory=dict)
+    control: Control | None = None
+    offer: OfferSettings | None = None
+
+    @field_validator("meters")
+    @classmethod
+    def _check_registers(cls, meters: dict[str, MeterConnection]) -> dict[str, MeterConnection]:
+        for register in meters:
+            parsed = parse_register_name(f"resource.{register}".removesuffix(CHECK))
+            if f".{register}" != FEEDER and (parsed is None or parsed[0] != "resource"):
+                raise ValueError(f"{register} is not a register; use injected, withdrawn, withdrawn.POINT, or feeder")
+        return meters
+
+
+class GatewaySettings(Strict):
+    """The content of a configuration file."""
+
+    home: File
+    chain: Name
+    devices: Annotated[dict[Name, DeviceSettings], Field(min_length=1)]

@@ -1,0 +1,123 @@
+"""The OpenADR 3.1 objects that clients send, and the errors that the server returns."""
+
+from __future__ import annotations
+
+from datetime import datetime, timedelta
+from http import HTTPStatus
+from typing import Annotated, Any, Self
+
+from pydantic import BaseModel, ConfigDict, Field, ValidationError, model_validator
+
+from coordinator.node.setup.setting_errors import explain
+from gridaccord_base.errors import GridAccordError
+
+Json = dict[str, Any]
+Text = Annotated[str, Field(min_length=1, max_length=128)]
+USAGE = "USAGE"
+
+
+class Problem(GridAccordError):
+    """An error for the client. `error` is its OAuth2 code, which only the token endpoint uses."""
+
+    def __init__(self, status: int, detail: str, error: str = "") -> None:
+        super().__init__(detail)
+        self.status, self.error = HTTPStatus(status), error
+
+    @property
+    def document(self) -> Json:
+        """The content of the reply."""
+        found = {"title": self.status.phrase, "status": self.status.value, "detail": str(self)}
+        return {**found, "error": self.error, "error_description": str(self)} if self.error else found
+
+
+class Sent(BaseModel):
+    """Base class of all objects that clients send. Unknown keys are ignored, as the specification allows."""
+
+    model_config = ConfigDict(frozen=True, allow_inf_nan=False)
+
+    @classmethod
+    def read(cls, content: object) -> Json:
+        """Validate an object, and return it without its unknown keys. Raises Problem."""
+        try:
+            return cls.model_validate(content).model_dump(mode="json", exclude_none=True)
+        except ValidationError as error:
+            raise Problem(400, explain(error, cls, content)) from None
+
+
+class Point(Sent):
+    """A point of a curve."""
+
+    x: float
+    y: float
+
+
+class ValuesMap(Sent):
+    """A list of values, and their type, such as USAGE."""
+
+    type: Text
+    values: list[bool | int | float | str | Point]
+
+    @model_validator(mode="after")
+    def _check_usage(self) -> Self:
+        if self.type == USAGE and not (self.values and all(type(value) in (int, float) for value in self.values)):
+            raise ValueError(f"{USAGE} needs numbers; give the energy in kWh")
+        return self
+
+
+class Period(Sent):
+    """The time of one interval, or of all intervals of a report."""
+
+    start: datetime
+    duration: timedelta | None = None
+    randomizeStart: timedelta | None = None
+
+
+class ReportInterval(Sent):
+    """The values of one interval."""
+
+    id: int
+    intervalPeriod: Period | None = None
+    payloads: list[ValuesMap]
+
+
+class ReportData(Sent):
+    """What a report says about one resource."""
+
+    resourceName: Text
+    intervalPeriod: Period | None = None
+    intervals: Annotated[list[ReportInterval], Field(min_length=1)]
+
+
+class PayloadDescriptor(Sent):
+    """Describes one type of value in a report, for example its unit and accuracy."""
+
+    payloadType: Text
+    readingType: str | None = None
+    units: str | None = None
+    accuracy: float | None = None
+    confidence: int | None = None
+
+
+class Report(Sent):
+    """A report on an event."""
+
+    eventID: Text
+    clientName: Text
+    reportName: str | None = None
+    payloadDescriptors: list[PayloadDescriptor] | None = None
+    resources: Annotated[list[ReportData], Field(min_length=1)]
+
+
+class Ven(Sent):
+    """A virtual end node (VEN): a client's device or software that talks to this server."""
+
+    venName: Text
+    attributes: list[ValuesMap] | None = None
+
+
+class Resource(Sent):
+    """A device that a VEN controls."""
+
+    resourceName: Text
+    venID: Text
+    attributes: list[ValuesMap] | None = None

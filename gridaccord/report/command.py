@@ -1,0 +1,162 @@
+"""`gridaccord report`: writes the tables of a run, verifies the run, and writes its HTML page.
+
+The exit code is 0 if every check passes, and 1 if one fails or there is nothing to read.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable, Mapping
+from pathlib import Path
+from typing import Annotated
+
+import pyarrow.parquet as pq
+import typer
+
+from gridaccord.report.figures import figures
+from gridaccord.report.page import page
+from gridaccord.results.checks.verdict import Verification
+from gridaccord.results.checks.verification import verify_record, write_verification
+from gridaccord.results.collect import MANIFEST, read_run, write_record
+from gridaccord.results.interval_outcome import RULES
+from gridaccord.results.production import production_totals
+from gridaccord.results.tables import FOLDER, read_tables
+from topology.units import W_PER_MW
+
+REPORT = "report.html"
+_FAILURES_SHOWN = 20
+
+RunPath = Annotated[
+    Path,
+    typer.Argument(metavar="RUN", help="The folder of a run, or of a node that validates all regions."),
+]
+AsJson = Annotated[bool, typer.Option("--json", help="Print one JSON object.")]
+Quiet = Annotated[bool, typer.Option("--quiet", help="Show no progress.")]
+
+
+def report(run: RunPath, as_json: AsJson = False, quiet: Quiet = False) -> None:
+    """Build tables from the ledgers of a run or node, verify the results independently, and write an HTML report."""
+
+    def show_progress(line: str) -> None:
+        if not quiet:
+            typer.echo(line, err=True)
+
+    verification, counts = create_report(run, show_progress)
+    if as_json:
+        totals = production_totals(run)
+        document = {"report": str(run / REPORT), "tables": counts, "totals": totals, **verdict(verification)}
+        typer.echo(json.dumps(document, indent=2, allow_nan=False))
+    else:
+        show(verification, run / REPORT)
+    if not verification.passed:
+        raise typer.Exit(1)
+
+
+def create_report(run: Path, show_progress: Callable[[str], None]) -> tuple[Verification, dict[str, int]]:
+    """Verify a run, and write its tables and its page. Raises RunError.
+
+    Return the verification, and the number of rows of each table.
+    """
+    show_progress(f"reading the ledgers of {run}")
+    record = read_run(run)
+    counts = write_record(record)
+    show_progress(f"verifying {len(record.outcomes)} intervals on {len(record.folder.chains)} chains")
+    verification = verify_record(record)
+    counts |= write_verification(run, verification)
+    write_report(run)
+    return verification, counts
+
+
+def write_report(run: Path) -> Path:
+    """Write RUN/report.html from the tables in the run's folder, and return its path."""
+    file = run / REPORT
+    found = figures(read_tables(run / FOLDER))
+    manifest = json.loads((run / MANIFEST).read_text(encoding="utf-8"))
+    title = str(manifest.get("scenario", run.resolve().name))
+    file.write_text(page(found, title, _facts(manifest), manifest.get("places")), encoding="utf-8")
+    return file
+
+
+def _facts(manifest: Mapping[str, object]) -> dict[str, str]:
+    """Return the lines about versions and settings that the page shows."""
+    return {name: str(manifest[name]) for name in ("gridaccord", "state", "seed", "solver") if name in manifest}
+
+
+def verdict(verification: Verification) -> dict[str, object]:
+    """Return the results of a verification as values for JSON."""
+    checks = {
+        check.name: {
+            "checked": check.checked,
+            "failures": len(check.failures),
+            "worst": check.worst,
+            "tolerance": check.tolerance,
+            "unit": check.unit,
+        }
+        for check in verification.checks
+    }
+    failures = [str(failure) for failure in verification.failures]
+    return {"verified": verification.passed, "checks": checks, "failures": failures}
+
+
+_QUESTIONS = {
+    "optimal": ("coupled", "optimum", "schedule_cost", "shadow_prices", "prices", "acceptance"),
+    "feasible": ("balance", "limits"),
+    "paid": (
+        "bills",
+        "bills_paid",
+        "contracts",
+        "certificates",
+        "metered_energy",
+        "transfers",
+        "metered_exchange",
+        "zero_sum",
+        "neutral_accounts",
+    ),
+    "proven": ("audits", "tips"),
+}
+"""The checks that answer each question about a run."""
+_ANSWERS = {
+    "optimal": "no other dispatch of the same offers costs less, and the prices fit it",
+    "feasible": "supply meets demand, and no line carries more than its limit",
+    "paid": "every bill follows from schedule, price and meter, and all money adds up",
+    "proven": "a quorum signed every block, and all organizations hold the same ledgers",
+}
+
+
+def show(verification: Verification, file: Path) -> None:
+    """Print the totals of a run, the results of its verification, and the paths of its page and tables."""
+    for name, total in production_totals(file.parent).items():
+        label, _, unit = name.replace("_", " ").replace("eur", "EUR").replace("mwh", "MWh").rpartition(" ")
+        typer.echo(f"{label:<16} {'unknown' if total is None else f'{total:,.2f} {unit}'}")
+    typer.echo(
+        f"{'verified':<16} from the ledgers alone, {sum(one.checked for one in verification.checks):,} conditions:"
+    )
+    answers = {question: f"yes: {answer}" for question, answer in _ANSWERS.items()}
+    if used := _last_resorts(file.parent):
+        answers["feasible"] = f"only with {' and '.join(used)}, which the market allows as a last resort"
+    for question, names in _QUESTIONS.items():
+        failed = sum(len(check.failures) for check in verification.checks if check.name in names)
+        typer.echo(f"  {question:<14} {f'NO: {failed:,} conditions fail' if failed else answers[question]}")
+    ties = pq.read_table(file.parent / FOLDER / "tie_lines.parquet", columns=["branch", "disputed"]).to_pylist()
+    disputed = sorted({row["branch"] for row in ties if row["disputed"]})
+    if disputed:
+        typer.echo(f"{'disputed':<16} the meters at both ends of these tie-lines disagree: {', '.join(disputed)}")
+    suspects = pq.read_table(file.parent / FOLDER / "suspects.parquet", columns=["bus"])["bus"].to_pylist()
+    if suspects:
+        typer.echo(f"{'suspects':<16} meters at {len(set(suspects))} buses show too little; the report lists them")
+    failures = list(verification.failures)
+    for failure in failures[:_FAILURES_SHOWN]:
+        typer.echo(f"error: {failure}", err=True)
+    if len(failures) > _FAILURES_SHOWN:
+        typer.echo(f"error: and {len(failures) - _FAILURES_SHOWN} more, in {FOLDER}/failures.parquet", err=True)
+    typer.echo(f"{'report':<16} {file}  (open it in a browser)")
+    typer.echo(f"{'tables':<16} {file.parent / FOLDER}  (Parquet, for pandas and others)")
+
+
+def _last_resorts(run: Path) -> list[str]:
+    """List the last resorts that the market used: shed demand and overloaded lines. Neither makes a check fail."""
+    flows = pq.read_table(run / FOLDER / "flows.parquet", columns=["flow_mw", "limit_mw"])
+    excess_mw = abs(flows["flow_mw"].to_numpy()) - flows["limit_mw"].to_numpy()
+    shed_mw = pq.read_table(run / FOLDER / "intervals.parquet", columns=["shed_mw"])["shed_mw"].to_numpy()
+    found = {"shed demand": shed_mw, "overloaded lines": excess_mw}
+    return [name for name, power_mw in found.items() if (power_mw > RULES.tolerance_w / W_PER_MW).any()]

@@ -1,0 +1,437 @@
+"""The data of the report, computed from the run's Parquet tables alone. The page embeds the data as JSON.
+
+Power is in MW, prices are in EUR/MWh, money is in whole micro-units, and times are in ISO 8601. A "list by interval"
+has one value for each entry of `intervals`. The value is null if the table has no row for that interval.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from collections import Counter
+from collections.abc import Mapping, Sequence
+from datetime import datetime, timedelta
+from itertools import pairwise, product
+from statistics import median
+from typing import Any, cast
+
+import pyarrow as pa
+import pyarrow.compute as pc
+
+from actors.fleet.area_price import PricedDemand, weighted_lmp
+from coordinator.node.setup.members import validator_of
+from gridaccord.results.tables import PROOFS, TABLES
+from topology.grid import ELECTRICITY
+
+Json = dict[str, object]
+Tables = Mapping[str, pa.Table]
+Place = Mapping[datetime, int]
+
+BETWEEN_REGIONS = ("energy", "loop_flow", "interface_share", "links", "exchange")
+"""Reasons for which regions receive or pay money. Settlements then move this money."""
+
+
+_LINES_SHOWN = 30
+"""The report shows only the most loaded lines. The table `flows` has all of them."""
+_STRIKES_WITHIN_S = 10.0
+_HOUSEHOLD = re.compile(r"^(.+)-\d{3,4}$")
+_NUMBER = re.compile(r"\d[\d.,]*")
+
+
+def figures(tables: Tables) -> Json:
+    """Return all data that the page shows."""
+    intervals = tables["intervals"].sort_by("interval")
+    place = {start: number for number, start in enumerate(intervals["interval"].to_pylist())}
+    regions = _distinct(tables["regions"], "region") or _distinct(tables["offers"], "region")
+    prices, balances = (tables[name].filter(pc.field("carrier") == ELECTRICITY) for name in ("prices", "balances"))
+    electric_ties = tables["tie_lines"].filter(pc.field("from_bus").isin(prices["bus"].unique()))
+    return {
+        "regions": regions,
+        "intervals": [_interval(row) for row in intervals.to_pylist()],
+        "areas": _areas(tables["regions"], regions, place),
+        "lmp_weighted": _average_lmp(tables["regions"], tables["intervals"]),
+        "buses": _buses(prices, regions, place),
+        "mix": _mix(balances if tables["balances"].num_rows else tables["dispatch"], regions, place),
+        "ties": _ties(electric_ties, place),
+        "carriers": _carriers(tables["carriers"], place),
+        "balances": _series(tables["balances"], ("region", "carrier", "role", "kind"), "power_mw", place),
+        "coupling": _coupling(tables["coupling"], intervals, place),
+        "lines": _lines(tables["flows"], tables["tie_lines"], place),
+        "congested": _congested(tables["flows"], place),
+        "binding": _by_interval(tables["flows"].filter(pc.field("binding")).to_pylist(), place, "binding"),
+        "transfers": _transfers(tables["settlements"], regions),
+        "nettings": _nettings(tables["settlements"]),
+        "bills": _bills(tables["bills"]),
+        "contracts": _contracts(tables["contracts"]),
+        "responses": _responses(tables["responses"]),
+        "certificates": _certificates(tables["certificates_of_origin"]),
+        "suspects": [_plain(row) for row in tables["suspects"].to_pylist()],
+        "misfits": _misfits(tables["misfits"]),
+        "disputes": _disputes(tables["tie_lines"]),
+        "scores": [_plain(row) for row in tables["scores"].to_pylist()],
+        "blocks": _blocks(tables["blocks"]),
+        "faults": _faults(tables["faults"], tables["blocks"]),
+        "refused": _refused(tables["faults"]),
+        "chains": [_plain(row) for row in tables["chains"].to_pylist()],
+        "checks": [_plain(row) for row in tables["checks"].to_pylist()],
+        "failures": [_plain(row) for row in tables["failures"].to_pylist()],
+        "columns": _columns(tables),
+    }
+
+
+def _plain(row: Mapping[str, object]) -> Json:
+    return {name: value.isoformat() if isinstance(value, datetime) else value for name, value in row.items()}
+
+
+def _distinct(table: pa.Table, column: str) -> list[str]:
+    """Return the different values of a column in the order in which they first appear."""
+    return list(dict.fromkeys(table[column].to_pylist()))
+
+
+def _interval(row: Mapping[str, object]) -> Json:
+    """Return an interval's row, and add how many seconds each of its stages took on the chains."""
+    names = ("gate_closed_at", "agreed_at", "scheduled_at", "billed_at")
+    times = [cast("datetime | None", row[name]) for name in names]
+    seconds = [_seconds(before, after) for before, after in pairwise(times)]
+    return _plain(row) | {"stage_seconds": dict(zip(("agree", "schedule", "bill"), seconds, strict=True))}
+
+
+def _seconds(before: datetime | None, after: datetime | None) -> float | None:
+    """Return the seconds between two times.
+
+    The result is clamped at zero, because the chains' clocks differ slightly.
+    """
+    return None if before is None or after is None else max(0.0, (after - before).total_seconds())
+
+
+def _by_interval(rows: Sequence[Mapping[str, object]], place: Place, value: str) -> list[object]:
+    """Return one column as a list by interval."""
+    found: list[object] = [None] * len(place)
+    for row in rows:
+        number = place.get(cast(datetime, row["interval"]))
+        if number is not None:
+            found[number] = row[value]
+    return found
+
+
+def _areas(table: pa.Table, regions: Sequence[str], place: Place) -> Json:
+    """Return the prices and the demand of each region by interval."""
+    columns = [name for name in table.column_names if name not in ("interval", "region")]
+    found: dict[str, list[Mapping[str, object]]] = {region: [] for region in regions}
+    for row in table.to_pylist():
+        found[row["region"]].append(row)
+    return {region: {name: _by_interval(rows, place, name) for name in columns} for region, rows in found.items()}
+
+
+def _average_lmp(areas: pa.Table, intervals: pa.Table) -> float | None:
+    """Return the demand-weighted average LMP of the whole run."""
+    seconds = dict(zip(intervals["interval"].to_pylist(), intervals["duration_s"].to_pylist(), strict=True))
+    columns = (areas[name].to_pylist() for name in ("interval", "lmp_weighted_eur_per_mwh", "demand_mw"))
+    return weighted_lmp(PricedDemand(lmp, mw * seconds[start]) for start, lmp, mw in zip(*columns, strict=True))
+
+
+def _buses(table: pa.Table, regions: Sequence[str], place: Place) -> list[Json]:
+    """Return the LMPs of each bus by interval, rounded to cents. The buses are sorted by region."""
+    found: dict[tuple[str, str], list[float | None]] = {}
+    columns = (table[name].to_pylist() for name in ("interval", "region", "bus", "lmp_eur_per_mwh"))
+    for interval, region, bus, lmp in zip(*columns, strict=True):
+        if interval in place:
+            found.setdefault((region, bus), [None] * len(place))[place[interval]] = round(lmp, 2)
+    in_order = sorted(found.items(), key=lambda item: regions.index(item[0][0]))
+    return [{"region": region, "bus": bus, "lmp": values} for (region, bus), values in in_order]
+
+
+def _mix(table: pa.Table, regions: Sequence[str], place: Place) -> Json:
+    """Return the scheduled injection by region and kind. Withdrawal is negative."""
+    rows = table.group_by(["interval", "region", "kind"]).aggregate([("power_mw", "sum")]).to_pylist()
+    kinds = sorted({row["kind"] for row in rows})
+    found = {}
+    for region in regions:
+        own = [row for row in rows if row["region"] == region]
+        present = [kind for kind in kinds if any(row["kind"] == kind for row in own)]
+        found[region] = {
+            kind: _by_interval([row for row in own if row["kind"] == kind], place, "power_mw_sum") for kind in present
+        }
+    return cast(Json, found)
+
+
+def _series(table: pa.Table, names: Sequence[str], value: str, place: Place) -> list[dict[str, Any]]:
+    """Group the rows by the columns `names`. For each group, return the column `value` as a list by interval."""
+    found: dict[tuple[object, ...], list[Mapping[str, object]]] = {}
+    for row in table.to_pylist():
+        found.setdefault(tuple(row[name] for name in names), []).append(row)
+    return [
+        {name: rows[0][name] for name in names} | {value: _by_interval(rows, place, value)} for rows in found.values()
+    ]
+
+
+def _carriers(table: pa.Table, place: Place) -> Json:
+    """Return the unit of each carrier, and its price by region and interval."""
+    found: dict[str, Any] = {}
+    for one in _series(table, ("carrier", "unit", "mwh_per_unit", "region"), "price_eur_per_unit", place):
+        empty = {"unit": one["unit"], "mwh_per_unit": one["mwh_per_unit"], "prices": {}}
+        found.setdefault(one["carrier"], empty)["prices"][one["region"]] = one["price_eur_per_unit"]
+    return found
+
+
+def _coupling(table: pa.Table, intervals: pa.Table, place: Place) -> list[Json]:
+    """Return the run's cost and unserved demand for four ways of clearing the market.
+
+    The order is: no coupling, only carriers coupled, only regions coupled, both coupled.
+    """
+    hours, rows = [seconds / 3600 for seconds in intervals["duration_s"].to_pylist()], table.to_pylist()
+
+    def total(coupled: tuple[bool, ...], name: str) -> float | None:
+        own = [row for row in rows if (row["regions_coupled"], row["carriers_coupled"]) == coupled]
+        if any(row[name] is None for row in own):
+            return None
+        return float(sum(row[name] * hours[place[row["interval"]]] for row in own))
+
+    ways = product((False, True), repeat=2)
+    return [{"eur": total(way, "cost_eur_per_h"), "shed_mwh": total(way, "shed_mw")} for way in ways]
+
+
+def _ties(table: pa.Table, place: Place) -> list[Json]:
+    """Return each tie-line with its columns by interval."""
+    found: dict[str, list[Mapping[str, object]]] = {}
+    for row in table.to_pylist():
+        found.setdefault(row["branch"], []).append(row)
+    names = ("branch", "from_bus", "to_bus", "from_region", "to_region")
+    series = ("flow_mw", "limit_mw", "binding", "shadow_price_eur_per_mwh", "rent_micro")
+    return [
+        {name: rows[0][name] for name in names} | {name: _by_interval(rows, place, name) for name in series}
+        for rows in found.values()
+    ]
+
+
+def _misfits(table: pa.Table) -> list[Json]:
+    """Return each place with inconsistent readings: since when, in how many intervals, and the missing energy."""
+    sums = [("interval", "min"), ("interval", "count"), ("missing_mwh", "sum")]
+    places = table.group_by(["region", "place", "blame"], use_threads=False).aggregate(sums)
+    return [_plain(row) for row in places.to_pylist()]
+
+
+def _disputes(table: pa.Table) -> list[Json]:
+    """Group the disputes by tie-line and suspected region. Return each group's start time, energy and money."""
+    found: dict[tuple[str, str], list[Mapping[str, Any]]] = {}
+    for row in table.to_pylist():
+        if row["disputed"]:
+            found.setdefault((row["branch"], row["suspect"]), []).append(row)
+    return [
+        {
+            "branch": branch,
+            "suspect": suspect,
+            "since": rows[0]["interval"].isoformat(),
+            "mwh": sum(abs(row["metered_from_mwh"] - row["metered_to_mwh"]) for row in rows),
+            "eur": sum(row["disputed_eur"] for row in rows),
+        }
+        for (branch, suspect), rows in found.items()
+    ]
+
+
+def _lines(flows: pa.Table, ties: pa.Table, place: Place) -> Json:
+    """Return the most loaded lines with their loading by interval, and the total number of lines.
+
+    The lines that spend the longest time at their limit come first, then those with the highest loading.
+    """
+    loading = pc.divide(pc.abs(flows["flow_mw"]), pc.if_else(pc.equal(flows["limit_mw"], 0), None, flows["limit_mw"]))
+    table = flows.append_column("loading", loading)
+    sums = [("binding", "sum"), ("loading", "max"), ("shadow_price_eur_per_mwh", "sum")]
+    by_line = table.group_by("branch").aggregate(sums)
+    order = [("binding_sum", "descending"), ("loading_max", "descending"), ("branch", "ascending")]
+    first = by_line.filter(pc.is_valid(by_line["loading_max"])).sort_by(order).slice(0, _LINES_SHOWN).to_pylist()
+    ends = {row["branch"]: [row["from_region"], row["to_region"]] for row in ties.to_pylist()}
+    rows: dict[str, list[Mapping[str, object]]] = {line["branch"]: [] for line in first}
+    for row in table.filter(pc.is_in(table["branch"], pa.array(rows, pa.string()))).to_pylist():
+        rows[row["branch"]].append(row | {"loading": None if row["loading"] is None else round(row["loading"], 4)})
+    shown = [
+        {name: rows[line["branch"]][0][name] for name in ("branch", "from_bus", "to_bus")}
+        | {
+            "regions": ends.get(line["branch"]) or [rows[line["branch"]][0]["region"]],
+            "binding": line["binding_sum"],
+            "shadow_price_sum": line["shadow_price_eur_per_mwh_sum"],
+            "loading": _by_interval(rows[line["branch"]], place, "loading"),
+        }
+        for line in first
+    ]
+    return {"count": by_line.num_rows, "binding": pc.sum(pc.greater(by_line["binding_sum"], 0)).as_py(), "most": shown}
+
+
+def _congested(table: pa.Table, place: Place) -> list[list[Json]]:
+    """Return the congested branches inside regions, by interval. The highest shadow price comes first."""
+    found: list[list[Json]] = [[] for _ in place]
+    for row in table.filter(table["binding"]).to_pylist():
+        if row["region"] is not None and row["interval"] in place:
+            found[place[row["interval"]]].append(_plain(row))
+    for rows in found:
+        rows.sort(key=lambda row: -cast(float, row["shadow_price_eur_per_mwh"]))
+    return found
+
+
+def _transfers(table: pa.Table, regions: Sequence[str]) -> Json:
+    """Return the micro-units that each region should receive, by reason. `settled` is the amount actually paid."""
+    rows = table.group_by(["party", "region", "reason", "outcome"]).aggregate([("amount_micro", "sum")]).to_pylist()
+    found: dict[str, dict[str, int]] = {region: dict.fromkeys((*BETWEEN_REGIONS, "settled"), 0) for region in regions}
+    for row in rows:
+        is_own = row["party"] == row["region"] and row["party"] in found
+        reason = "settled" if row["outcome"] == "commit" else row["reason"]
+        if is_own and reason in found[row["party"]]:
+            found[row["party"]][reason] += row["amount_micro_sum"]
+    return cast(Json, found)
+
+
+def _nettings(table: pa.Table) -> Json:
+    """Return the number of settlements by outcome."""
+    outcomes = {(row["settlement"], row["outcome"]) for row in table.to_pylist() if row["settlement"] is not None}
+    return {name: sum(outcome == name for _, outcome in outcomes) for name in ("commit", "abort", "open")}
+
+
+def _bills(table: pa.Table) -> list[Json]:
+    """Add up the bills by region and kind of resource. If a bill was corrected, its latest version counts."""
+    latest = (
+        table.sort_by("version")
+        .group_by(["interval", "region", "resource", "kind"], use_threads=False)
+        .aggregate([("metered_mwh", "last"), ("paid_micro", "sum"), ("version", "max"), ("substituted", "last")])
+    )
+    sums: dict[tuple[str, str], Json] = {}
+    for row in latest.to_pylist():
+        entry = sums.setdefault(
+            (row["region"], row["kind"]),
+            {
+                "region": row["region"],
+                "kind": row["kind"],
+                "bills": 0,
+                "corrections": 0,
+                "substituted": 0,
+                "injected_mwh": 0.0,
+                "withdrawn_mwh": 0.0,
+                "credit_micro": 0,
+            },
+        )
+        energy = row["metered_mwh_last"]
+        amounts = {
+            "bills": 1,
+            "corrections": row["version_max"] - 1,
+            "substituted": int(row["substituted_last"]),
+            "injected_mwh": max(energy, 0.0),
+            "withdrawn_mwh": max(-energy, 0.0),
+            "credit_micro": row["paid_micro_sum"],
+        }
+        for name, amount in amounts.items():
+            entry[name] = cast(float, entry[name]) + amount
+    return sorted(sums.values(), key=lambda entry: (str(entry["region"]), str(entry["kind"])))
+
+
+def _contracts(table: pa.Table) -> list[Json]:
+    """Return what contracts have paid in the whole run, in micro-units. The households of a group share one row."""
+    names = ["contract", "payer", "payee"]
+    return _summed([_in_groups(row, "payer", "payee") for row in table.to_pylist()], names, ["paid_micro"])
+
+
+def _responses(table: pa.Table) -> list[Json]:
+    """Return the energy and the money of each event, added up over its customers."""
+    rows, amounts = table.to_pylist(), ["baseline_mwh", "withdrawn_mwh", "saved_eur", "premium_eur"]
+    customers = Counter(event for event, _ in {(row["event"], row["customer"]) for row in rows})
+    return [row | {"customers": customers[row["event"]]} for row in _summed(rows, ["event"], amounts)]
+
+
+def _certificates(table: pa.Table) -> list[Json]:
+    """Return the certificates of each owner by kind. The households of a group share one row."""
+    return _summed([_in_groups(row, "owner") for row in table.to_pylist()], ["owner", "kind"], ["held_mwh"])
+
+
+def _in_groups(row: Mapping[str, object], *names: str) -> Json:
+    """Replace each household in the columns `names` with its group: `elm-001` becomes `elm (households)`."""
+    return {**row, **{name: _HOUSEHOLD.sub(r"\1 (households)", str(row[name])) for name in names}}
+
+
+def _summed(rows: Sequence[Mapping[str, object]], names: Sequence[str], amounts: Sequence[str]) -> list[Json]:
+    """Group the rows by the columns `names`, and add up the columns `amounts` in each group."""
+    found: dict[tuple[object, ...], Json] = {}
+    for row in rows:
+        entry = found.setdefault(tuple(row[name] for name in names), {name: row[name] for name in names})
+        for amount in amounts:
+            entry[amount] = cast(float, entry.get(amount, 0)) + cast(float, row[amount])
+    return list(found.values())
+
+
+def _blocks(table: pa.Table) -> list[Json]:
+    """Return block statistics for each chain, including how many blocks each validator signed."""
+    found = []
+    for chain in _distinct(table, "chain"):
+        rows = table.filter(pc.equal(table["chain"], chain)).sort_by("height").to_pylist()
+        steps = [(after["time"] - before["time"]).total_seconds() for before, after in pairwise(rows)]
+        signers = [row["signers"] for row in rows if row["signers"] is not None]
+        names = sorted({name for members in signers for name in members})
+        found.append(
+            {
+                "chain": chain,
+                "blocks": len(rows),
+                "transactions": sum(row["transactions"] for row in rows),
+                "rejected": sum(row["rejected"] for row in rows),
+                "payload_bytes": sum(row["payload_bytes"] for row in rows),
+                "views": max((row["view"] for row in rows if row["view"] is not None), default=None),
+                "median_step_s": median(steps) if steps else None,
+                "longest_step_s": max(steps, default=None),
+                "certificates": len(signers),
+                "signed": {name: sum(name in members for members in signers) for name in names},
+            }
+        )
+    return found
+
+
+def _faults(table: pa.Table, blocks: pa.Table) -> list[Json]:
+    """Return the faults. If a fault hit a validator, add how long its signatures were missing from blocks."""
+    struck = ("fault", "recovered")
+    rows = [row for row in table.to_pylist() if row["kind"] in struck]
+    return [_plain(row) | {"absent_s": _absent_s(blocks, row) if row["kind"] == "fault" else None} for row in rows]
+
+
+def _absent_s(blocks: pa.Table, fault: Mapping[str, object]) -> float | None:
+    """Return for how many seconds a fault kept a validator from signing.
+
+    The result is the longest pause on any of the validator's chains. It is None if the fault hit no validator, or if
+    the validator never signed again.
+    """
+    name, when = validator_of(str(fault["target"])), cast(datetime, fault["time"])
+    signed: dict[str, list[datetime]] = {}
+    for row in blocks.to_pylist():
+        if row["signers"] is not None and name in row["signers"]:
+            signed.setdefault(row["chain"], []).append(row["time"])
+    until = when + timedelta(seconds=_STRIKES_WITHIN_S)
+    gaps = [
+        (after - before).total_seconds()
+        for times in signed.values()
+        for before, after in pairwise(times)
+        if after >= when and before <= until
+    ]
+    return max(gaps, default=None)
+
+
+def _refused(table: pa.Table) -> list[Json]:
+    """Count events such as refusals, missing bills and absent validators. Group them by kind and reason."""
+    counts: dict[tuple[str, str], int] = {}
+    for row in table.to_pylist():
+        if row["kind"] not in ("fault", "recovered"):
+            reason = str(json.loads(row["detail"] or "{}").get("reason", ""))
+            key = (row["kind"], _NUMBER.sub("…", reason))
+            counts[key] = counts.get(key, 0) + 1
+    return [{"kind": kind, "reason": reason, "count": count} for (kind, reason), count in sorted(counts.items())]
+
+
+def _columns(tables: Tables) -> list[Json]:
+    """Return the columns of every table with their units and meanings, from the metadata of its file."""
+    found = []
+    for table in (*TABLES, *PROOFS):
+        schema = tables[table.name].schema
+        columns = [
+            {
+                "name": column.name,
+                "unit": column.metadata[b"unit"].decode(),
+                "meaning": column.metadata[b"description"].decode(),
+            }
+            for column in schema
+        ]
+        row = schema.metadata[b"description"].decode()
+        found.append({"table": table.name, "row": row, "rows": tables[table.name].num_rows, "columns": columns})
+    return found

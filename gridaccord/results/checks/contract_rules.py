@@ -1,0 +1,247 @@
+"""Computes the payment of a contract for an interval, by the rules in the documentation.
+
+The verification compares the ledgers with these amounts. To keep that check independent, this module reuses none of the
+validators' arithmetic. Its functions parse each formula into a tree and evaluate the tree with values from bills,
+schedules and offers.
+"""
+
+from __future__ import annotations
+
+import re
+from collections import deque
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from datetime import UTC, datetime, timedelta
+from operator import add, and_, eq, ge, gt, le, lt, mul, ne, or_, sub
+
+from coordinator.economy.origin import Certificates
+from coordinator.economy.sites import Site
+from coordinator.economy.terms import Terms
+from coordinator.interval.statements.schedules import Metered, Scheduled
+from coordinator.interval.statements.topics import Interval
+from gridaccord.results.checks.bill_rules import PRICES_PER_MICRO, credit_micro
+from gridaccord.results.region_history import RegionHistory
+
+_TOKEN = re.compile(r"\d+|[a-z_]\w*|&&|\|\||[<>=!]=|\S")
+
+
+def _quotient(left: int, right: int) -> int:
+    whole = abs(left) // abs(right)
+    return whole if left * right >= 0 else -whole
+
+
+_LEVELS = (
+    {"||": or_},
+    {"&&": and_},
+    {"<": lt, "<=": le, ">": gt, ">=": ge, "==": eq, "!=": ne},
+    {"+": add, "-": sub},
+    {
+        "*": mul,
+        "/": _quotient,
+        "%": lambda left, right: left - right * _quotient(left, right),
+    },
+)
+"""Operators from the lowest to the highest precedence."""
+_PPM = 10**6
+_SEARCHED_DAYS = 45
+_Tree = str | tuple["_Tree", ...]
+
+
+def result(formula: str, values: Mapping[str, int]) -> int:
+    """Return the result of a formula. Raises ZeroDivisionError."""
+    return _walk(_choice(deque(_TOKEN.findall(formula))), values)
+
+
+def _choice(tokens: deque[str]) -> _Tree:
+    condition = _level(tokens, 0)
+    if not tokens or tokens[0] != "?":
+        return condition
+    tokens.popleft()
+    yes = _choice(tokens)
+    tokens.popleft()
+    return "?", condition, yes, _choice(tokens)
+
+
+def _level(tokens: deque[str], level: int) -> _Tree:
+    if level == len(_LEVELS):
+        return _signed(tokens)
+    tree = _level(tokens, level + 1)
+    while tokens and tokens[0] in _LEVELS[level]:
+        tree = (tokens.popleft(), tree, _level(tokens, level + 1))
+    return tree
+
+
+def _signed(tokens: deque[str]) -> _Tree:
+    token = tokens.popleft()
+    if token in ("-", "!"):
+        return token, _signed(tokens)
+    if token != "(":
+        return token
+    inner = _choice(tokens)
+    tokens.popleft()
+    return inner
+
+
+def _walk(tree: _Tree, values: Mapping[str, int]) -> int:
+    if isinstance(tree, str):
+        known = {**values, "true": 1, "false": 0}
+        return int(tree) if tree.isdigit() else known[tree]
+    operator, *parts = tree
+    if operator == "?":
+        return _walk(parts[1] if _walk(parts[0], values) else parts[2], values)
+    if operator in ("&&", "||") and bool(_walk(parts[0], values)) == (operator == "||"):
+        return int(operator == "||")
+    numbers = [_walk(part, values) for part in parts]
+    if len(numbers) == 1:
+        return -numbers[0] if operator == "-" else int(not numbers[0])
+    (function,) = (level[str(operator)] for level in _LEVELS if operator in level)
+    return int(function(*numbers))
+
+
+@dataclass(frozen=True)
+class Settled:
+    """The schedule of an interval, and the latest bill of each resource. `mean_price` is in micro-units per MWh."""
+
+    interval: Interval
+    scheduled: Mapping[str, Scheduled]
+    billed: Mapping[str, Metered]
+    mean_price: int
+
+
+def settled_intervals(region: RegionHistory) -> dict[Interval, Settled]:
+    """Return the intervals of a region that have a schedule."""
+    billed: dict[Interval, dict[str, Metered]] = {}
+    for bill in region.bills:
+        billed.setdefault(bill.interval, {}).update((row.resource, row) for row in bill.rows)
+    found, sites = {}, Certificates.of(region.view)
+    electric = {name for name, one in region.resources.items() if sites.site(one.bus) == Site()}
+    for interval, plan in region.schedules.items():
+        scheduled = {row.resource: row for row in plan.schedule.rows}
+        counted = {name: row for name, row in scheduled.items() if name in electric} or scheduled
+        demand_w = {name: -row.power_w for name, row in counted.items() if row.power_w < 0}
+        weights = demand_w or dict.fromkeys(counted, 1)
+        worth = sum(weight * scheduled[name].price for name, weight in weights.items())
+        mean_price = worth // (sum(weights.values()) or 1) // PRICES_PER_MICRO
+        found[interval] = Settled(interval, scheduled, billed.get(interval, {}), mean_price)
+    return found
+
+
+def due_micro(
+    terms: Terms,
+    region: RegionHistory,
+    history: Mapping[Interval, Settled],
+    interval: Interval,
+    events: Sequence[tuple[int, int]],
+) -> int:
+    """Return what the payer owes for an interval, in micro-units. A formula that fails pays nothing.
+
+    `events` lists the payer's demand response events for this resource, each as a start and an end in seconds. Days
+    with an event do not count towards the baseline.
+    """
+    now, name, hours_s = history[interval], terms.resources[0], interval.duration_s
+    own, bill = now.scheduled.get(name), now.billed.get(name)
+    power_w, price = (0, now.mean_price * PRICES_PER_MICRO) if own is None else (own.power_w, own.price)
+    energy_wh, spread = 0 if bill is None else bill.energy_wh, region.schedules[interval].imbalance_spread
+    curve = region.offers[interval].get(name)
+    group = [now.billed[one].energy_wh for one in terms.resources if one in now.billed]
+    is_event = terms.baseline_days and bill is not None and not bill.substituted
+    whole = {
+        "injected_wh": max(energy_wh, 0),
+        "withdrawn_wh": max(-energy_wh, 0),
+        "scheduled_wh": power_w * hours_s // 3600,
+        "available_wh": 0 if curve is None else curve.highest_w * hours_s // 3600,
+        "billed": 0 if own is None else credit_micro(power_w, energy_wh, hours_s, price, spread),
+        "baseline_wh": _baseline_wh(terms, history, interval, events) if is_event else 0,
+        **_month_wh(terms, history, interval),
+    }
+    at_buses = {region.resources[one].bus: row.price for one, row in now.scheduled.items()} if terms.buses else {}
+    if any(bus not in at_buses for bus in terms.buses):
+        return 0
+    part, local = terms.covers_ppm or _PPM, _local(terms, interval.start_s)
+    values = {
+        **{name: _quotient(amount * part, _PPM) for name, amount in whole.items()},
+        **dict(terms.values),
+        "price": price // PRICES_PER_MICRO,
+        "mean_price": now.mean_price,
+        "bus_price": at_buses.get(terms.bus, price) // PRICES_PER_MICRO,
+        "from_bus_price": at_buses.get(terms.from_bus, price) // PRICES_PER_MICRO,
+        **_marks(terms, history, interval),
+        "group_injected_wh": sum(energy for energy in group if energy > 0),
+        "group_withdrawn_wh": -sum(energy for energy in group if energy < 0),
+        "duration_s": hours_s,
+        "weekday": local.weekday() + 1,
+        **{name: getattr(local, name) for name in ("year", "month", "day", "hour", "minute")},
+    }
+    try:
+        amount = result(terms.formula, values)
+    except ZeroDivisionError:
+        return 0
+    return amount if -(2**63) <= amount < 2**63 else 0
+
+
+def funded_micro(rights: Mapping[bytes, int], region: RegionHistory, interval: Interval) -> dict[bytes, int]:
+    """Return the payments of transmission rights. Together they get at most the region's congestion rent."""
+    plan, wanted = region.schedules[interval].schedule, sum(amount for amount in rights.values() if amount > 0)
+    charged = sum(-row.power_w * interval.duration_s * row.price for row in plan.rows)
+    rent = min(wanted, max(0, plan.transfer + charged // (3600 * 10**6 * PRICES_PER_MICRO)))
+    return {number: amount * rent // wanted if amount > 0 else amount for number, amount in rights.items()}
+
+
+def _marks(terms: Terms, history: Mapping[Interval, Settled], interval: Interval) -> dict[str, int]:
+    """Return the values that determine the margin of a forward contract, if the formula uses them."""
+    if "mark_price" not in terms.formula and "remaining_s" not in terms.formula:
+        return {}
+    means = {one: settled.mean_price for one, settled in history.items() if settled.scheduled}
+
+    def mark(at: Interval) -> int:
+        day = max((one.start_s // 86_400 for one in means if one.start_s // 86_400 < at.start_s // 86_400), default=-1)
+        prices = [price for one, price in means.items() if one.start_s // 86_400 == day] or [means[min(means)]]
+        return sum(prices) // len(prices)
+
+    earlier = max((one for one in means if terms.from_s <= one.start_s < interval.start_s), default=None)
+    return {
+        "mark_price": mark(interval),
+        "remaining_s": max(terms.until_s - interval.end_s, 0),
+        "earlier_mark_price": 0 if earlier is None else mark(earlier),
+        "earlier_remaining_s": 0 if earlier is None else terms.until_s - earlier.end_s,
+    }
+
+
+def _local(terms: Terms, at_s: int) -> datetime:
+    """Convert a time to the contract's local time."""
+    offset_s = max(((one.from_s, one.offset_s) for one in terms.offsets if one.from_s <= at_s), default=(0, 0))[1]
+    return datetime(1970, 1, 1, tzinfo=UTC) + timedelta(seconds=at_s + offset_s)
+
+
+def _month_wh(terms: Terms, history: Mapping[Interval, Settled], interval: Interval) -> dict[str, int]:
+    """Return the energy billed under the contract earlier in this month, or zeros if the formula does not use it."""
+    total = {"month_injected_wh": 0, "month_withdrawn_wh": 0}
+    if not any(name in terms.formula for name in total):
+        return total
+    now = _local(terms, interval.start_s)
+    for earlier, settled in history.items():
+        then, row = _local(terms, earlier.start_s), settled.billed.get(terms.resources[0])
+        is_same_month = (then.year, then.month) == (now.year, now.month)
+        if row is not None and is_same_month and terms.from_s <= earlier.start_s < interval.start_s:
+            total["month_injected_wh" if row.energy_wh > 0 else "month_withdrawn_wh"] += abs(row.energy_wh)
+    return total
+
+
+def _baseline_wh(
+    terms: Terms, history: Mapping[Interval, Settled], interval: Interval, events: Sequence[tuple[int, int]]
+) -> int:
+    """Return the mean consumption at this time of day, over the last `baseline_days` days without an event.
+
+    Only intervals that ended before the event was announced are used, so that customers cannot inflate their baseline.
+    Return 0 if too few days qualify.
+    """
+    event_days = {_local(terms, at_s).date() for from_s, until_s in events for at_s in range(from_s, until_s, 900)}
+    now, name, found = _local(terms, interval.start_s), terms.resources[0], list[int]()
+    for earlier in sorted(history, reverse=True):
+        then = _local(terms, earlier.start_s)
+        is_searched = then.time() == now.time() and 0 < (now - then).days <= _SEARCHED_DAYS
+        is_free = earlier.end_s <= terms.noticed_s and then.date() not in event_days
+        if is_searched and is_free and name in history[earlier].scheduled:
+            row = history[earlier].billed.get(name)
+            found.append(0 if row is None or row.substituted else max(0, -row.energy_wh))
+    return sum(found[: terms.baseline_days]) // terms.baseline_days if len(found) >= terms.baseline_days else 0

@@ -1,0 +1,314 @@
+"""Checks of the market: is the outcome of each interval feasible, optimal and priced correctly?
+
+The checks do not reuse the methods of the coupling. They compare the coupling's cost with the central optimum, which
+comes from one linear program for the whole grid (a DC optimal power flow with bus angles). Costs are computed from the
+schedules and offers on the regions' chains. A DC power flow of the schedules gives the flow on each line. A region that
+cleared its own market is checked on its own grid.
+
+If the hub excludes a region, the coupling ignores that region's line limits and treats its exchange as fixed
+(`coordinator.market.coupling.excluded_region`). The checks make the same assumptions.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Mapping
+from dataclasses import dataclass, replace
+
+import numpy as np
+
+from actors.fleet.production import per_mwh
+from coordinator.interval.statements.schedules import Curve, Scheduled
+from coordinator.market.central import solve_central
+from coordinator.market.clearing import Problem
+from coordinator.market.offers import MICRO, OfferBook, build_book, sheddable_w, tabulate
+from coordinator.market.sites import values_at_sites
+from gridaccord.results.checks.verdict import Check
+from gridaccord.results.collect import RunRecord
+from gridaccord.results.events import silenced
+from gridaccord.results.hub_history import EndedInterval
+from gridaccord.results.interval_outcome import RULES, IntervalOutcome
+from gridaccord.results.region_history import RegionHistory
+from topology.arrays import BoolArray, FloatArray, IntArray
+from topology.dc import UNLIMITED_W, DcNetwork, PowerTransferFactors
+from topology.units import W_PER_MW
+
+_RELATIVE = 1e-6
+_LEAST_COST_EUR_PER_H = 1.0
+"""The smallest denominator for relative differences in cost."""
+_PRICE_EUR_PER_MWH = 1e-6
+_TOLERANCE_W = float(RULES.tolerance_w)
+_LOST_MICRO = RULES.value_of_lost_load_micro_per_mwh
+_VIOLATION_EUR_PER_MWH = RULES.line_violation_micro_per_mwh / MICRO
+_UNKEPT_EUR_PER_MWH = _VIOLATION_EUR_PER_MWH * (1 - _RELATIVE)
+"""At this shadow price, the market may overload a line: paying the penalty is cheaper than relieving the line."""
+
+
+@dataclass(frozen=True, slots=True)
+class Part:
+    """A part of the grid that was cleared as one market: either the coupled regions, or a single region on its own.
+
+    `injection_w` has one value for each bus of `network`.
+    """
+
+    name: str
+    network: DcNetwork
+    buses: IntArray
+    """For each bus of `network`, its position in the whole grid."""
+    branches: IntArray
+    regions: tuple[RegionHistory, ...]
+    injection_w: IntArray
+    exchange_w: IntArray
+    """The fixed import at each bus from regions outside this part. Exports are negative. `injection_w` includes it."""
+    agreed_micro_per_h: int | None
+
+
+class MarketChecks:
+    """The market checks of one run. `run` goes through its intervals."""
+
+    def __init__(self, record: RunRecord) -> None:
+        self._record = record
+        self.coupled = Check("coupled", 0.0, "")
+        self.optimum = Check("optimum", _RELATIVE, "relative to the objective")
+        self.cost = Check("schedule_cost", _RELATIVE, "relative to the objective")
+        self.balance = Check("balance", _TOLERANCE_W, "W")
+        self.limits = Check("limits", _TOLERANCE_W, "W")
+        self.binding = Check("shadow_prices", _TOLERANCE_W, "W from the limit")
+        self.prices = Check("prices", _PRICE_EUR_PER_MWH, "EUR/MWh")
+        self.acceptance = Check("acceptance", RULES.gap_floor_micro_per_h / MICRO, "EUR/h")
+
+    @property
+    def checks(self) -> tuple[Check, ...]:
+        return (
+            self.coupled, self.optimum, self.cost, self.balance, self.limits, self.binding, self.prices,
+            self.acceptance,
+        )  # fmt: skip
+
+    def run(self) -> None:
+        """Check every interval. An interval in which some region has no schedule gets only the `coupled` check."""
+        silent, before = silenced(self._record.events), frozenset[str]()
+        for ended in self._record.hub.ended:
+            now = silent.get(ended.interval.start_s * 1000, frozenset())
+            self._coupled(ended, now | before)
+            before = now
+            outcome = self._record.outcomes.get(ended.interval)
+            if outcome is not None:
+                for part in _parts(self._record, ended, outcome):
+                    self._part(part, outcome)
+
+    def _coupled(self, ended: EndedInterval, silent: Collection[str]) -> None:
+        """Check that every region took part in the coupling, unless the scenario silenced it.
+
+        A silenced region is also excused in the next interval. This is because the hub waits only briefly for a region
+        that was just silent, and may exclude the region again.
+
+        The check needs the run's event log to know which regions were silent. A node's folder has no such log, so the
+        check is skipped there.
+        """
+        if not self._record.events:
+            return
+        names = self._record.hub.parameters.regions
+        for number, name in enumerate(names):
+            is_coupled = ended.coupled and number not in ended.excluded
+            problem = "it cleared its own market, and no fault of the scenario explains that; see the logs of its nodes"
+            self.coupled.add_condition(is_coupled or name in silent, ended.interval, name, "", problem)
+
+    def _part(self, part: Part, outcome: IntervalOutcome) -> None:
+        optimum = _central_micro_per_h(part, outcome) / MICRO
+        least = max(abs(optimum), _LEAST_COST_EUR_PER_H)
+        cost = self._cost_eur_per_h(part, outcome)
+        agreed = part.agreed_micro_per_h
+        if agreed is not None:
+            self.optimum.add_deviation(abs(agreed / MICRO - optimum) / least, outcome.interval, "", part.name)
+        self.cost.add_deviation(abs(cost - optimum) / least, outcome.interval, "", part.name)
+        self._balance(part, outcome)
+        self._limits(part, outcome)
+        self._prices(part, outcome)
+        self._acceptance(part, outcome, optimum)
+
+    def _cost_eur_per_h(self, part: Part, outcome: IntervalOutcome) -> float:
+        """Return the cost of the schedules, at the prices of the offers.
+
+        If the market chose to overload a line, the cost includes the penalty for this overload.
+        """
+        exact = sum(cost_exact(curve, row.power_w) for _, curve, row in _rows(part, outcome))
+        beyond = _excess_w(part)[outcome.shadow_price[part.branches] >= _UNKEPT_EUR_PER_MWH]
+        return exact / MICRO**2 + float(beyond.sum()) / W_PER_MW * _VIOLATION_EUR_PER_MWH
+
+    def _balance(self, part: Part, outcome: IntervalOutcome) -> None:
+        sums = np.zeros(int(part.network.components.max()) + 1, dtype=np.int64)
+        np.add.at(sums, part.network.components, part.injection_w)
+        for component, missing in enumerate(sums.tolist()):
+            self.balance.add_deviation(abs(missing), outcome.interval, "", f"{part.name}, component {component}")
+
+    def _limits(self, part: Part, outcome: IntervalOutcome) -> None:
+        """Check that every flow is within its limit, and that only full lines have a shadow price.
+
+        A line is exempt if its shadow price reaches the penalty for overloads. Paying the penalty is then the cheapest
+        option, so the market may overload the line.
+        """
+        shadow = outcome.shadow_price[part.branches]
+        for branch, beyond in enumerate(_excess_w(part).tolist()):
+            name, region = part.network.branch_labels[branch], self._owner(int(part.branches[branch]))
+            priced = float(shadow[branch])
+            if priced >= _UNKEPT_EUR_PER_MWH:
+                continue
+            self.limits.add_deviation(max(beyond, 0.0), outcome.interval, region, name)
+            if priced >= _PRICE_EUR_PER_MWH:
+                self.binding.add_deviation(abs(beyond), outcome.interval, region, name)
+
+    def _owner(self, branch: int) -> str:
+        study = self._record.study
+        return "" if study.is_tie(branch) else self._record.regions[int(study.grid.region_of_branch[branch])].name
+
+    def _prices(self, part: Part, outcome: IntervalOutcome) -> None:
+        derived = values_at_sites(self._record.study.grid.network, outcome.derived_price)
+        for region, _, row in _rows(part, outcome):
+            site = self._record.study.site(region.resources[row.resource].bus)
+            miss = abs(per_mwh(row.price) - float(derived[site]))
+            self.prices.add_deviation(miss, outcome.interval, region.name, row.resource)
+
+    def _acceptance(self, part: Part, outcome: IntervalOutcome, optimum: float) -> None:
+        """Check that, at its market price, no resource would earn more with a different schedule."""
+        tolerance = (RULES.gap_floor_micro_per_h + abs(optimum) * RULES.gap_parts_per_million) / MICRO
+        for region, curve, row in _rows(part, outcome):
+            price = per_mwh(row.price)
+            allowed = tolerance + _TOLERANCE_W / W_PER_MW * abs(price)
+            self.acceptance.add_deviation(
+                regret_eur_per_h(curve, row.power_w, price), outcome.interval, region.name, row.resource, allowed
+            )
+
+
+def _rows(part: Part, outcome: IntervalOutcome) -> Iterator[tuple[RegionHistory, Curve, Scheduled]]:
+    for region in part.regions:
+        offers = region.offers[outcome.interval]
+        for row in region.schedules[outcome.interval].schedule.rows:
+            yield region, offers[row.resource], row
+
+
+def _segments(curve: Curve) -> list[tuple[int, int]]:
+    """Return an offer's steps as (width in W, price in micro-units per MWh), cheapest first.
+
+    The first step starts at the lowest possible injection.
+    """
+    found = [(step.width_w, step.price_micro_per_mwh) for step in curve.steps]
+    if curve.fixed_w > 0:
+        return [(curve.fixed_w, -_LOST_MICRO), *found]
+    shed_w = sheddable_w(curve.fixed_w, curve.steps)
+    return [*found, (shed_w, _LOST_MICRO)] if shed_w else found
+
+
+def cost_exact(curve: Curve, power_w: int) -> int:
+    """Return the cost of an injection according to an offer, in W * micro-units per MWh.
+
+    The result includes the offer's fixed cost. Shedding demand or curtailing fixed injection is penalized at the value
+    of lost load.
+    """
+    left = power_w - curve.lowest_w
+    cost = curve.fixed_cost_micro_per_h * MICRO + max(curve.fixed_w, 0) * _LOST_MICRO
+    for width, price in _segments(curve):
+        taken = min(width, left)
+        cost, left = cost + taken * price, left - taken
+    return cost
+
+
+def regret_eur_per_h(curve: Curve, power_w: int, price_eur_per_mwh: float) -> float:
+    """Return how much more a resource could earn at this price if it chose its power freely instead of `power_w`."""
+    left, regret = power_w - curve.lowest_w, 0.0
+    for width, price in _segments(curve):
+        taken = min(width, left)
+        left -= taken
+        margin = price_eur_per_mwh - price / MICRO
+        regret += margin * (width - taken) / W_PER_MW if margin > 0 else -margin * taken / W_PER_MW
+    return regret
+
+
+def _parts(record: RunRecord, ended: EndedInterval, outcome: IntervalOutcome) -> Iterator[Part]:
+    together = [number for number in range(len(record.regions)) if number not in outcome.alone]
+    if together:
+        yield _coupled(record, ended, outcome, together)
+    for number, boundary_w in outcome.alone.items():
+        own, region = record.study.grid.regions[number], record.regions[number]
+        delivered_w = np.zeros(own.network.bus_count, dtype=np.int64)
+        delivered_w[own.boundary] = boundary_w
+        yield Part(
+            name=f"region {region.name} alone",
+            network=own.network,
+            buses=own.buses,
+            branches=own.branches,
+            regions=(region,),
+            injection_w=_injected(record, outcome, [region])[own.buses] - delivered_w,
+            exchange_w=-delivered_w,
+            agreed_micro_per_h=None,
+        )
+
+
+def _coupled(record: RunRecord, ended: EndedInterval, outcome: IntervalOutcome, together: list[int]) -> Part:
+    grid, network = record.study.grid, record.study.grid.network
+    regions = tuple(record.regions[number] for number in together)
+    alone = list(outcome.alone)
+    foreign: BoolArray = np.isin(grid.region_of_branch, alone)
+    ends = grid.region_of_bus[network.link_from], grid.region_of_bus[network.link_to]
+    blocked: BoolArray = np.isin(ends[0], alone) | np.isin(ends[1], alone)
+    blocked |= grid.interconnection.links_named(ended.ties_out)
+    seen = replace(
+        network,
+        flow_min_w=np.where(foreign, -UNLIMITED_W, network.flow_min_w),
+        flow_max_w=np.where(foreign, UNLIMITED_W, network.flow_max_w),
+        shift_flow_w=np.where(foreign, 0, network.shift_flow_w),
+        link_min_w=np.where(blocked, 0, network.link_min_w),
+        link_max_w=np.where(blocked, 0, network.link_max_w),
+    )
+    agreement, opened = ended.agreement, grid.branches_of(ended.ties_out)
+    link_w, held = np.zeros(len(network.link_ids), dtype=np.int64), np.zeros(network.bus_count, dtype=np.int64)
+    if agreement is not None:
+        link_w = agreement.outcome.link_w
+        for number in alone:
+            own = grid.regions[number]
+            held[own.buses[own.boundary]] = agreement.held_w.get(number, 0)
+    injection = _injected(record, outcome, regions) + held
+    np.subtract.at(injection, network.link_from, link_w)
+    np.add.at(injection, network.link_to, link_w)
+    return Part(
+        name="coupled regions",
+        network=seen.without_branches(opened),
+        buses=np.arange(network.bus_count),
+        branches=np.delete(np.arange(network.branch_count), opened),
+        regions=regions,
+        injection_w=injection,
+        exchange_w=held,
+        agreed_micro_per_h=None if agreement is None else agreement.agreed.objective_micro_per_h,
+    )
+
+
+def _injected(
+    record: RunRecord, outcome: IntervalOutcome, regions: tuple[RegionHistory, ...] | list[RegionHistory]
+) -> IntArray:
+    return record.study.injected_w(regions, [region.schedules[outcome.interval] for region in regions])
+
+
+def _excess_w(part: Part) -> FloatArray:
+    """Return how far each flow exceeds its limit (negative if it does not), using a DC power flow of the schedules."""
+    network = part.network
+    angle = PowerTransferFactors(network).angles_rad(part.injection_w.astype(np.float64))
+    drop = angle[network.from_bus] - angle[network.to_bus]
+    flow = network.susceptance_w_per_rad * drop + network.shift_flow_w
+    return np.asarray(np.maximum(flow - network.flow_max_w, network.flow_min_w - flow))
+
+
+def _central_micro_per_h(part: Part, outcome: IntervalOutcome) -> float:
+    position = {bus: place for place, bus in enumerate(part.network.site_ids)}
+    steps = tabulate(_book(part, outcome, position), RULES).steps
+    withdrawal_w = steps.withdrawal_w.copy()
+    withdrawal_w[: part.network.bus_count] -= part.exchange_w
+    steps = replace(steps, withdrawal_w=withdrawal_w)
+    return solve_central(Problem(part.network, steps, RULES)).objective_micro_per_h
+
+
+def _book(part: Part, outcome: IntervalOutcome, position: Mapping[str, int]) -> OfferBook:
+    """Return all offers on the chains of the regions."""
+    offers = [
+        curve.offer(f"{region.name}/{name}", region.resources[name].bus)
+        for region in part.regions
+        for name, curve in region.sorted_offers(outcome.interval).items()
+    ]
+    return build_book(offers, {}, position, RULES)

@@ -1,0 +1,179 @@
+"""Checks of the money: is everything paid for, and do payments sum to zero?
+
+The amounts are computed again from the schedules, readings and agreements on the chains. The checks use
+`bill_rules` and `transfer_rules`, not the validators' own functions.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+
+from coordinator.escrow.protocol.types import NEUTRAL, Leg, Outcome
+from coordinator.interval.chain.hub_exchange import AmountsDue
+from coordinator.interval.chain.region import RegionIntervals
+from coordinator.interval.statements.topics import Interval
+from coordinator.ledger.formats.records import ESCROW, Escrow
+from coordinator.ledger.machine.accounts import balance
+from coordinator.ledger.machine.view import View
+from gridaccord.results.checks.bill_rules import credit_micro
+from gridaccord.results.checks.contract_rules import settled_intervals
+from gridaccord.results.checks.economy import check_certificates, check_contracts, check_deliveries, check_shipped_money
+from gridaccord.results.checks.energy import check_energy
+from gridaccord.results.checks.transfer_rules import exchange_micro, tie_schedules, transfers_micro
+from gridaccord.results.checks.verdict import Check
+from gridaccord.results.collect import RunRecord
+from gridaccord.results.hub_history import Agreement, EndedInterval, Netting, Purpose
+from gridaccord.results.region_history import Bill, RegionHistory
+from gridaccord.results.run_ledgers import ChainFile
+
+_MICRO, _WH = "micro-units", "Wh"
+_ROUNDING_MAX = 64
+"""An interval's transfers must sum to zero, apart from a rounding error of this many micro-units per party."""
+
+
+class MoneyChecks:
+    """The money checks of one run. Call the method `run` to check all regions and intervals."""
+
+    def __init__(self, record: RunRecord) -> None:
+        self._record = record
+        self.bills = Check("bills", 0.0, _MICRO)
+        self.paid = Check("bills_paid", 0.0, _MICRO)
+        self.metered = Check("metered_energy", 0.0, _WH)
+        self.transfers = Check("transfers", 0.0, _MICRO)
+        self.exchange = Check("metered_exchange", 0.0, _MICRO)
+        self.zero_sum = Check("zero_sum", 0.0, _MICRO)
+        self.neutral = Check("neutral_accounts", 0.0, _MICRO)
+        self.contracts = Check("contracts", 0.0, _MICRO)
+        self.certificates = Check("certificates", 0.0, _WH)
+
+    @property
+    def checks(self) -> tuple[Check, ...]:
+        return (
+            self.bills, self.paid, self.metered, self.transfers, self.exchange, self.zero_sum, self.neutral,
+            self.contracts, self.certificates,
+        )  # fmt: skip
+
+    def run(self) -> None:
+        """Check all payments in the ledgers."""
+        hub = self._record.hub
+        for ended in hub.ended:
+            self._transfers(ended)
+        for exchange in hub.exchanges:
+            self._exchange(exchange)
+        for netting in hub.nettings.values():
+            self._legs(netting)
+        netted = [leg for one in hub.nettings.values() if one.purpose is Purpose.SHIPMENTS for leg in one.legs]
+        check_shipped_money(self.transfers, hub.shipments, netted)
+        for chain, region in zip(self._record.folder.regions, self._record.regions, strict=True):
+            self._region(chain, region)
+            history = settled_intervals(region)
+            check_contracts(self.contracts, region, history)
+            check_certificates(self.certificates, region, history, hub.shipments.sent)
+            check_deliveries(self.transfers, region, hub.shipments.sent)
+
+    # Between regions.
+
+    def _transfers(self, ended: EndedInterval) -> None:
+        agreement, interval = ended.agreement, ended.interval
+        if agreement is None:
+            return
+        public = self._record.folder.public
+        regions, owners = transfers_micro(public, agreement.outcome, ended.ties_out, interval.duration_s)
+        for item in agreement.agreed.regions:
+            self.transfers.add_deviation(abs(regions[item.name] - item.amount), interval, item.name, "transfer")
+        items = (*agreement.agreed.regions, *agreement.agreed.owners)
+        left = sum(item.amount for item in items)
+        is_rounding = abs(left) <= _ROUNDING_MAX * len(items)
+        problem = f"the sum is {left} micro-units, which is too far from zero to be a rounding error"
+        self.zero_sum.add_condition(is_rounding, interval, "", "transfers of an agreement", problem)
+        agreed = Counter({item.name: item.amount for item in agreement.agreed.owners})
+        for owner in owners.keys() | agreed.keys():
+            self.transfers.add_deviation(abs(owners[owner] - agreed[owner]), interval, "", f"links of {owner}")
+
+    def _legs(self, netting: Netting) -> None:
+        total = sum(leg.amount for leg in netting.legs)
+        self.zero_sum.add_deviation(abs(total), netting.interval, "", f"payments of settlement {netting.sid}")
+        due = self._due(netting)
+        for leg in netting.legs:
+            if due is not None and leg.account == NEUTRAL:
+                miss = abs(leg.amount - due[leg.region])
+                self.transfers.add_deviation(miss, netting.interval, leg.region, f"payment of settlement {netting.sid}")
+
+    def _due(self, netting: Netting) -> dict[str, int] | None:
+        """Return the amount due to each region in a netting, or None if the netting is for repayments or shipments."""
+        hub = self._record.hub
+        if netting.purpose is Purpose.COUPLING:
+            agreement = self._agreement(netting.interval)
+            return None if agreement is None else {item.name: item.amount for item in agreement.agreed.regions}
+        if netting.purpose is Purpose.EXCHANGE:
+            found = next(one for one in hub.exchanges if one.interval == netting.interval)
+            return dict(zip(hub.parameters.regions, found.amounts, strict=True))
+        return None
+
+    def _agreement(self, interval: Interval) -> Agreement | None:
+        return next((ended.agreement for ended in self._record.hub.ended if ended.interval == interval), None)
+
+    def _exchange(self, found: AmountsDue) -> None:
+        """Check the amounts for metered exchange against the readings, the agreed flows and prices, and the rules."""
+        hub, interval = self._record.hub, found.interval
+        ended = next(ended for ended in hub.ended if ended.interval == interval)
+        assert hub.tie_rules is not None, "metered exchange needs rules"
+        assert ended.agreement is not None, "metered exchange needs an agreement"
+        schedules = tie_schedules(self._record.folder.public, ended.agreement.outcome, ended.ties_out)
+        uncovered = [hub.parameters.regions[number] for number in found.uncovered]
+        stated = hub.tie_meters.get(interval, {})
+        due = exchange_micro(hub.tie_rules, schedules, stated, uncovered, interval.duration_s)
+        for name, amount in zip(hub.parameters.regions, found.amounts, strict=True):
+            self.exchange.add_deviation(abs(due[name] - amount), interval, name, "metered exchange")
+        self.zero_sum.add_deviation(abs(sum(found.amounts)), interval, "", "metered exchange")
+
+    # Within a region.
+
+    def _region(self, chain: ChainFile, region: RegionHistory) -> None:
+        view = region.view
+        books = RegionIntervals.of(view)
+        credited: dict[tuple[Interval, str], int] = {}
+        for bill in region.bills:
+            self._bill(region, bill, credited)
+        for interval in region.schedules:
+            for name, position in books.positions(interval).items():
+                own = credited.get((interval, name), 0)
+                self.bills.add_deviation(abs(position.credited - own), interval, region.name, name)
+        check_energy(self.metered, chain, region)
+        self._neutral(view, region)
+
+    def _bill(self, region: RegionHistory, bill: Bill, credited: dict[tuple[Interval, str], int]) -> None:
+        """Check the money paid for a bill. A corrected bill must pay only the difference from its previous version."""
+        interval, moved = bill.interval, 0
+        plans = {row.resource: row for row in region.schedules[interval].schedule.rows}
+        for row in bill.rows:
+            plan, key = plans[row.resource], (interval, row.resource)
+            spread = region.schedules[interval].imbalance_spread
+            amount = credit_micro(plan.power_w, row.energy_wh, interval.duration_s, plan.price, spread)
+            moved += amount - credited.get(key, 0)
+            credited[key] = amount
+        self.paid.add_deviation(abs(moved - bill.paid_micro), interval, region.name, f"bill, version {bill.version}")
+
+    def _neutral(self, view: View, region: RegionHistory) -> None:
+        """Check the balance of the region's neutral account, including its money in escrow.
+
+        The balance must equal the money received from other regions, minus the net payments to the owners of resources.
+        """
+        hub, owner, asset = self._record.hub, NEUTRAL.decode(), region.parameters.asset
+        committed = {
+            netting.sid: netting.legs for netting in hub.nettings.values() if netting.outcome is Outcome.COMMIT
+        } | hub.payments
+        received = sum(_amount(legs, region.name) for sid, legs in committed.items() if sid in region.applied)
+        books = RegionIntervals.of(view)
+        paid = sum(bill.paid_micro for bill in region.bills) - books.total_owed() - region.recovered_micro
+        held = balance(view, owner, asset) + _in_escrow(view, owner, asset)
+        self.neutral.add_deviation(abs(held - (received - paid)), None, region.name, "neutral account")
+
+
+def _amount(legs: tuple[Leg, ...], region: str) -> int:
+    return sum(leg.amount for leg in legs if leg.region == region and leg.account == NEUTRAL)
+
+
+def _in_escrow(view: View, owner: str, asset: str) -> int:
+    found = (Escrow.decode(value) for _, value in view.items(ESCROW))
+    return sum(escrow.amount for escrow in found if (escrow.owner, escrow.asset) == (owner, asset))

@@ -1,0 +1,62 @@
+"""Independent verification of a run: is it feasible, optimal, paid for to the micro-unit, and proven?
+
+The verification uses only the ledgers and the files of the grid. `verify` returns its results, and `write_verification`
+writes them beside the run's tables.
+"""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from gridaccord.results.checks.audits import audits
+from gridaccord.results.checks.ledgers import LedgerChecks
+from gridaccord.results.checks.market import MarketChecks
+from gridaccord.results.checks.money import MoneyChecks
+from gridaccord.results.checks.verdict import Verification
+from gridaccord.results.collect import RunRecord, complete_manifest, read_run
+from gridaccord.results.tables import FOLDER, PROOFS, Row, write_tables
+
+
+def verify(run: Path) -> Verification:
+    """Verify a run from the current state of its ledgers. Raises RunError if there is nothing to read."""
+    return verify_record(read_run(run))
+
+
+def verify_record(record: RunRecord) -> Verification:
+    """Verify a run that has already been read. Raises RunError if a ledger has disappeared meanwhile."""
+    with audits(record.folder.chains) as under_way:
+        market, money, ledgers = MarketChecks(record), MoneyChecks(record), LedgerChecks(record.folder, under_way)
+        for part in (market, money, ledgers):
+            part.run()
+    return Verification((*market.checks, *money.checks, *ledgers.checks), tuple(ledgers.proofs))
+
+
+def write_verification(run: Path, verification: Verification) -> dict[str, int]:
+    """Write the tables `chains`, `checks` and `failures`.
+
+    Add their row counts to the manifest, and return the counts.
+    """
+    rows: dict[str, list[Row]] = {
+        "chains": [
+            (
+                proof.chain, proof.role, proof.chain_id, proof.organization, proof.height, proof.tip,
+                not proof.finding, proof.finding or None, proof.blocks, proof.transactions, proof.certificates,
+                proof.readings, list(proof.agreeing), proof.common_height,
+            )
+            for proof in verification.chains
+        ],
+        "checks": [
+            (check.name, check.checked, len(check.failures), check.worst, check.tolerance, check.unit)
+            for check in verification.checks
+        ],
+        "failures": [
+            (
+                failure.check, None if failure.interval is None else failure.interval.start_s * 1000,
+                failure.region or None, failure.element, failure.problem,
+            )
+            for failure in verification.failures
+        ],
+    }  # fmt: skip
+    counts = write_tables(run / FOLDER, PROOFS, rows)
+    complete_manifest(run, counts)
+    return counts

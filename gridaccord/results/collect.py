@@ -1,0 +1,380 @@
+"""Collects the tables of a run from its ledgers, and writes them."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+from actors.fleet.area_price import scheduled_lmp
+from actors.fleet.plan import LOAD, STORES
+from actors.fleet.production import per_mwh, profit
+from coordinator.escrow.protocol.netting import WATT_SECONDS_PER_MWH
+from coordinator.interval.chain.region import RegionIntervals
+from coordinator.interval.conduct.scores import resource_entry
+from coordinator.interval.metering.energy import suspected_resources
+from coordinator.interval.metering.grid_check import Blame
+from coordinator.interval.statements.schedules import credit
+from coordinator.interval.statements.topics import Interval
+from coordinator.ledger.formats.block import decode_payload
+from coordinator.ledger.formats.receipt import DONE
+from coordinator.market.offers import MICRO
+from coordinator.market.sites import electric_shares
+from gridaccord.results.carrier_rows import balance_rows, carrier_rows, coupling_rows
+from gridaccord.results.economy_rows import certificate_rows, contract_rows, response_rows
+from gridaccord.results.errors import RunError
+from gridaccord.results.events import PHASES, Event, case_times, fault_rows, phase_seconds, read_events
+from gridaccord.results.hub_history import EndedInterval, HubHistory, read_hub_history
+from gridaccord.results.interval_outcome import GridStudy, IntervalOutcome
+from gridaccord.results.ledger_blocks import read_blocks, validator_names
+from gridaccord.results.production import Costs, offers_at_cost, production_rows, sites_of, true_costs
+from gridaccord.results.region_history import Bill, RegionHistory, read_region_history
+from gridaccord.results.run_grid import RunLedgers, open_run
+from gridaccord.results.run_ledgers import ChainFile
+from gridaccord.results.settlement_rows import settlement_rows, tie_rents
+from gridaccord.results.suspects import misfit_rows, read_registers, suspect_rows
+from gridaccord.results.tables import FOLDER, PRODUCTION, TABLES, Row, write_tables
+from gridaccord.results.whole_grid import join
+from topology.dc import UNLIMITED_W
+from topology.grid import ELECTRICITY, INSIDE
+from topology.regions import tie_name
+from topology.units import W_PER_MW
+
+MANIFEST = "manifest.json"
+_BINDING_EUR_PER_MWH = 1e-6
+_WH_PER_MWH = 10**6
+
+
+@dataclass(frozen=True)
+class RunRecord:
+    """The history of a run, read from its ledgers. `outcomes` has the intervals that every region has scheduled."""
+
+    folder: RunLedgers
+    study: GridStudy
+    hub: HubHistory
+    regions: tuple[RegionHistory, ...]
+    outcomes: dict[Interval, IntervalOutcome]
+    events: list[Event]
+
+
+def read_run(run: Path) -> RunRecord:
+    """Read the ledgers of a run as they are now. The run may still be going on. Raises RunError."""
+    folder = open_run(run)
+    study = GridStudy(join(folder.public.interconnection, folder.grids))
+    # The regions are read first, so that the hub's ledger is never older than theirs.
+    regions = tuple(read_region_history(chain) for chain in folder.regions)
+    hub = read_hub_history(folder)
+    found = ((ended.interval, study.outcome(ended, regions)) for ended in hub.ended)
+    outcomes = {interval: outcome for interval, outcome in found if outcome is not None}
+    return RunRecord(folder, study, hub, regions, outcomes, read_events(run))
+
+
+def collect(run: Path) -> dict[str, int]:
+    """Write RUN/tables/*.parquet from the run's ledgers. Return the number of rows of each table.
+
+    The row counts are also written to the manifest. Raises RunError if there is nothing to read.
+    """
+    return write_record(read_run(run))
+
+
+def write_record(record: RunRecord) -> dict[str, int]:
+    """Write the tables of a run that has already been read. Return the number of rows of each table."""
+    run = record.folder.path
+    counts = write_tables(run / FOLDER, TABLES, table_rows(record))
+    complete_manifest(run, counts)
+    return counts
+
+
+def complete_manifest(run: Path, counts: dict[str, int]) -> None:
+    """Add row counts to manifest.json, under `tables`. Raises RunError if the file is not JSON."""
+    path = run / MANIFEST
+    try:
+        manifest = json.loads(path.read_text(encoding="utf-8")) if path.is_file() else {}
+    except ValueError as error:
+        raise RunError(f"{path}: not JSON ({error}); restore it or remove it") from None
+    manifest["tables"] = {**manifest.get("tables", {}), **counts}
+    partial = path.with_name(f"{MANIFEST}.partial")
+    partial.write_text(json.dumps(manifest, indent=2, ensure_ascii=False) + "\n", encoding="utf-8")
+    partial.replace(path)
+
+
+def table_rows(record: RunRecord) -> dict[str, list[Row]]:
+    """Return the rows of every table by its name."""
+    costs = true_costs(record.folder.path)
+    rows: dict[str, list[Row]] = {
+        "blocks": [row for chain in record.folder.chains for row in _block_rows(chain)],
+        "rounds": list(_round_rows(record.hub)),
+        "offers": [row for region in record.regions for row in _offer_rows(region)],
+        "bills": [row for region in record.regions for row in _bill_rows(region)],
+        "contracts": [row for region in record.regions for row in contract_rows(region)],
+        "responses": [row for region in record.regions for row in response_rows(region)],
+        "certificates_of_origin": [row for region in record.regions for row in certificate_rows(region)],
+        "scores": [row for region in record.regions for row in _score_rows(region)],
+        "settlements": list(settlement_rows(record.folder.public, record.hub, record.regions)),
+        "faults": list(fault_rows(record.events)),
+        "intervals": list(_interval_rows(record, costs or {})),
+    }
+    rows |= {name: [] for name in ("regions", "prices", "dispatch", "flows", "tie_lines", "suspects", "misfits")}
+    for chain, region, grid in zip(record.folder.regions, record.regions, record.folder.grids, strict=True):
+        registers_wh = read_registers(chain)
+        rows["suspects"] += suspect_rows(registers_wh, region)
+        rows["misfits"] += misfit_rows(registers_wh, region, grid, record.folder.public.interconnection, record.hub)
+    cleared = {row[:3] for row in rows["misfits"] if row[-1] is Blame.OTHER_END}
+    for ended in record.hub.ended:
+        rows["dispatch"] += (row for region in record.regions for row in _dispatch_rows(region, ended.interval, costs))
+        outcome = record.outcomes.get(ended.interval)
+        if outcome is not None:
+            rows["regions"] += _region_rows(record, outcome)
+            rows["prices"] += _price_rows(record, outcome)
+            rows["flows"] += _flow_rows(record, outcome)
+            rows["tie_lines"] += _tie_rows(record, ended, outcome, cleared)
+    return rows | _rows_of_carriers(record, costs or {})
+
+
+def _rows_of_carriers(record: RunRecord, costs: Costs) -> dict[str, list[Row]]:
+    rows: dict[str, list[Row]] = {"carriers": [], "balances": [], "coupling": []}
+    grid = record.study.grid
+    if grid.network.markets == (ELECTRICITY,) and not grid.network.conversions.ids:
+        return rows
+    for interval, outcome in record.outcomes.items():
+        for region, own in zip(record.regions, grid.regions, strict=True):
+            rows["carriers"] += carrier_rows(region, own, outcome)
+            rows["balances"] += balance_rows(region, own, outcome)
+        variants = coupling_rows(grid, sites_of(record.regions), offers_at_cost(record.regions, interval, costs))
+        rows["coupling"] += ((_start_ms(interval), *row) for row in variants)
+    return rows
+
+
+def _start_ms(interval: Interval) -> int:
+    return interval.start_s * 1000
+
+
+def _mw(power_w: float) -> float:
+    return power_w / W_PER_MW
+
+
+# Chains.
+
+
+def _block_rows(chain: ChainFile) -> Iterator[Row]:
+    names = validator_names(chain)
+    for found in read_blocks(chain):
+        header, certificate = found.header, found.certificate
+        count = len(decode_payload(found.block.payload))
+        rejected = sum(receipt.code != DONE for receipt in found.receipts)
+        yield (
+            chain.name,
+            header.height,
+            None if certificate is None else certificate.view,
+            header.epoch,
+            header.time_ms,
+            count,
+            rejected,
+            len(found.block.payload),
+            None if certificate is None else [names[header.epoch][signer] for signer in certificate.signers],
+            header.digest.hex(),
+        )
+
+
+def _round_rows(hub: HubHistory) -> Iterator[Row]:
+    for message in hub.messages:
+        topic = message.topic
+        place = (_start_ms(topic.interval), topic.attempt, topic.round, topic.step.name.lower())
+        yield (*place, message.sender, message.size_bytes, message.time_ms, message.height)
+
+
+# Market.
+
+
+def _offer_rows(region: RegionHistory) -> Iterator[Row]:
+    for interval in sorted(region.offers):
+        for name, curve in region.sorted_offers(interval).items():
+            resource = region.resources[name]
+            place = (_start_ms(interval), region.name, name, resource.bus, resource.kind)
+            yield (*place, 0, _mw(curve.fixed_w), None)
+            for number, step in enumerate(curve.steps, 1):
+                yield (*place, number, _mw(step.width_w), step.price_micro_per_mwh / MICRO)
+
+
+def _dispatch_rows(region: RegionHistory, interval: Interval, costs: Costs | None) -> Iterator[Row]:
+    found = region.schedules.get(interval)
+    if found is None:
+        return
+    offers = region.offers[interval]
+    for row in found.schedule.rows:
+        resource, curve = region.resources[row.resource], offers[row.resource]
+        powers = (_mw(row.power_w), _mw(curve.lowest_w), _mw(curve.highest_w))
+        who = (row.resource, resource.bus, resource.kind, resource.owner)
+        price, earned = per_mwh(row.price), None
+        if costs is not None and not row.resource.startswith((LOAD, *STORES)):
+            earned = profit(costs.get((interval, row.resource), curve), row.power_w, price)
+        yield (_start_ms(interval), region.name, *who, *powers, price, earned, found.is_alone)
+
+
+def _region_rows(record: RunRecord, outcome: IntervalOutcome) -> Iterator[Row]:
+    for region, grid in zip(record.regions, record.study.grid.regions, strict=True):
+        of_site = electric_shares(grid.network)
+        shares = {name: of_site.get(resource.bus, 1.0) for name, resource in region.resources.items()}
+        price = scheduled_lmp(region.schedules[outcome.interval].schedule.rows, shares)
+        electric = [
+            place for place, carrier in zip(grid.buses, grid.network.carriers, strict=True) if carrier == ELECTRICITY
+        ]
+        lmps = outcome.price[electric or grid.buses.tolist()]
+        extremes = (float(lmps.min()), float(lmps.max()))
+        yield (_start_ms(outcome.interval), region.name, price.lmp, *extremes, price.demand)
+
+
+def _price_rows(record: RunRecord, outcome: IntervalOutcome) -> Iterator[Row]:
+    network, start = record.study.grid.network, _start_ms(outcome.interval)
+    for place, bus in enumerate(network.bus_ids):
+        if network.carriers[place] == INSIDE:
+            continue
+        region = record.regions[int(record.study.grid.region_of_bus[place])].name
+        price, energy = float(outcome.price[place]), float(outcome.energy[place])
+        yield (start, region, bus, network.carriers[place], price, energy, price - energy, 0.0)
+
+
+def _limit_mw(record: RunRecord, branch: int, flow_w: float) -> float | None:
+    network = record.study.grid.network
+    limit = int(network.flow_max_w[branch] if flow_w >= 0 else -network.flow_min_w[branch])
+    return None if abs(limit) >= UNLIMITED_W else _mw(limit)
+
+
+def _flow(record: RunRecord, outcome: IntervalOutcome, branch: int) -> Row:
+    """Return a branch's flow, its limit, whether the limit is binding, and its shadow price."""
+    flow, shadow = float(outcome.flow_w[branch]), float(outcome.shadow_price[branch])
+    return (_mw(flow), _limit_mw(record, branch, flow), shadow >= _BINDING_EUR_PER_MWH, shadow)
+
+
+def _ends(record: RunRecord, branch: int) -> tuple[str, str, str]:
+    network = record.study.grid.network
+    ends = (network.bus_ids[network.from_bus[branch]], network.bus_ids[network.to_bus[branch]])
+    return network.branch_ids[branch], *ends
+
+
+def _flow_rows(record: RunRecord, outcome: IntervalOutcome) -> Iterator[Row]:
+    start, grid = _start_ms(outcome.interval), record.study.grid
+    for branch in range(grid.network.branch_count):
+        owner = int(grid.region_of_branch[branch])
+        region = None if record.study.is_tie(branch) else record.regions[owner].name
+        yield (start, *_ends(record, branch), region, *_flow(record, outcome, branch))
+
+
+def _tie_rows(record: RunRecord, ended: EndedInterval, outcome: IntervalOutcome, cleared: set[Row]) -> Iterator[Row]:
+    """Yield a row for each tie-line in an interval.
+
+    If the meters at the two ends of a line disagree, a region may be cleared of blame. A region is cleared if the
+    reading at its end fits the other readings in its own grid. `cleared` lists these cases as (time, region, tie-line).
+    """
+    grid, start = record.study.grid, _start_ms(outcome.interval)
+    rents = tie_rents(record.folder.public, ended)
+    for branch in grid.tie_branches.tolist():
+        head, tail = (grid.region_of_bus[ends[branch]] for ends in (grid.network.from_bus, grid.network.to_bus))
+        names = (record.regions[int(head)].name, record.regions[int(tail)].name)
+        rent = rents.get(grid.network.branch_ids[branch])
+        money = (rent, None if rent is None else rent / MICRO)
+        readings = _tie_readings(record, ended, tie_name(grid.network.branch_ids[branch]), names, cleared)
+        yield (start, *_ends(record, branch), *names, *readings, *_flow(record, outcome, branch), *money)
+
+
+def _tie_readings(
+    record: RunRecord, ended: EndedInterval, tie: str, regions: tuple[str, str], cleared: set[Row]
+) -> Row:
+    """Return the readings at both ends of a tie-line, and the details of the dispute if they disagree.
+
+    Both readings give the energy that flowed from the first region to the second.
+    """
+    stated, rules = record.hub.tie_meters.get(ended.interval, {}), record.hub.tie_rules
+    found = [next((row.energy_wh for row in stated.get(name, ()) if row.resource == tie), None) for name in regions]
+    sent_wh, received_wh = None if found[0] is None else -found[0], found[1]
+    energy = tuple(None if wh is None else wh / _WH_PER_MWH for wh in (sent_wh, received_wh))
+    difference_wh = 0 if sent_wh is None or received_wh is None else abs(sent_wh - received_wh)
+    if rules is None or difference_wh <= rules.meters.tolerance_wh:
+        return (*energy, False, None, None)
+    assert ended.agreement is not None, "regions report readings only for coupled intervals"
+    schedules = dict(zip((line.name for line in rules.lines), ended.agreement.agreed.ties, strict=True))
+    money = difference_wh / _WH_PER_MWH * per_mwh(abs(schedules[tie].price))
+    suspects = [name for name in regions if (_start_ms(ended.interval), name, tie) not in cleared]
+    return (*energy, True, money, suspects[0] if len(suspects) == 1 else None)
+
+
+# Bills and intervals.
+
+
+def _bill_rows(region: RegionHistory) -> Iterator[Row]:
+    credited: dict[tuple[Interval, str], int] = {}
+    for bill in region.bills:
+        yield from _rows_of_bill(region, bill, credited)
+
+
+def _rows_of_bill(region: RegionHistory, bill: Bill, credited: dict[tuple[Interval, str], int]) -> Iterator[Row]:
+    interval = bill.interval
+    scheduled = {row.resource: row for row in region.schedules[interval].schedule.rows}
+    suspected = suspected_resources(region.view, interval)
+    for row in bill.rows:
+        plan, key, resource = scheduled[row.resource], (interval, row.resource), region.resources[row.resource]
+        spread = region.schedules[interval].imbalance_spread
+        amount = credit(plan.power_w, plan.price, row.energy_wh, interval.duration_s, spread)
+        paid, credited[key] = amount - credited.get(key, 0), amount
+        who = (row.resource, resource.kind, resource.owner, bill.version)
+        energy = (plan.power_w * interval.duration_s / WATT_SECONDS_PER_MWH, row.energy_wh / _WH_PER_MWH)
+        money = (per_mwh(plan.price), amount, amount / MICRO, paid)
+        yield (
+            _start_ms(interval), region.name, *who, *energy, row.substituted, row.resource in suspected, *money,
+            bill.time_ms, bill.height,
+        )  # fmt: skip
+
+
+def _score_rows(region: RegionHistory) -> Iterator[Row]:
+    scores = RegionIntervals.of(region.view).scores
+    for owner in sorted({resource.owner for resource in region.resources.values()}):
+        yield (region.name, owner, None, scores.score(owner))
+        for name, resource in region.resources.items():
+            if resource.owner == owner:
+                yield (region.name, owner, name, scores.score(resource_entry(name)))
+
+
+def _interval_rows(record: RunRecord, costs: Costs) -> Iterator[Row]:
+    phases, nothing, times = phase_seconds(record.events), (None,) * len(PHASES), case_times(record.events)
+    intervals = [ended.interval for ended in record.hub.ended]
+    produced = production_rows(record.folder.path, record.study.grid.network, costs, record.regions, intervals)
+    for ended in record.hub.ended:
+        interval, start = ended.interval, _start_ms(ended.interval)
+        messages = [message for message in record.hub.messages if message.topic.interval == interval]
+        attempts = max(message.topic.attempt for message in messages)
+        rounds = max(message.topic.round for message in messages if message.topic.attempt == attempts)
+        counts = (attempts + 1, rounds, sum(message.size_bytes for message in messages))
+        excluded = [record.hub.parameters.regions[number] for number in ended.excluded]
+        agreement = ended.agreement
+        money: Row = (None, None)
+        if agreement is not None:
+            agreed = agreement.agreed
+            money = (agreed.objective_micro_per_h / MICRO, agreed.gap_micro_per_h / MICRO)
+        yield (
+            start,
+            times.get(start),
+            interval.duration_s,
+            ended.coupled,
+            excluded,
+            *counts,
+            *money,
+            *produced.get(interval, (None,) * len(PRODUCTION)),
+            *_times(record.regions, ended),
+            *phases.get(start, nothing),
+        )
+
+
+def _times(regions: Sequence[RegionHistory], ended: EndedInterval) -> Row:
+    interval = ended.interval
+    gates = [region.gates[interval] for region in regions if interval in region.gates]
+    schedules = [region.schedules[interval].time_ms for region in regions if interval in region.schedules]
+    first_bills = [bills[0].time_ms for region in regions if (bills := region.bills_of(interval))]
+    whole = len(regions)
+    return (
+        min(gates, default=None),
+        None if ended.agreement is None else ended.agreement.time_ms,
+        ended.time_ms,
+        max(schedules) if len(schedules) == whole else None,
+        max(first_bills) if len(first_bills) == whole else None,
+    )

@@ -1,0 +1,273 @@
+"""The intervals on the hub's chain: messages, agreements, and the settlements that follow from them.
+
+This module executes the chain again from genesis and repeats the checks of a hub validator. It uses
+`coordinator.market.coupling` to verify every result, boundary state and agreement, and to compute the public outcomes.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, field, replace
+from enum import StrEnum
+
+import numpy as np
+
+from coordinator.escrow.ledger.chains import ESCROW_EVENT
+from coordinator.escrow.protocol.types import Decided, Kind, Leg, Opened, Outcome, SettlementId
+from coordinator.escrow.protocol.types import decode_event as decode_escrow_event
+from coordinator.interval.chain.exchange import TieRules
+from coordinator.interval.chain.hub import END_EVENT
+from coordinator.interval.chain.hub_books import Ended, HubIntervals, Parameters
+from coordinator.interval.chain.hub_exchange import EXCHANGE_EVENT, AmountsDue, Exchanges
+from coordinator.interval.chain.hub_shipments import channel, shipments_nonce, unnetted_micro
+from coordinator.interval.chain.hub_totals import Unbilled, unbilled_in
+from coordinator.interval.party.hub_duty import HubDuty
+from coordinator.interval.party.transcript import Transcript
+from coordinator.interval.statements.decisions import Agreed, HubMessage, decode_hub_message
+from coordinator.interval.statements.schedules import Metered, TieMeters
+from coordinator.interval.statements.shipments import Batch, Shipment
+from coordinator.interval.statements.signed import Statement, statements_in
+from coordinator.interval.statements.topics import Interval, Step, Topic, exchange_nonce, netting_nonce
+from coordinator.ledger.formats.receipt import Event, Receipt
+from coordinator.ledger.machine.state import Applied
+from coordinator.market.coupling.agreement import PublicOutcome
+from coordinator.market.coupling.excluded_region import ExcludedRegion
+from coordinator.market.coupling.wire import from_fine
+from coordinator.node.setup.interval_files import hub_knowledge
+from gridaccord.results.errors import RunError
+from gridaccord.results.ledger_blocks import LedgerBlock, replay
+from gridaccord.results.run_grid import RunLedgers
+from topology.arrays import IntArray
+
+HUB_SENDER = "hub"
+
+
+@dataclass(frozen=True, slots=True)
+class Message:
+    """A statement on the hub's chain, from a region or from the hub. `height` and `time_ms` refer to its block."""
+
+    topic: Topic
+    sender: str
+    size_bytes: int
+    height: int
+    time_ms: int
+
+
+@dataclass(frozen=True, slots=True)
+class Agreement:
+    """The final result of a coupling, signed by a quorum of the hub, with its public prices and flows.
+
+    `held_w` maps the number of each excluded region to its assumed exports at its boundary buses.
+    """
+
+    topic: Topic
+    agreed: Agreed
+    outcome: PublicOutcome
+    held_w: Mapping[int, IntArray]
+    time_ms: int
+
+
+@dataclass(frozen=True, slots=True)
+class EndedInterval:
+    """An interval that the hub has ended.
+
+    `excluded` lists the excluded regions by number. `ties_out` names the tie-lines that were out of service.
+    """
+
+    interval: Interval
+    coupled: bool
+    excluded: tuple[int, ...]
+    agreement: Agreement | None
+    time_ms: int
+    ties_out: tuple[str, ...]
+
+
+class Purpose(StrEnum):
+    """The purpose of a netting."""
+
+    COUPLING = "netting"
+    """The payments between regions for the exchange that the coupling scheduled."""
+    EXCHANGE = "exchange"
+    """The difference between metered and scheduled exchange over tie-lines."""
+    SHIPMENTS = "shipments"
+    """Payments under contracts whose payer and payee are in different regions."""
+    REPAYMENT = "repayment"
+    """Money that a region and the hub still owe each other, because earlier nettings excluded the region."""
+
+
+@dataclass(frozen=True, slots=True)
+class Netting:
+    """A settlement of an interval. Each of its `legs` changes one account.
+
+    `outcome` is None until the hub decides. An aborted netting may be followed by a new one.
+    """
+
+    interval: Interval
+    purpose: Purpose
+    sid: SettlementId
+    legs: tuple[Leg, ...]
+    opened_ms: int
+    outcome: Outcome | None = None
+    decided_ms: int | None = None
+
+
+@dataclass
+class Shipments:
+    """The money and certificates that have passed through the hub."""
+
+    sent: list[tuple[str, Shipment]] = field(default_factory=list)
+    """The shipments that reached the hub, each with the region that sent it."""
+    forwarded: dict[str, list[Shipment]] = field(default_factory=dict)
+    """The shipments that the hub has forwarded or returned to each region."""
+    unnetted_micro: dict[str, int] = field(default_factory=dict)
+    """The amount that the next netting must pay to each region."""
+
+    def follow(self, books: HubIntervals) -> None:
+        """Read the hub's outgoing queues. Call this after every block, because the hub deletes delivered shipments."""
+        for number, name in enumerate(books.parameters.regions):
+            known = self.forwarded.setdefault(name, [])
+            known += channel(books, number).queued(len(known))
+        self.unnetted_micro = unnetted_micro(books)
+
+
+@dataclass
+class HubHistory:
+    """Everything about intervals and payments on the hub's chain, in the order of the chain."""
+
+    parameters: Parameters
+    ended: list[EndedInterval] = field(default_factory=list)
+    messages: list[Message] = field(default_factory=list)
+    nettings: dict[SettlementId, Netting] = field(default_factory=dict)
+    exchanges: list[AmountsDue] = field(default_factory=list)
+    tie_meters: dict[Interval, dict[str, tuple[Metered, ...]]] = field(default_factory=dict)
+    """The tie-line readings that the regions reported, by interval and region."""
+    unbilled: list[Unbilled] = field(default_factory=list)
+    tie_rules: TieRules | None = None
+    payments: dict[SettlementId, tuple[Leg, ...]] = field(default_factory=dict)
+    """The committed payments between accounts. Each leg changes one account."""
+    shipments: Shipments = field(default_factory=Shipments)
+
+
+def read_hub_history(run: RunLedgers) -> HubHistory:
+    """Read the hub's chain.
+
+    Raises InvalidBlock if a block is not valid, and RunError if an agreement does not follow from the messages.
+    """
+    view = run.hub.view()
+    record = HubHistory(HubIntervals.of(view).parameters, tie_rules=Exchanges.of(view).rules)
+    transcript = Transcript()
+    reader = _HubReader(record, HubDuty(hub_knowledge(view, run.public), transcript), transcript)
+    for entry, applied in replay(run.hub):
+        reader.add_block(entry, applied)
+    return reader.record
+
+
+class _HubReader:
+    """Reads the hub's chain block by block, and keeps the state of the current interval."""
+
+    def __init__(self, record: HubHistory, duty: HubDuty, transcript: Transcript) -> None:
+        self.record = record
+        self._duty = duty
+        self._transcript = transcript
+        self._names: dict[bytes, str] = {}
+        self._agreement: Agreement | None = None
+        self._purposes: dict[bytes, tuple[Interval, Purpose]] = {}
+        """The interval and purpose of each netting, by its nonce."""
+        self._open_payments: dict[SettlementId, tuple[Leg, ...]] = {}
+
+    def add_block(self, entry: LedgerBlock, applied: Applied) -> None:
+        """Add the next block."""
+        view = applied.state.view
+        books = HubIntervals.of(view)
+        self._names = dict(zip(books.chains(), books.parameters.regions, strict=True))
+        self._transcript.add([(entry.block, applied.receipts)])
+        self._duty.follow(view)
+        self.record.shipments.follow(books)
+        for statement, receipt in statements_in(entry.block, applied.receipts):
+            if statement.chain_id == entry.header.chain_id:
+                self._add_message(entry, statement, HUB_SENDER)
+                self._add_agreement(entry, statement.topic, decode_hub_message(statement.message))
+            elif statement.topic.step is Step.SHIPMENTS:
+                sender = self._names[statement.chain_id]
+                self.record.shipments.sent += [(sender, one) for one in Batch.decode(statement.message).shipments]
+            elif statement.topic.step is not Step.OUTAGE:  # Outages do not belong to the rounds of an interval.
+                self._add_region_statement(entry, statement, receipt)
+        self.record.unbilled += unbilled_in(applied.receipts)
+        for receipt in applied.receipts:
+            for event in receipt.events:
+                self._add_event(entry, event, books)
+
+    def _add_region_statement(self, entry: LedgerBlock, statement: Statement, receipt: Receipt) -> None:
+        name, interval = self._names[statement.chain_id], statement.topic.interval
+        self._add_message(entry, statement, name)
+        if statement.topic.step is Step.TIES:
+            self.record.tie_meters.setdefault(interval, {})[name] = TieMeters.decode(statement.message).rows
+        for opened in _opened_by(receipt):
+            # `_add_message` has registered all regular nettings, so an unknown nonce must belong to a repayment.
+            self._purposes.setdefault(opened.opening.open.nonce, (interval, Purpose.REPAYMENT))
+
+    def _add_message(self, entry: LedgerBlock, statement: Statement, sender: str) -> None:
+        header, topic = entry.header, statement.topic
+        self.record.messages.append(Message(topic, sender, len(statement.message), header.height, header.time_ms))
+        about = (topic.interval, self.record.parameters.topology, self.record.parameters.asset)
+        self._purposes[netting_nonce(*about)] = (topic.interval, Purpose.COUPLING)
+        self._purposes[exchange_nonce(*about)] = (topic.interval, Purpose.EXCHANGE)
+        self._purposes[shipments_nonce(topic.interval)] = (topic.interval, Purpose.SHIPMENTS)
+
+    def _add_agreement(self, entry: LedgerBlock, topic: Topic, message: HubMessage) -> None:
+        if not isinstance(message, Agreed):
+            return
+        outcome = self._duty.outcome
+        if outcome is None:
+            raise RunError(
+                f"hub, height {entry.header.height}: {topic} does not follow from the chain: {self._duty.fault}"
+            )
+        held = {region.index: _whole_w(region) for region in self._duty.stand_ins}
+        self._agreement = Agreement(topic, message, outcome, held, entry.header.time_ms)
+
+    def _add_event(self, entry: LedgerBlock, event: Event, books: HubIntervals) -> None:
+        if event.kind == END_EVENT:
+            self._end_interval(entry, event, books)
+        elif event.kind == EXCHANGE_EVENT:
+            self.record.exchanges.append(AmountsDue.decode(event.payload))
+        elif event.kind == ESCROW_EVENT:
+            change = decode_escrow_event(event.payload)
+            if isinstance(change, Opened):
+                self._add_opened(change, entry.header.time_ms)
+            elif isinstance(change, Decided):
+                self._add_decided(change, entry.header.time_ms)
+
+    def _add_opened(self, opened: Opened, time_ms: int) -> None:
+        sid, opening = opened.sid, opened.opening.open
+        if opening.kind is Kind.NETTING:
+            self.record.nettings[sid] = Netting(*self._purposes[opening.nonce], sid, opening.legs, time_ms)
+        else:
+            self._open_payments[sid] = opening.legs
+
+    def _add_decided(self, decided: Decided, time_ms: int) -> None:
+        record, netting = self.record, self.record.nettings.get(decided.sid)
+        if netting is not None:
+            record.nettings[decided.sid] = replace(netting, outcome=decided.outcome, decided_ms=time_ms)
+        elif decided.outcome is Outcome.COMMIT:
+            record.payments[decided.sid] = self._open_payments[decided.sid]
+
+    def _end_interval(self, entry: LedgerBlock, event: Event, books: HubIntervals) -> None:
+        ended = Ended.decode(event.payload)
+        interval, coupled, excluded = ended.interval, ended.coupled, ended.excluded
+        agreement = self._agreement if coupled else None
+        if coupled and (agreement is None or agreement.topic.interval != interval):
+            raise RunError(f"hub, height {entry.header.height}: {interval} is coupled, but has no agreed result")
+        time_ms, ties_out = entry.header.time_ms, books.ties_out(interval)
+        self.record.ended.append(EndedInterval(interval, coupled, excluded, agreement, time_ms, ties_out))
+        self._agreement = None
+
+
+def _opened_by(receipt: Receipt) -> Iterator[Opened]:
+    for event in receipt.events:
+        change = decode_escrow_event(event.payload) if event.kind == ESCROW_EVENT else None
+        if isinstance(change, Opened):
+            yield change
+
+
+def _whole_w(region: ExcludedRegion) -> IntArray:
+    return from_fine(region.fixed_injection_fine).round().astype(np.int64)

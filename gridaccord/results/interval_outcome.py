@@ -1,0 +1,207 @@
+"""The outcome of an interval on the whole grid: prices, flows and shadow prices, from schedules and agreements.
+
+Flows come from a DC power flow of all schedules on the whole grid, without the tie-lines that are out of service.
+Prices follow from the energy price and the shadow prices of active limits:
+`LMP = energy + sum of shadow price * sensitivity`.
+If a region cleared its own market, this module repeats that clearing to get the region's prices.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+
+import numpy as np
+
+from actors.fleet.production import per_mwh
+from coordinator.interval.party.dispatch import offered
+from coordinator.interval.statements.topics import Interval
+from coordinator.market.alone import ClearedAlone, clear_alone
+from coordinator.market.coupling.agreement import PublicOutcome
+from coordinator.market.fixed_point import PRICE_BITS
+from coordinator.market.offers import MICRO, MarketRules
+from coordinator.market.sites import injection_at_buses
+from gridaccord.results.hub_history import EndedInterval
+from gridaccord.results.region_history import RegionHistory, ScheduleSet
+from gridaccord.results.whole_grid import TIE, WholeGrid
+from topology.arrays import FloatArray, IntArray
+from topology.dc import DcNetwork, PowerTransferFactors
+
+RULES = MarketRules()
+_FIXED = float(MICRO << PRICE_BITS)
+
+
+@dataclass(frozen=True, slots=True)
+class IntervalOutcome:
+    """An interval's outcome, with a value for each bus or branch of the whole grid. Prices are per MWh, power in W.
+
+    `derived_price` is the LMP as computed from the energy price and the shadow prices. At buses with a resource,
+    `price` is copied from the schedule. At all other buses, `price` equals `derived_price`.
+
+    `energy` is the energy price: the LMP at the first bus of each AC component. A region that cleared its own market
+    has its own energy price.
+
+    `shadow_price` is the saving per hour if a branch's limit were 1 MW higher; it is never negative.
+    """
+
+    interval: Interval
+    price: FloatArray
+    derived_price: FloatArray
+    energy: FloatArray
+    injection_w: IntArray
+    flow_w: FloatArray
+    shadow_price: FloatArray
+    alone: Mapping[int, IntArray]
+    """The regions that cleared their own markets, by number. Each value is the export in W at each boundary bus."""
+
+
+@dataclass(frozen=True, slots=True)
+class Switched:
+    """The network with some tie-lines out of service. `closed` has the indices of the branches that remain."""
+
+    network: DcNetwork
+    closed: IntArray
+    transfer: PowerTransferFactors
+
+
+class GridStudy:
+    """Computes outcomes on one grid. The network is factorized once for each combination of tie-line outages."""
+
+    def __init__(self, grid: WholeGrid) -> None:
+        self.grid = grid
+        self._switched: dict[tuple[str, ...], Switched] = {}
+        self._site = {site: place for place, site in enumerate(grid.network.site_ids)}
+        self._branch = {branch: place for place, branch in enumerate(grid.network.branch_ids)}
+
+    def injected_w(self, regions: Sequence[RegionHistory], schedules: Sequence[ScheduleSet]) -> IntArray:
+        """Return the injection at each bus according to these schedules, without controllable links."""
+        site_w = np.zeros(len(self._site), dtype=np.int64)
+        for region, found in zip(regions, schedules, strict=True):
+            for row in found.schedule.rows:
+                site_w[self.site(region.resources[row.resource].bus)] += row.power_w
+        return injection_at_buses(self.grid.network, site_w)
+
+    def site(self, name: str) -> int:
+        """Return the position of a bus or converter."""
+        return self._site[name]
+
+    def _without(self, ties: tuple[str, ...]) -> Switched:
+        if ties not in self._switched:
+            opened, network = self.grid.branches_of(ties), self.grid.network
+            closed, network = np.delete(np.arange(network.branch_count), opened), network.without_branches(opened)
+            self._switched[ties] = Switched(network, closed, PowerTransferFactors(network))
+        return self._switched[ties]
+
+    def outcome(self, ended: EndedInterval, regions: Sequence[RegionHistory]) -> IntervalOutcome | None:
+        """Return the outcome of an interval, or None while a region has no schedule for it."""
+        interval = ended.interval
+        schedules = [region.schedules.get(interval) for region in regions]
+        if not all(schedules):
+            return None
+        known = [schedule for schedule in schedules if schedule is not None]
+        network, switched = self.grid.network, self._without(ended.ties_out)
+        shadow, price, energy = np.zeros(network.branch_count), np.zeros(network.bus_count), np.zeros(network.bus_count)
+        public = None if ended.agreement is None else ended.agreement.outcome
+        if public is not None:
+            shadow = self._agreed_shadow_prices(public)
+            price = self._agreed_prices(public, shadow, switched)
+            _, first = np.unique(switched.network.components, return_index=True)
+            energy = price[first][switched.network.components]
+        held = {} if ended.agreement is None else ended.agreement.held_w
+        alone = {
+            number: self._delivered_w(number, self.injected_w([regions[number]], [schedule]), held.get(number))
+            for number, schedule in enumerate(known)
+            if schedule.is_alone
+        }
+        for number, delivered in alone.items():
+            cleared = self.cleared_alone(number, regions[number], interval, delivered)
+            self._put_alone(number, cleared, (price, energy, shadow))
+        derived = price.copy()
+        self._put_scheduled(regions, known, price)
+        link_w = np.zeros(len(network.link_ids), dtype=np.int64) if public is None else public.link_w
+        injection = self._injection_w(regions, known, link_w)
+        return IntervalOutcome(
+            interval=interval,
+            price=price,
+            derived_price=derived,
+            energy=energy,
+            injection_w=injection,
+            flow_w=self._flow_w(injection, switched),
+            shadow_price=np.abs(shadow),
+            alone=alone,
+        )
+
+    def _agreed_shadow_prices(self, public: PublicOutcome) -> FloatArray:
+        shadow = np.zeros(self.grid.network.branch_count)
+        for gate, value in zip(public.flowgates, public.shadow_price.tolist(), strict=True):
+            shadow[self._branch[gate.branch]] = per_mwh(value)
+        return shadow
+
+    def _agreed_prices(self, public: PublicOutcome, shadow: FloatArray, switched: Switched) -> FloatArray:
+        """Return the price at each bus, from the shadow prices and the agreed prices at boundary buses."""
+        network, boundary = switched.network, self.grid.boundary_bus
+        weighted = network.susceptance_w_per_rad * shadow[switched.closed]
+        congestion = switched.transfer.solve(np.asarray(network.incidence.T @ weighted, dtype=np.float64))
+        level = np.zeros(int(network.components.max()) + 1)
+        agreed = public.boundary_price / _FIXED
+        level[network.components[boundary]] = agreed - congestion[boundary]
+        return np.asarray(congestion + level[network.components])
+
+    def _delivered_w(self, number: int, injected_w: IntArray, held_w: IntArray | None) -> IntArray:
+        """Return the power that a region delivers to the others at its boundary buses.
+
+        This region cleared its own market. The other regions cleared theirs together, and assumed that it delivers
+        `held_w`. Return `held_w` if the region's schedule matches this assumption, and zeros otherwise.
+        """
+        own = self.grid.regions[number]
+        nothing, left_w = np.zeros(len(own.boundary), dtype=np.int64), injected_w[own.buses]
+        if held_w is None:
+            return nothing
+        left_w[own.boundary] -= held_w
+        return held_w if np.abs(np.bincount(own.network.components, left_w)).max() <= RULES.tolerance_w else nothing
+
+    def _put_alone(self, number: int, cleared: ClearedAlone, arrays: tuple[FloatArray, FloatArray, FloatArray]) -> None:
+        price, energy, shadow = arrays
+        own, clearing = self.grid.regions[number], cleared.clearing
+        local = clearing.price / _FIXED
+        _, first = np.unique(own.network.components, return_index=True)
+        price[own.buses], energy[own.buses] = local, local[first][own.network.components]
+        shadow[own.branches] = clearing.shadow_price / _FIXED
+
+    def cleared_alone(
+        self, number: int, region: RegionHistory, interval: Interval, delivered_w: IntArray
+    ) -> ClearedAlone:
+        """Clear a region's own market again, from the offers on its chain and the power that it delivers."""
+        own = self.grid.regions[number]
+        table = offered(region.sorted_offers(interval), region.resources, own.network, RULES).table
+        return clear_alone(own, table.steps, RULES, delivered_w)
+
+    def _put_scheduled(
+        self, regions: Sequence[RegionHistory], schedules: Sequence[ScheduleSet], price: FloatArray
+    ) -> None:
+        """Use the exact prices of the schedules at all buses that have a resource."""
+        for region, found in zip(regions, schedules, strict=True):
+            for row in found.schedule.rows:
+                site = self.site(region.resources[row.resource].bus)
+                if site < len(price):
+                    price[site] = per_mwh(row.price)
+
+    def _injection_w(
+        self, regions: Sequence[RegionHistory], schedules: Sequence[ScheduleSet], link_w: IntArray
+    ) -> IntArray:
+        network, injection = self.grid.network, self.injected_w(regions, schedules)
+        np.subtract.at(injection, network.link_from, link_w)
+        np.add.at(injection, network.link_to, link_w)
+        return injection
+
+    def _flow_w(self, injection_w: IntArray, switched: Switched) -> FloatArray:
+        """Return the flow on every branch, positive if it leaves the from-bus. Branches out of service carry 0."""
+        network, flow = switched.network, np.zeros(self.grid.network.branch_count)
+        angle = switched.transfer.angles_rad(injection_w.astype(np.float64))
+        drop = angle[network.from_bus] - angle[network.to_bus]
+        flow[switched.closed] = network.susceptance_w_per_rad * drop + network.shift_flow_w
+        return flow
+
+    def is_tie(self, branch: int) -> bool:
+        """Return whether a branch connects two regions."""
+        return int(self.grid.region_of_branch[branch]) == TIE

@@ -1,0 +1,176 @@
+"""The intervals on a region's chain: offers, schedules, and all versions of the bills."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+
+from coordinator.economy import origin
+from coordinator.economy.remittances import REMITTED_EVENT, Remitted
+from coordinator.escrow.ledger.chains import ESCROW_EVENT
+from coordinator.escrow.protocol.types import Event as EscrowEvent
+from coordinator.escrow.protocol.types import Receipt as EscrowReceipt
+from coordinator.escrow.protocol.types import SettlementId, Verdict
+from coordinator.escrow.protocol.types import decode_event as decode_escrow_event
+from coordinator.interval.chain.recovery import RECOVERED_EVENT, RENT_EVENT
+from coordinator.interval.chain.region import BILLED_EVENT, NAME, NEW_RULES_EVENT, OFFERS, Billed, Paid, RegionIntervals
+from coordinator.interval.chain.region_records import NewRules, Parameters, Resource, read_parameters
+from coordinator.interval.chain.sealing import OPEN, UNOPENED_EVENT, counted_offers
+from coordinator.interval.statements.schedules import Bill as MeteredBill
+from coordinator.interval.statements.schedules import Curve, Metered, Offers, Schedule
+from coordinator.interval.statements.shipments import Batch, Shipment
+from coordinator.interval.statements.signed import STATEMENT, Statement
+from coordinator.interval.statements.topics import ALONE, Interval, Step, Topic
+from coordinator.ledger.formats.receipt import Event, Receipt
+from coordinator.ledger.machine.genesis import Genesis
+from coordinator.ledger.machine.view import View
+from gridaccord.results.ledger_blocks import LedgerBlock, blocks_of
+from gridaccord.results.run_ledgers import ChainFile, read_view
+
+CertificateUse = origin.Transfer | origin.Claim | origin.Reissue
+_USES: Mapping[str, type[CertificateUse]] = {
+    origin.TRANSFER: origin.Transfer,
+    origin.CLAIM: origin.Claim,
+    origin.REISSUE: origin.Reissue,
+}
+
+
+@dataclass(frozen=True, slots=True)
+class ScheduleSet:
+    """A schedule that the region's validators have signed, with the height and time of its block."""
+
+    schedule: Schedule
+    attempt: int
+    height: int
+    time_ms: int
+    imbalance_spread: int
+    """The margin between LMP and imbalance price when the schedule was set. All bills of the interval use it."""
+
+    @property
+    def is_alone(self) -> bool:
+        """True if the region cleared its own market."""
+        return self.attempt == ALONE
+
+
+@dataclass(frozen=True, slots=True)
+class Bill:
+    """A version of an interval's bill. `paid_micro` is the money that this version moved, as recorded on the chain.
+
+    The rows follow from the readings in the region's blocks up to `readings_height`.
+    """
+
+    interval: Interval
+    version: int
+    rows: tuple[Metered, ...]
+    paid_micro: int
+    readings_height: int
+    height: int
+    time_ms: int
+
+
+@dataclass
+class RegionHistory:
+    """A region's history. Offers, gate closures and schedules are keyed by interval. Bills are listed oldest first."""
+
+    name: str
+    view: View
+    """The state after the last block."""
+    parameters: Parameters
+    """The region's parameters as of the last block passed to `add_block`."""
+    resources: Mapping[str, Resource]
+    offers: dict[Interval, dict[str, Curve]] = field(default_factory=dict)
+    gates: dict[Interval, int] = field(default_factory=dict)
+    """The times of gate closure in ms."""
+    schedules: dict[Interval, ScheduleSet] = field(default_factory=dict)
+    bills: list[Bill] = field(default_factory=list)
+    recovered_micro: int = 0
+    """The net sum that owners paid to the neutral account, apart from their bills.
+
+    The sum includes money that covered the account's deficits, and penalties for sealed offers that were never opened.
+    It also includes payments for transmission rights and for contracts between regions.
+    """
+    applied: set[SettlementId] = field(default_factory=set)
+    """The settlements for which this chain has applied the hub's decision."""
+    certificate_uses: list[tuple[str, CertificateUse]] = field(default_factory=list)
+    """The transactions about certificates of origin, each with its signer."""
+    delivered: list[Shipment] = field(default_factory=list)
+    """The shipments from other regions."""
+
+    @staticmethod
+    def empty(name: str, genesis: Genesis, view: View) -> RegionHistory:
+        """Return a history without blocks. `view` is the state after the last block."""
+        modules = genesis.content["modules"]
+        assert isinstance(modules, dict), "genesis has been decoded"
+        return RegionHistory(name, view, read_parameters(modules[NAME], NAME), RegionIntervals.of(view).resources())
+
+    def sorted_offers(self, interval: Interval) -> dict[str, Curve]:
+        """Return the offers of an interval, sorted by resource name as in the chain's state."""
+        found = self.offers.get(interval, {})
+        return {name: found[name] for name in sorted(found, key=str.encode)}
+
+    def bills_of(self, interval: Interval) -> list[Bill]:
+        """Return all versions of an interval's bill."""
+        return [bill for bill in self.bills if bill.interval == interval]
+
+    def add_block(self, found: LedgerBlock) -> None:
+        """Add the next block."""
+        for transaction, receipt in found.done():
+            if transaction.kind == OFFERS:
+                self._add_offers(Offers.decode(transaction.content))
+            elif transaction.kind == OPEN:
+                self._add_offers(counted_offers(transaction.content, receipt))
+            elif transaction.kind in _USES:
+                self.certificate_uses.append((transaction.signer, _USES[transaction.kind].decode(transaction.content)))
+            elif transaction.kind == STATEMENT:
+                self._add_statement(found, Statement.decode(transaction.content), receipt)
+            for change in (event for event in receipt.events if event.kind == NEW_RULES_EVENT):
+                self.parameters = NewRules.decode(change.payload).after
+        for event in (event for receipt in found.receipts for event in receipt.events):
+            if event.kind == ESCROW_EVENT:
+                self._add_escrow_event(decode_escrow_event(event.payload))
+            elif event.kind == REMITTED_EVENT:
+                self.recovered_micro += Remitted.decode(event.payload).amount
+            elif event.kind in (RECOVERED_EVENT, RENT_EVENT, UNOPENED_EVENT):
+                self.recovered_micro += Paid.decode(event.payload).amount
+
+    def _add_offers(self, given: Offers) -> None:
+        self.offers.setdefault(given.interval, {}).update(given.curves)
+
+    def _add_escrow_event(self, event: EscrowEvent) -> None:
+        if isinstance(event, EscrowReceipt) and event.verdict is Verdict.APPLIED:
+            self.applied.add(event.sid)
+
+    def _add_statement(self, found: LedgerBlock, statement: Statement, receipt: Receipt) -> None:
+        header, topic, interval = found.header, statement.topic, statement.topic.interval
+        if topic.step is Step.GATE:
+            self.gates[interval] = header.time_ms
+        elif topic.step is Step.SCHEDULE:
+            schedule, spread = Schedule.decode(statement.message), self.parameters.imbalance_spread
+            self.schedules[interval] = ScheduleSet(schedule, topic.attempt, header.height, header.time_ms, spread)
+            # Keep only the offers in the schedule. The chain drops an offer if its signer is not authorized, or if its
+            # owner's score is too low.
+            own = self.offers.get(interval, {})
+            self.offers[interval] = {row.resource: own[row.resource] for row in schedule.rows}
+        elif topic.step is Step.SHIPMENTS:
+            self.delivered += Batch.decode(statement.message).shipments
+        elif topic.step is Step.METERED:
+            bill = MeteredBill.decode(statement.message)
+            (paid,) = (event for event in receipt.events if event.kind == BILLED_EVENT)
+            at = (bill.readings_height, header.height, header.time_ms)
+            self.bills.append(Bill(interval, topic.round, bill.rows, _paid(paid, topic), *at))
+
+
+def _paid(event: Event, topic: Topic) -> int:
+    """Return the amount paid for a bill, as recorded in its `billed` event."""
+    billed = Billed.decode(event.payload)
+    assert (billed.interval, billed.version) == (topic.interval, topic.round), "the event belongs to the bill"
+    return billed.paid
+
+
+def read_region_history(chain: ChainFile) -> RegionHistory:
+    """Read a region's chain as it is now."""
+    with chain.reading() as connection:
+        record = RegionHistory.empty(chain.name, chain.genesis, read_view(connection))
+        for found in blocks_of(connection):
+            record.add_block(found)
+    return record

@@ -1,0 +1,220 @@
+"""Finds and reads the ledgers in the folder of a run or of a node.
+
+Everything is read from the folder of one organization. This folder must have the hub's chain and the chain of every
+region, from genesis on. If several organizations have all these chains, the one with the longest chains is read.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import AbstractContextManager, contextmanager
+from dataclasses import dataclass
+from pathlib import Path
+from sqlite3 import Connection
+
+from coordinator.consensus.errors import DecodeError
+from coordinator.interval.chain import hub_books, region
+from coordinator.interval.chain.hub_books import HubIntervals
+from coordinator.ledger.errors import StoreError
+from coordinator.ledger.formats.state_tree import StateTree, tree_of
+from coordinator.ledger.machine.genesis import Genesis
+from coordinator.ledger.machine.view import View
+from coordinator.ledger.storage.database import open_database, snapshot, translate_errors
+from coordinator.ledger.storage.store import read_genesis
+from coordinator.node.setup.home import Home
+from gridaccord.results.errors import RunError
+
+CONSORTIUM, LEDGER = "consortium", "ledger.sqlite"
+
+
+@contextmanager
+def reading(ledger: Path) -> Iterator[Connection]:
+    """Open a ledger and read it as it is now, even if a node writes to it meanwhile."""
+    connection = open_database(ledger, read_only=True)
+    try:
+        with translate_errors(ledger), snapshot(connection):
+            yield connection
+    finally:
+        connection.close()
+
+
+@dataclass(frozen=True, slots=True)
+class ChainFile:
+    """A chain's ledger file. `height` is the height of its last block."""
+
+    name: str
+    path: Path
+    genesis: Genesis
+    height: int
+
+    def reading(self) -> AbstractContextManager[Connection]:
+        """Open the file and read it as it is now, even if a node writes to it meanwhile."""
+        return reading(self.path)
+
+    def view(self) -> View:
+        """Return the state after the last block, without verification."""
+        return read_ledger(self.path)
+
+
+def read_ledger(path: Path) -> View:
+    """Return the unverified state after a ledger's last block. A node may write to the ledger meanwhile."""
+    with reading(path) as connection:
+        return read_view(connection)
+
+
+class _StoredState(StateTree):
+    """The state in a ledger file. It reads an entry only when somebody asks for it."""
+
+    __slots__ = ("_connection",)
+
+    def __init__(self, connection: Connection) -> None:
+        super().__init__()
+        self._connection = connection
+
+    def get(self, key: bytes) -> bytes | None:
+        row = self._connection.execute("SELECT value FROM state WHERE key = ?", (key,)).fetchone()
+        return None if row is None else bytes(row[0])
+
+    def items(self, prefix: bytes = b"", after: bytes | None = None) -> Iterator[tuple[bytes, bytes]]:
+        """Yield the entries whose key starts with a prefix, sorted by key. Start after the key `after`, if given."""
+        first = prefix if after is None else after + b"\0"
+        for key, value in self._connection.execute(
+            "SELECT key, value FROM state WHERE key >= ? ORDER BY key", (first,)
+        ):
+            if not key.startswith(prefix):
+                return
+            yield key, value
+
+
+@contextmanager
+def open_view(path: Path) -> Iterator[View]:
+    """Open a ledger's latest state to read a few entries. This is fast even for a large ledger."""
+    with reading(path) as connection:
+        yield View(_StoredState(connection))
+
+
+def is_region(path: Path) -> bool:
+    """Return whether a ledger file belongs to a region."""
+    with open_view(path) as view:
+        return any(view.items(region.INTERVAL_REGION.prefix))
+
+
+def region_ledgers(home: Home) -> list[Path]:
+    """Return the ledger files of the regions that a node validates."""
+    files = [home.chain_folder(chain.name) / LEDGER for chain in home.settings.chains]
+    return [file for file in files if file.exists() and is_region(file)]
+
+
+def scores_of(home: Home, owner: str) -> dict[str, int]:
+    """Return an owner's score in each region of this node. Regions that never billed the owner are left out."""
+    found = {}
+    for file in region_ledgers(home):
+        with open_view(file) as view:
+            scores = region.RegionIntervals.of(view).scores
+            if scores.knows(owner):
+                found[file.parent.name] = scores.score(owner)
+    return found
+
+
+def read_view(connection: Connection) -> View:
+    """Return the state after the last block. The caller must have opened a database transaction."""
+    return View(tree_of(connection.execute("SELECT key, value FROM state")))
+
+
+def organizations(run: Path) -> tuple[str, ...]:
+    """Return the names of the organizations with ledgers in a run. Raises RunError if there are none."""
+    if _is_home(run):
+        return (run.resolve().name,)
+    found = {home.parents[2].name for home in (run / CONSORTIUM).glob(f"*/chains/*/{LEDGER}")}
+    if not found:
+        wanted = f"{CONSORTIUM}/<organization>/chains/<chain>/{LEDGER}"
+        raise RunError(f"{run}: found no {wanted}; give the folder of a run or of a node")
+    return tuple(sorted(found))
+
+
+def _is_home(run: Path) -> bool:
+    return (run / "chains").is_dir()
+
+
+def chains_folder(run: Path, organization: str) -> Path:
+    """Return the folder with an organization's chains."""
+    return run / "chains" if _is_home(run) else run / CONSORTIUM / organization / "chains"
+
+
+def chain_files(run: Path, organization: str) -> dict[str, ChainFile]:
+    """Return an organization's chains by name. Raises RunError if a ledger cannot be read."""
+    paths = sorted(chains_folder(run, organization).glob(f"*/{LEDGER}"))
+    return {chain.name: chain for chain in map(chain_file, paths)}
+
+
+def chain_file(path: Path) -> ChainFile:
+    """Return a ledger file. Raises RunError if it cannot be read."""
+    try:
+        connection = open_database(path, read_only=True)
+        try:
+            genesis = read_genesis(connection)
+            (height,) = connection.execute("SELECT max(height) FROM blocks").fetchone()
+        finally:
+            connection.close()
+    except (StoreError, DecodeError) as error:
+        raise RunError(f"{path}: {error}") from None
+    return ChainFile(path.parent.name, path, genesis, height)
+
+
+@dataclass(frozen=True, slots=True)
+class CompleteChains:
+    """The hub and all regions in the folder of one organization. Regions are in the order of the interconnection."""
+
+    organization: str
+    hub: ChainFile
+    regions: tuple[ChainFile, ...]
+
+    @property
+    def height(self) -> int:
+        """The number of blocks of all chains together."""
+        return sum(chain.height for chain in (self.hub, *self.regions))
+
+
+def complete_chains(run: Path) -> CompleteChains:
+    """Return the chains of the organization with the most blocks.
+
+    Organizations that lack a chain are skipped. Raises RunError if no organization has every chain.
+    """
+    reasons, candidates = [], []
+    for organization in organizations(run):
+        try:
+            candidates.append(_complete(organization, chain_files(run, organization)))
+        except RunError as error:
+            reasons.append(f"{organization}: {error}")
+    if not candidates and _is_home(run):
+        raise RunError(
+            f"{run}: this command needs a node that validates all regions of a market ({reasons[0]});"
+            " on other nodes, use `gridaccord bills`, `gridaccord trace` and `gridaccord audit`"
+        )
+    if not candidates:
+        raise RunError(f"{run}: no organization has every ledger ({'; '.join(reasons)}); add the missing ledgers")
+    return max(candidates, key=lambda candidate: candidate.height)
+
+
+def _complete(organization: str, chains: dict[str, ChainFile]) -> CompleteChains:
+    hub = next((chain for chain in chains.values() if has_module(chain, hub_books.NAME)), None)
+    if hub is None:
+        raise RunError("it has no ledger of the hub")
+    names = HubIntervals.of(hub.view()).parameters.regions
+    missing = [name for name in names if name not in chains or not has_module(chains[name], region.NAME)]
+    if missing:
+        raise RunError(f"it has no ledger of region {missing[0]}, which only the region's validators get")
+    return CompleteChains(organization, hub, tuple(chains[name] for name in names))
+
+
+def region_files(run: Path) -> tuple[ChainFile, ...]:
+    """Return the regions of a run, or those that a node validates. Raises RunError."""
+    if not _is_home(run):
+        return complete_chains(run).regions
+    return tuple(chain for chain in chain_files(run, "").values() if has_module(chain, region.NAME))
+
+
+def has_module(chain: ChainFile, module: str) -> bool:
+    """Return whether a chain has a ledger module."""
+    modules = chain.genesis.content.get("modules")
+    return isinstance(modules, dict) and module in modules

@@ -1,0 +1,183 @@
+"""Runs the intervals of a scenario one after another, injects its faults, and saves the progress."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import Mapping, Sequence
+from dataclasses import asdict, dataclass
+
+from actors.cluster.backend import Backend, Part
+from actors.cluster.region_gateway import RegionGateway, RegionInterval
+from coordinator.interval.statements.topics import Interval
+from gridaccord.runner.events import Events
+from gridaccord.runner.run_folder import RunFolder
+from gridaccord.scenario.scenario import LASTING, OUTAGES, Fault, FaultKind, Scenario, faults_at
+
+_BILLS_S, _BILLS_WITHOUT_READINGS_S = 120.0, 15.0
+"""How long to wait for the last interval's bills.
+
+If a chain has refused readings, the bills may never come. The run then uses the shorter timeout.
+"""
+
+
+@dataclass(frozen=True, slots=True)
+class Run:
+    """A prepared run. `times` holds each interval's start as it is written in the grid case (ISO 8601)."""
+
+    scenario: Scenario
+    folder: RunFolder
+    intervals: tuple[Interval, ...]
+    times: tuple[str, ...]
+    parts: tuple[Part, ...]
+    warnings: tuple[str, ...] = ()
+    """Warnings about the case, one line each."""
+
+
+class Driver:
+    """Runs a prepared scenario on a backend."""
+
+    def __init__(self, run: Run, backend: Backend, events: Events) -> None:
+        self._run = run
+        self._backend = backend
+        self._events = events
+        self._regions: Mapping[str, RegionGateway] = {}
+        self._lacks_readings = False
+
+    async def run(self) -> None:
+        """Run the remaining intervals. Stop the backend at the end, even if the run fails."""
+        run, progress = self._run, self._run.folder.progress()
+        heights = dict(progress.heights) or {part.region: 1 for part in run.parts}
+        try:
+            await self._start()
+            opens = time.monotonic()
+            for number in range(progress.next_interval, len(run.intervals)):
+                await asyncio.sleep(max(0.0, opens - time.monotonic()))
+                opens += self._pace_s()
+                heights = await self._interval(number, heights)
+            await self._bills(heights)
+        finally:
+            await self._backend.stop()
+
+    def _pace_s(self) -> float:
+        """Return the shortest time in seconds between the openings of two intervals."""
+        scenario = self._run.scenario
+        return 0.0 if scenario.clock == "simulated" else scenario.interval_s or self._run.intervals[0].duration_s
+
+    async def _start(self) -> None:
+        run, started = self._run, time.monotonic()
+        homes = {name: run.folder.home(name) for name in run.scenario.organizations}
+        self._regions = await self._backend.start(homes, run.parts)
+        absent = await asyncio.gather(*(region.ready() for region in self._regions.values()))
+        self._events.add("chains_ready", seconds=round(time.monotonic() - started, 3))
+        for name in sorted({name for names in absent for name in names}):
+            self._events.add("validators_absent", organization=name, log=str(run.folder.logs / f"{name}.log"))
+
+    async def _interval(self, number: int, heights: Mapping[str, int]) -> dict[str, int]:
+        run, started = self._run, time.monotonic()
+        interval, silent = run.intervals[number], self._silent(number)
+        self._events.add("interval_opened", interval=run.times[number], number=number, silent=[*silent])
+        self._report_lasting_faults(number)
+        await self._announce_outages(number + 1)
+        active = [region for region in self._regions if region not in silent]
+        work = [asyncio.ensure_future(self._regions[name].run_interval(interval, heights[name])) for name in active]
+        try:
+            await self._inject(faults_at(run.scenario.faults, number))
+            done = list(await asyncio.gather(*work))
+        finally:
+            for task in work:
+                task.cancel()
+        for name in silent:
+            done.append(await self._regions[name].run_interval(interval, heights[name]))
+        reached = {one.region: one.height for one in done}
+        self._lacks_readings |= any(one.refused for one in done)
+        run.folder.save_interval(number, reached, {one.region: one.snapshots for one in done})
+        self._report_interval(number, done, time.monotonic() - started)
+        return reached
+
+    def _silent(self, number: int) -> list[str]:
+        """Return the regions that are silent in this interval.
+
+        Their gateways start only after those of the other regions have finished. By then the hub has excluded the
+        silent regions, so each of them clears its own market.
+        """
+        named = {
+            fault.region
+            for fault in self._run.scenario.faults
+            if fault.kind is FaultKind.SILENT and fault.lasts(number)
+        }
+        return [region for region in self._regions if region in named]
+
+    async def _announce_outages(self, number: int) -> None:
+        """Announce the outages that begin in interval `number`. Each cuts one tie-line or isolates a whole region."""
+        starts = dict(enumerate(interval.start_s for interval in self._run.intervals))
+        for fault in faults_at(self._run.scenario.faults, number):
+            if fault.kind in OUTAGES and fault.region is not None and number in starts:
+                until_s = starts.get(number + fault.intervals)
+                await self._regions[fault.region].open_ties(starts[number], until_s, fault.line)
+
+    def _report_lasting_faults(self, number: int) -> None:
+        for fault in self._run.scenario.faults:
+            if fault.kind in LASTING and number in (fault.interval, fault.interval + fault.intervals):
+                kind = "fault" if number == fault.interval else "recovered"
+                self._events.add(kind, fault=fault.kind, target=fault.target, number=number)
+
+    async def _inject(self, faults: Sequence[Fault]) -> None:
+        backend = self._backend
+        of_validators = {
+            FaultKind.KILL_VALIDATORS: backend.kill_validators,
+            FaultKind.BYZANTINE: backend.turn_byzantine,
+        }
+        for fault in faults:
+            if fault.kind in of_validators and fault.validators is not None:
+                self._events.add("fault", fault=fault.kind, target=fault.target, number=fault.interval)
+                await of_validators[fault.kind](fault.validators)
+            elif fault.kind is FaultKind.KILL_FLEET and fault.region is not None:
+                self._events.add("fault", fault=fault.kind, target=fault.target, number=fault.interval)
+                await backend.kill_fleet(fault.region)
+            elif fault.kind is FaultKind.FALSE_BILLS and fault.region is not None and fault.factor is not None:
+                self._events.add("fault", fault=fault.kind, target=fault.target, number=fault.interval)
+                await backend.collude(fault.region, fault.factor)
+
+    def _report_interval(self, number: int, done: Sequence[RegionInterval], seconds: float) -> None:
+        run = self._run
+        for one in done:
+            for refused in one.refused:
+                self._events.add("refused_readings", region=one.region, device=refused.device, reason=refused.reason)
+            for refusal in one.not_obeyed:
+                fields = {"resource": refusal.resource, "reason": refusal.reason.value, "detail": refusal.detail}
+                self._events.add("refused_dispatch", region=one.region, number=number, **fields)
+        phases = [asdict(one.phases) for one in done]
+        slowest = {name: round(max(phase[name] for phase in phases), 3) for name in phases[0]}
+        coupled = [one for one in done if one.is_coupled]
+        self._events.add(
+            "interval_ended",
+            interval=run.times[number],
+            number=number,
+            seconds=round(seconds, 3),
+            phases=slowest,
+            rounds=max((one.rounds for one in coupled), default=0),
+            attempts=max((one.attempts for one in coupled), default=0),
+            alone=[one.region for one in done if not one.is_coupled],
+            prices_per_mwh=dict.fromkeys(self._regions) | {one.region: one.lmp for one in done},
+            demand_mw=round(sum(one.demand_mw for one in done), 3),
+            traded_mw=round(sum(max(0.0, one.exported_mw) for one in done), 3),
+            readings=sum(one.readings for one in done),
+        )
+
+    async def _bills(self, heights: Mapping[str, int]) -> None:
+        """Wait, with a timeout, until every region has billed the last interval."""
+        last, started = self._run.intervals[-1], time.monotonic()
+        longest_s = _BILLS_WITHOUT_READINGS_S if self._lacks_readings else _BILLS_S
+        hint = ", perhaps because readings were refused" if self._lacks_readings else " (see the logs of its nodes)"
+        waiting = {name: region.billed(last, heights[name]) for name, region in self._regions.items()}
+        tasks = {name: asyncio.ensure_future(one) for name, one in waiting.items()}
+        _, late = await asyncio.wait(tasks.values(), timeout=longest_s)
+        for task in late:
+            task.cancel()
+        for name, task in tasks.items():
+            if task in late:
+                self._events.add("bills_open", region=name, reason=f"no bill came within {longest_s:.0f} s{hint}")
+            else:
+                task.result()
+        self._events.add("bills_made", seconds=round(time.monotonic() - started, 3))

@@ -1,0 +1,137 @@
+"""Prepare a run: the intervals of the case, the devices of each region, and the folders of the consortium."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+
+from actors.cluster.backend import Part
+from actors.fleet.devices import device_keys
+from actors.fleet.plan import PER_MILLE, FleetPlan, PlannedTie, shards
+from actors.fleet.strategies import check_strategies
+from coordinator.node.setup.errors import ConfigurationError
+from gridaccord.runner.driver import Run
+from gridaccord.runner.ports import free_ports
+from gridaccord.runner.run_folder import RUNNING, RunFolder
+from gridaccord.scenario.case_plan import case_intervals
+from gridaccord.scenario.consortium import write_consortium
+from gridaccord.scenario.market import ScenarioMarket, market_of, stores_of
+from gridaccord.scenario.scenario import FaultKind, Scenario, meters_ties
+from topology.case_files import read_case
+from topology.errors import suggestion
+from topology.grid import Branch, ControllableLink
+from topology.regions import tie_name
+
+_REGIONS_TO_BEGIN = 2
+
+
+def prepare(scenario: Scenario, folder: RunFolder, *, resume: bool) -> Run:
+    """Create the folder of a run, or check it if `resume` is true. Return the run, which can then start.
+
+    Raises ConfigurationError, GridError, OfferError, FleetError and FileExistsError.
+    """
+    market = market_of(scenario, read_case(scenario.case))
+    for plan in market.plans.values():
+        check_strategies(plan)
+    _check_faults(scenario, market)
+    _check_silence(scenario, len(market.regions), len(market.intervals))
+    ties = {region: _metered_ties(scenario, market, region) for region in market.regions}
+    plans = {region: replace(plan, ties=ties[region]) for region, plan in market.plans.items()}
+    keys = {region: dict(device_keys(plan)) for region, plan in plans.items()}
+    if not resume or not folder.has_chains(scenario):
+        ports = _ports(scenario)
+        folder.begin(scenario, again=resume)
+        folder.write_manifest(scenario, RUNNING, places=market.places)
+        meters = {name: list(key_of.items()) for name, key_of in keys.items()}
+        folder.write_stores([site.store for site in market.parameters.stores])
+        stores = stores_of(scenario, market.case)
+        write_consortium(scenario, market.region_of_site, market.intervals, stores, meters, ports, folder.consortium)
+    return Run(
+        scenario,
+        folder,
+        case_intervals(market.intervals),
+        tuple(interval.time for interval in market.intervals),
+        tuple(_part(scenario, folder, market.owners[name], plan, keys[name]) for name, plan in plans.items()),
+        market.case.warnings,
+    )
+
+
+def _part(scenario: Scenario, folder: RunFolder, owner: str, plan: FleetPlan, keys: Mapping[str, bytes]) -> Part:
+    fleets = shards(plan, scenario.devices.fleets)
+    return Part(plan.region, folder.home(owner), fleets, folder.snapshots(plan.region, len(fleets)), keys)
+
+
+def _check_faults(scenario: Scenario, market: ScenarioMarket) -> None:
+    """Raise ConfigurationError if a fault begins after the last interval, or names something that does not exist."""
+    last = len(market.intervals) - 1
+    for number, fault in enumerate(scenario.faults):
+        if fault.interval > last:
+            problem = f"{fault.interval} is after the last interval, which is {last} (the first is 0)"
+            raise ConfigurationError(f"faults[{number}].interval: {problem}; start the fault earlier, or remove it")
+        ties = _joining(market, fault.region, market.case.grid.branches)
+        if fault.kind is FaultKind.LINE_OUTAGE:
+            ties += _joining(market, fault.region, market.case.grid.links)
+        if fault.line is not None and ties.count(fault.line) > 1:
+            raise ConfigurationError(f"faults[{number}].line: {fault.line} is both a tie-line and a link; rename one")
+        for key, given, known, problem in (
+            ("region", fault.region, market.regions, f"there is no region {fault.region}"),
+            ("validators", fault.validators, scenario.organizations, f"there is no organization {fault.validators}"),
+            ("line", fault.line, ties, f"region {fault.region} has no tie-line {fault.line}"),
+        ):
+            if given is not None and given not in known:
+                raise ConfigurationError(f"faults[{number}].{key}: {problem}{suggestion(given, known)}")
+
+
+def _joining(market: ScenarioMarket, region: str | None, lines: Sequence[Branch | ControllableLink]) -> list[str]:
+    """Return the ids of those `lines` that are in service and connect this region to another one."""
+    region_of = market.region_of_site
+    branches = [branch for branch in lines if branch.in_service]
+    ends = [(branch.id, (region_of[branch.from_bus], region_of[branch.to_bus])) for branch in branches]
+    return [name for name, (near, far) in ends if near != far and region in (near, far)]
+
+
+def _metered_ties(scenario: Scenario, market: ScenarioMarket, region: str) -> tuple[PlannedTie, ...]:
+    """Return a region's tie-line meters. A run has such meters only if one of its faults needs them."""
+    faults = [one for one in scenario.faults if one.kind is FaultKind.SLOW_TIE_METER and one.region == region]
+    slow = {one.line: one for one in faults}
+    if len(slow) < len(faults):
+        raise ConfigurationError(f"faults: region {region} has two `slow_tie_meter` faults on one line; remove one")
+    if not meters_ties(scenario.faults):
+        return ()
+    starts, found = [*(interval.start_s for interval in market.intervals), market.intervals[-1].end_s], []
+    for line in _joining(market, region, market.case.grid.branches):
+        fault, name = slow.get(line), tie_name(line)
+        if fault is None:
+            found.append(PlannedTie(name))
+        else:
+            end = min(fault.interval + fault.intervals, len(market.intervals))
+            found.append(PlannedTie(name, round((fault.factor or 0) * PER_MILLE), starts[fault.interval], starts[end]))
+    return tuple(found)
+
+
+def _check_silence(scenario: Scenario, regions: int, intervals: int) -> None:
+    """Raise ConfigurationError if fewer than two regions would take part in an interval.
+
+    The hub begins an interval once two regions have sent it a hash of their offers. If only one of several regions took
+    part, the interval would never begin.
+    """
+    silences = [fault for fault in scenario.faults if fault.kind is FaultKind.SILENT]
+    for number in range(intervals):
+        silent = {fault.region for fault in silences if fault.lasts(number)}
+        if silent and regions - len(silent) < _REGIONS_TO_BEGIN:
+            problem = (
+                f"only {regions - len(silent)} of {regions} regions take part in interval {number}, and two are needed"
+            )
+            raise ConfigurationError(f"fault silent: {problem}; silence fewer regions at a time")
+
+
+def _ports(scenario: Scenario) -> Sequence[int]:
+    """Return a port for each organization. Pick free ports if the scenario sets none. Raises ConfigurationError."""
+    count, first = len(scenario.organizations), scenario.cluster.port
+    if first is not None:
+        return range(first, first + count)
+    try:
+        return free_ports(count, scenario.cluster.host)
+    except OSError as error:
+        remedy = "give an address of this machine, or set cluster.port"
+        raise ConfigurationError(f"cluster.host {scenario.cluster.host}: {error}; {remedy}") from None

@@ -1,0 +1,210 @@
+"""Derives the devices of each region (its fleet plan) from a case.
+
+Units offer their available power, at the costs in the case. Loads withdraw the demand of the case's time series.
+`gridaccord couple` clears the same offers, but without flexible demand and stores.
+
+Flexible demand is demand that customers give up at high prices. It is part of the load's offer. It cannot be a separate
+resource, because unused energy cannot be metered. Stores plan with the prices from `gridaccord.scenario.forecast`,
+plus a random error.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+
+from actors.fleet.errors import FleetError
+from actors.fleet.plan import PER_MILLE, FleetPlan, Late, Lying, PlannedResource, PlannedStore, PlannedStrategy
+from coordinator.interval.statements.schedules import Curve, check_curve
+from coordinator.interval.statements.topics import Interval
+from coordinator.market.costs import DEFAULT_SEGMENTS
+from coordinator.market.offers import MICRO, MarketRules, Step
+from gridaccord.scenario.cases import MarketInterval, interval_demand_w, interval_offers
+from gridaccord.scenario.forecast import expected_prices
+from topology.dc import build_dc_network
+from topology.grid import Case, load_name
+
+_METERS_WITHOUT_FEEDER = 2
+"""If a bus has more meters than this, one of them is a feeder meter."""
+
+
+@dataclass(frozen=True, slots=True)
+class StoreSite:
+    """A store and its bus."""
+
+    bus: str
+    store: PlannedStore
+
+
+@dataclass(frozen=True, slots=True)
+class Home:
+    """A household with an account of its own, its bus, and the resource that its meter measures."""
+
+    name: str
+    bus: str
+    resource: PlannedResource
+
+
+WILLINGNESS_MICRO_PER_MWH = (30 * MICRO, 60 * MICRO, 120 * MICRO)
+"""Flexible demand is divided into equal parts. Above each of these prices, customers give up one more part."""
+
+
+@dataclass(frozen=True, slots=True)
+class FleetParameters:
+    """Settings of the fleets that are not part of the case.
+
+    `meters` is the total number of meters. Each unit and each store gets one or two. The rest are spread evenly over
+    the loads. If a load has more than two meters, one is a feeder meter. The others belong to households.
+
+    `flexible_per_mille` is the share of each load that customers give up at high prices. `willingness_micro_per_mwh`
+    lists these prices in ascending order. With three prices, customers give up a third of that share at each price.
+    `forecast_error_per_mille` is the largest error of the stores' price forecasts.
+
+    `homes` are additional households, which have their own accounts and are not part of the case's loads. `strategies`
+    has an entry for each unit whose offers come from a user-defined class.
+    """
+
+    seed: int = 0
+    meters: int = 3000
+    flexible_per_mille: int = 50
+    willingness_micro_per_mwh: tuple[int, ...] = WILLINGNESS_MICRO_PER_MWH
+    stores: tuple[StoreSite, ...] = ()
+    homes: tuple[Home, ...] = ()
+    strategies: tuple[PlannedStrategy, ...] = ()
+    forecast_error_per_mille: int = 50
+    lying: tuple[Lying, ...] = ()
+    late: tuple[Late, ...] = ()
+
+    def __post_init__(self) -> None:
+        if not 0 <= self.flexible_per_mille <= PER_MILLE or not 0 <= self.forecast_error_per_mille <= PER_MILLE:
+            raise FleetError(f"fleet: flexible share and forecast error must be 0 to {PER_MILLE} per mille")
+        if list(self.willingness_micro_per_mwh) != sorted(self.willingness_micro_per_mwh):
+            raise FleetError("fleet: give the prices of flexible demand in ascending order")
+        if self.flexible_per_mille and not self.willingness_micro_per_mwh:
+            raise FleetError("fleet: flexible demand needs prices; give at least one, or a flexible share of 0")
+
+
+def case_intervals(markets: Sequence[MarketInterval]) -> tuple[Interval, ...]:
+    """Return the intervals in the form that the regions' chains use."""
+    return tuple(Interval(market.start_s, market.duration_s) for market in markets)
+
+
+def plans_of_case(
+    case: Case,
+    markets: Sequence[MarketInterval],
+    region_of_site: Mapping[str, str],
+    owner_of: Mapping[str, str],
+    parameters: FleetParameters,
+) -> dict[str, FleetPlan]:
+    """Return the plan of each region for these intervals. `owner_of` has the owner of each region's resources.
+
+    Units and loads have the names that `coordinator.node.setup.interval_genesis` gives them. Raises OfferError and
+    FleetError.
+    """
+    units, stores = _units(case, markets, parameters.strategies), [site.store for site in parameters.stores]
+    homes = {home.resource.name: (home.resource, home.bus) for home in parameters.homes}
+    single = sum(one.meters for one, _ in (*units.values(), *homes.values())) + sum(one.meters for one in stores)
+    found = {**units, **_loads(case, markets, parameters, parameters.meters - single), **homes}
+    prices = prices_of_stores(case, parameters, [entry for entry, _ in found.values()])
+    forecasts = {one: _forecast(one, markets, parameters) for one in set(prices.values())}
+    plans = {}
+    for region in dict.fromkeys(region_of_site.values()):
+        own = tuple(site.store for site in parameters.stores if region_of_site[site.bus] == region)
+        plans[region] = FleetPlan(
+            region,
+            owner_of[region],
+            parameters.seed,
+            case_intervals(markets),
+            tuple(entry for entry, bus in found.values() if region_of_site[bus] == region),
+            own,
+            {store.name: forecasts[prices[store.name]] for store in own},
+            parameters.lying,
+            parameters.late,
+        )
+    return plans
+
+
+def buses_of_resources(case: Case, parameters: FleetParameters) -> dict[str, str]:
+    """Return the bus of each resource in the plans of a case."""
+    units = {case.grid.resource_names[unit.id]: unit.bus for unit in case.grid.resources if unit.in_service}
+    loads = {load_name(bus): bus for bus in case.load_buses}
+    homes = {home.resource.name: home.bus for home in parameters.homes}
+    return {**units, **loads, **homes, **{site.store.name: site.bus for site in parameters.stores}}
+
+
+def prices_of_stores(
+    case: Case, parameters: FleetParameters, resources: Sequence[PlannedResource]
+) -> dict[str, tuple[int, ...]]:
+    """Return the prices that each store can expect if these units and loads bid honestly."""
+    names, by_interval = [one.name for one in resources], zip(*(one.curves for one in resources), strict=True)
+    offers = (dict(zip(names, curves, strict=True)) for curves in by_interval)
+    return expected_prices(build_dc_network(case.grid), buses_of_resources(case, parameters), offers)
+
+
+Placed = dict[str, tuple[PlannedResource, str]]
+"""Resources with their buses, by the names of the resources."""
+
+
+def _units(case: Case, markets: Sequence[MarketInterval], strategies: Sequence[PlannedStrategy]) -> Placed:
+    strategy_of = {case.grid.resource_names[strategy.unit]: strategy for strategy in strategies}
+    curves: dict[str, list[Curve]] = {}
+    bus_of: dict[str, str] = {}
+    for market in markets:
+        for offer in interval_offers(case, market, segments=DEFAULT_SEGMENTS, relax_minimum=True, asset="EUR"):
+            name = case.grid.resource_names[offer.id]
+            curve = Curve.of(offer)
+            check_curve(offer.id, offer.bus, curve, MarketRules())
+            curves.setdefault(name, []).append(curve)
+            bus_of[name] = offer.bus
+    found = {}
+    for name, offered in curves.items():
+        withdraws = any(curve.lowest_w < 0 for curve in offered)
+        found[name] = (
+            PlannedResource(name, tuple(offered), True, int(withdraws), strategy=strategy_of.get(name)),
+            bus_of[name],
+        )
+    return found
+
+
+def _loads(case: Case, markets: Sequence[MarketInterval], parameters: FleetParameters, households: int) -> Placed:
+    demand = [interval_demand_w(case.grid, market) for market in markets]
+    flexible = (parameters.flexible_per_mille, parameters.willingness_micro_per_mwh)
+    curves = {bus: tuple(load_curve(given[bus], *flexible) for given in demand) for bus in case.load_buses}
+    injecting = [bus for bus, offered in curves.items() if any(curve.highest_w > 0 for curve in offered)]
+    households -= len(injecting)
+    if households < len(curves):
+        least = parameters.meters - households + len(curves)
+        raise FleetError(
+            f"fleet: {parameters.meters} meters are too few; units, stores and loads need at least {least}"
+        )
+    found = {}
+    for number, (bus, offered) in enumerate(curves.items()):
+        meters = households // len(curves) + (number < households % len(curves))
+        feeder = meters > _METERS_WITHOUT_FEEDER
+        found[load_name(bus)] = (
+            PlannedResource(load_name(bus), offered, bus in injecting, meters - feeder, feeder),
+            bus,
+        )
+    return found
+
+
+def load_curve(demand_w: int, flexible_per_mille: int, prices: Sequence[int]) -> Curve:
+    """Return the offer of a load: its demand, and the parts that customers give up at each price."""
+    flexible_w = max(demand_w, 0) * flexible_per_mille // PER_MILLE
+    ends = [flexible_w * number // len(prices) for number in range(len(prices) + 1)] if prices else []
+    steps = [Step(ends[n + 1] - ends[n], price) for n, price in enumerate(prices) if ends[n + 1] > ends[n]]
+    return Curve(-demand_w, tuple(steps))
+
+
+def _forecast(prices: Sequence[int], markets: Sequence[MarketInterval], parameters: FleetParameters) -> tuple[int, ...]:
+    return tuple(
+        _forecast_price(price, market.start_s, parameters) for price, market in zip(prices, markets, strict=True)
+    )
+
+
+def _forecast_price(price: int, start_s: int, parameters: FleetParameters) -> int:
+    """Return a price with a pseudo-random error, derived from the seed and the interval's start."""
+    draw = hashlib.sha256(f"gridaccord/forecast/{parameters.seed}/{start_s}".encode()).digest()
+    error = int.from_bytes(draw[:8], "big") % (2 * parameters.forecast_error_per_mille + 1)
+    return price * (PER_MILLE + error - parameters.forecast_error_per_mille) // PER_MILLE

@@ -1,0 +1,175 @@
+"""The consortium of a scenario: a hub, a chain for each region, and organizations that validate all these chains."""
+
+from __future__ import annotations
+
+import datetime
+from collections.abc import Iterator, Mapping, Sequence
+from pathlib import Path
+
+from actors.fleet.plan import BATTERY, LOAD, drawn
+from coordinator.consensus.signing import Ed25519Signer
+from coordinator.interval.conduct.meter_names import parse_register_name
+from coordinator.market.fixed_point import PRICE_BITS
+from coordinator.market.offers import MICRO
+from coordinator.node.setup.consortium import (
+    AccountSettings,
+    AssetSettings,
+    Consortium,
+    ConsortiumChain,
+    DeviceSettings,
+    ParticipantSettings,
+    create_consortium,
+)
+from coordinator.node.setup.contract_file import ContractTerms
+from coordinator.node.setup.interval_genesis import RENEWABLE_KINDS, ExtraResource, IntervalSettings, TieMeters
+from coordinator.node.setup.members import Organization
+from coordinator.node.setup.roles import ChainRole
+from gridaccord.scenario.agreements import contracts_of
+from gridaccord.scenario.case_plan import case_intervals
+from gridaccord.scenario.cases import MarketInterval, price_seed
+from gridaccord.scenario.scenario import Scenario, meters_ties
+from gridaccord.scenario.stores import Store
+
+HUB = "hub"
+HOUSEHOLD = "household"
+"""The resource kind for households that have their own accounts. These resources inject nothing but solar energy."""
+CREDIT = 10**15
+"""Credit limit of resource owners, in micro-units. Owners start without money, so they pay their bills on credit."""
+_LIMIT = 10**15
+_ANY_TIME_S = 10**11
+"""About 3,000 years. This disables the time limits for readings, because a run may simulate any date."""
+
+
+def owner_of(scenario: Scenario, regions: Sequence[str], region: str) -> str:
+    """Return the organization that owns a region's resources, closes the gate for offers, and delivers readings."""
+    return scenario.organizations[list(regions).index(region) % len(scenario.organizations)]
+
+
+def _of_households(
+    scenario: Scenario, region_of_bus: Mapping[str, str], owners: Mapping[str, str]
+) -> list[ExtraResource]:
+    """Return the resources of households. The organization that owns the region's units bids for the households."""
+    found = []
+    for group in scenario.households:
+        kinds = {LOAD: HOUSEHOLD, **({BATTERY: "battery"} if group.battery_kwh else {})}
+        for name, bus in group.places.items():
+            agent = owners[region_of_bus[bus]]
+            found += [
+                ExtraResource(name=prefix + name, bus=bus, kind=kind, owner=name, agent=agent)
+                for prefix, kind in kinds.items()
+            ]
+    return found
+
+
+def _interval_settings(
+    scenario: Scenario,
+    intervals: Sequence[MarketInterval],
+    owners: dict[str, str],
+    extra: tuple[ExtraResource, ...],
+    contracts: tuple[ContractTerms, ...],
+) -> IntervalSettings:
+    market, first = scenario.market, intervals[0]
+    return IntervalSettings(
+        grid=scenario.case,
+        regions=scenario.regions,
+        asset=market.asset,
+        opens=datetime.datetime.fromtimestamp(first.start_s, datetime.UTC),
+        duration_s=first.duration_s,
+        stepper=owners,
+        owners=owners,
+        resources=extra,
+        renewable_kinds=(*RENEWABLE_KINDS, HOUSEHOLD),
+        collateral=market.collateral,
+        step_s=market.step_s,
+        absent_s=market.absent_s,
+        round_limit=market.round_limit,
+        fallback=market.fallback,
+        suspects=market.suspects,
+        contracts=contracts,
+        tie_meters=TieMeters() if meters_ties(scenario.faults) else None,
+        price_seed=price_seed(scenario.seed).hex(),
+        imbalance_spread=round(market.imbalance_spread_per_mwh * MICRO) << PRICE_BITS,
+    )
+
+
+def _other_participants(scenario: Scenario, region_of_bus: Mapping[str, str], region: str) -> list[str]:
+    """Return the households of a region, and all communities."""
+    places = {name: bus for group in scenario.households for name, bus in group.places.items()}
+    return [one.name for one in scenario.communities] + [n for n, bus in places.items() if region_of_bus[bus] == region]
+
+
+def _public_key(scenario: Scenario, participant: str) -> str:
+    """Return the key of a household or a community. Like the meters' keys, it is derived from the seed."""
+    return Ed25519Signer(drawn(scenario.seed, "", "account", participant, 32)).public_key.hex()
+
+
+def _devices(
+    meters: Sequence[tuple[str, bytes]], households: Mapping[str, str | None], others: str
+) -> Iterator[DeviceSettings]:
+    """Yield the meters of a region. `households` maps resources to their owners; `others` is the default owner."""
+    for name, key in meters:
+        register = parse_register_name(name)
+        owner = (households.get(register[0]) if register else None) or others
+        yield DeviceSettings(name=name, owner=owner, account=owner, public_key=key.hex())
+
+
+def write_consortium(
+    scenario: Scenario,
+    region_of_bus: Mapping[str, str],
+    intervals: Sequence[MarketInterval],
+    stores: Sequence[Store],
+    meters: Mapping[str, Sequence[tuple[str, bytes]]],
+    ports: Sequence[int],
+    output: Path,
+) -> None:
+    """Write the folders of all organizations to `output`, which must not exist yet.
+
+    `meters` has the names and public keys of the devices by region. Raises ConfigurationError.
+    """
+    market, regions = scenario.market, list(dict.fromkeys(region_of_bus.values()))
+    owners = {region: owner_of(scenario, regions, region) for region in regions}
+    homes = _of_households(scenario, region_of_bus, owners)
+    extra = (*(ExtraResource(name=one.resource, bus=one.bus, kind=one.kind) for one in stores), *homes)
+    contracts = contracts_of(scenario, case_intervals(intervals))
+    parties = {party for one in contracts for party in (one.payer, one.payee)} & {*scenario.organizations}
+    others = {region: _other_participants(scenario, region_of_bus, region) for region in regions}
+    assets = (AssetSettings(name=market.asset, issuer=scenario.organizations[0]),)
+    any_time = {"late_limit_s": str(_ANY_TIME_S), "early_limit_s": str(_ANY_TIME_S)}
+    hub = ConsortiumChain(
+        name=HUB,
+        role=ChainRole.HUB,
+        epoch_length=scenario.epoch_length,
+        pace=scenario.hub_pace,
+        assets=assets,
+        parameters=any_time,
+    )
+    chains = tuple(
+        ConsortiumChain(
+            name=region,
+            role=ChainRole.REGION,
+            epoch_length=scenario.epoch_length,
+            pace=scenario.pace,
+            assets=assets,
+            accounts=tuple(
+                AccountSettings(owner=owner, asset=market.asset, credit_limit=CREDIT)
+                for owner in sorted({owners[region], *parties, *others[region]})
+            ),
+            participants=tuple(
+                ParticipantSettings(name=name, public_key=_public_key(scenario, name)) for name in others[region]
+            ),
+            limits={market.asset: _LIMIT},
+            devices=tuple(_devices(meters[region], {one.name: one.owner for one in homes}, owners[region])),
+            parameters=any_time,
+        )
+        for region in regions
+    )
+    consortium = Consortium(
+        name="gridaccord",
+        organizations=tuple(
+            Organization(name=name, address=f"{scenario.cluster.host_of(name)}:{port}")
+            for name, port in zip(scenario.organizations, ports, strict=True)
+        ),
+        chains=(hub, *chains),
+        intervals=_interval_settings(scenario, intervals, owners, extra, contracts),
+    )
+    create_consortium(consortium, output, datetime.datetime.now(datetime.UTC))

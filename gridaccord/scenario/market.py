@@ -1,0 +1,181 @@
+"""The market of a scenario: the case divided into regions, its intervals, and the fleet of each region."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass, replace
+from datetime import timedelta
+from statistics import fmean
+
+from actors.fleet.plan import MILLION, PER_MILLE, FleetPlan, Late, Lie, Lying
+from actors.fleet.storage import check_store
+from coordinator.node.setup.errors import ConfigurationError
+from gridaccord.scenario.case_plan import FleetParameters, StoreSite, case_intervals, plans_of_case, prices_of_stores
+from gridaccord.scenario.cases import MarketInterval, run_intervals, with_load_profile
+from gridaccord.scenario.consortium import owner_of
+from gridaccord.scenario.households import battery_sites, homes_of
+from gridaccord.scenario.scenario import FaultKind, Scenario
+from gridaccord.scenario.stores import CaseStore, Store, planned_at
+from topology.case_files import choose_regions
+from topology.dc import DcNetwork, build_dc_network
+from topology.errors import suggestion
+from topology.grid import Case
+
+
+@dataclass(frozen=True, slots=True)
+class ScenarioMarket:
+    """The market that a scenario describes. `plans` and `owners` have an entry for each region, in the same order."""
+
+    case: Case
+    region_of_site: Mapping[str, str]
+    intervals: tuple[MarketInterval, ...]
+    owners: Mapping[str, str]
+    parameters: FleetParameters
+    plans: Mapping[str, FleetPlan]
+
+    @property
+    def regions(self) -> list[str]:
+        """The names of the regions."""
+        return list(self.plans)
+
+    def expected_prices(self) -> dict[str, tuple[int, ...]]:
+        """Return the prices that each store would expect if its forecast had no random error."""
+        resources = [one for plan in self.plans.values() for one in plan.resources]
+        return prices_of_stores(self.case, self.parameters, resources)
+
+    @property
+    def places(self) -> dict[str, tuple[float, float]]:
+        """Mean latitude and longitude of each region's buses, in degrees. Regions without coordinates are left out."""
+        found: dict[str, list[tuple[float, float]]] = {}
+        for bus in self.case.grid.buses:
+            if bus.latitude_deg is not None and bus.longitude_deg is not None:
+                found.setdefault(self.region_of_site[bus.id], []).append((bus.latitude_deg, bus.longitude_deg))
+        return {region: (fmean(at[0] for at in spots), fmean(at[1] for at in spots)) for region, spots in found.items()}
+
+
+def market_of(scenario: Scenario, case: Case) -> ScenarioMarket:
+    """Return the market of a scenario and its case.
+
+    Raises ConfigurationError, GridError, OfferError, FleetError.
+    """
+    network = build_dc_network(case.grid)
+    region_of_site = case.grid.region_of_site(choose_regions(case.grid, network, scenario.regions))
+    for key, store in scenario.stores.items():
+        if store.bus not in case.grid.bus_position:
+            known = suggestion(store.bus, case.grid.bus_position)
+            problem = f"there is no bus {store.bus} in {scenario.shown_case}{known}"
+            raise ConfigurationError(f"{key}.bus: {problem}")
+    _check_households(scenario, case.grid.bus_position)
+    _check_strategies(scenario, case)
+    regions = list(dict.fromkeys(region_of_site.values()))
+    owners = {region: owner_of(scenario, regions, region) for region in regions}
+    intervals = _intervals(scenario, case)
+    parameters = fleet_parameters(scenario, case, intervals, network)
+    for site in parameters.stores:
+        check_store(site.store, len(intervals), intervals[0].duration_s)
+    plans = plans_of_case(case, intervals, region_of_site, owners, parameters)
+    return ScenarioMarket(case, region_of_site, intervals, owners, parameters, plans)
+
+
+def _check_households(scenario: Scenario, buses: Collection[str]) -> None:
+    """Raise ConfigurationError if households are at an unknown bus, or if a group or community name is taken."""
+    taken = {*scenario.organizations}
+    names = {f"households[{number}]": one.name for number, one in enumerate(scenario.households)}
+    names |= {f"communities[{number}]": one.name for number, one in enumerate(scenario.communities)}
+    for key, name in names.items():
+        if name in taken:
+            raise ConfigurationError(f"{key}.name: {name} is taken; choose another name")
+        taken.add(name)
+    for number, group in enumerate(scenario.households):
+        for bus in group.buses:
+            if bus not in buses:
+                problem = f"there is no bus {bus} in {scenario.shown_case}{suggestion(bus, buses)}"
+                raise ConfigurationError(f"households[{number}].buses: {problem}")
+
+
+def _check_strategies(scenario: Scenario, case: Case) -> None:
+    """Raise ConfigurationError if a strategy names an unknown unit, or if a unit has two strategies."""
+    known, seen = [unit.id for unit in case.grid.resources if unit.in_service], set[str]()
+    known += [store.resource for store in stores_of(scenario, case)]
+    for number, strategy in enumerate(scenario.strategies):
+        for unit in strategy.units:
+            key = f"strategies[{number}].units"
+            if unit not in known:
+                problem = f"there is no unit {unit} in service in {scenario.shown_case}{suggestion(unit, known)}"
+                raise ConfigurationError(f"{key}: {problem}")
+            if unit in seen:
+                raise ConfigurationError(f"{key}: unit {unit} is listed twice; give it only one strategy")
+            seen.add(unit)
+
+
+def _intervals(scenario: Scenario, case: Case) -> tuple[MarketInterval, ...]:
+    """Return the intervals to run, from the case's series or from the scenario's load profile."""
+    profile, wanted = scenario.load_profile, scenario.intervals
+    if profile is not None:
+        if case.series:
+            raise ConfigurationError(f"load_profile: {scenario.shown_case} has series.csv; use only one of the two")
+        case = with_load_profile(case, profile.start, timedelta(minutes=profile.minutes), profile.factors)
+    intervals = run_intervals(case, scenario.shown_case, None)
+    if profile is not None:
+        intervals = tuple(replace(interval, duration_s=60 * profile.minutes) for interval in intervals)
+    if wanted is not None and wanted > len(intervals):
+        problem = f"{wanted} is more than the {len(intervals)} intervals of {scenario.shown_case}"
+        raise ConfigurationError(f"intervals: {problem}; give at most {len(intervals)}, or leave this key out")
+    return intervals[:wanted]
+
+
+def fleet_parameters(
+    scenario: Scenario, case: Case, intervals: Sequence[MarketInterval], network: DcNetwork
+) -> FleetParameters:
+    """Return the scenario's settings for devices, converted to whole numbers such as per mille and Wh."""
+    lying, slow, late = (
+        _timed(scenario, kind, intervals)
+        for kind in (FaultKind.LYING_METERS, FaultKind.SLOW_METERS, FaultKind.LATE_READINGS)
+    )
+    strategies = {unit: given.class_for(unit) for given in scenario.strategies for unit in given.units}
+    of_units = {unit.id: strategies.pop(unit.id) for unit in case.grid.resources if unit.id in strategies}
+    stores = [(one.bus, planned_at(network, one, case_intervals(intervals))) for one in stores_of(scenario, case)]
+    return FleetParameters(
+        seed=scenario.seed,
+        meters=scenario.devices.meters,
+        flexible_per_mille=round(scenario.devices.flexible_share * PER_MILLE),
+        stores=(
+            *(StoreSite(bus, replace(one, strategy=strategies.get(one.name))) for bus, one in stores),
+            *battery_sites(scenario.households),
+        ),
+        homes=homes_of(scenario.households, scenario.events, scenario.seed, intervals),
+        strategies=tuple(of_units.values()),
+        lying=(
+            *(Lying(one.share_ppm, from_s=one.from_s, until_s=one.until_s) for one in lying),
+            *(Lying(one.share_ppm, (Lie.SLOW,), one.from_s, one.until_s, one.factor_per_mille) for one in slow),
+        ),
+        late=tuple(Late(one.share_ppm, one.from_s, one.until_s) for one in late),
+    )
+
+
+@dataclass(frozen=True, slots=True)
+class _MeterFault:
+    share_ppm: int
+    factor_per_mille: int
+    from_s: int
+    until_s: int
+
+
+def _timed(scenario: Scenario, kind: FaultKind, intervals: Sequence[MarketInterval]) -> list[_MeterFault]:
+    """Return the faults of one kind, with shares converted to integers and interval numbers converted to times."""
+    starts = [*(interval.start_s for interval in intervals), intervals[-1].end_s]
+    return [
+        _MeterFault(
+            round((fault.share or 0) * MILLION),
+            round((fault.factor or 0) * PER_MILLE),
+            starts[fault.interval],
+            starts[min(fault.interval + fault.intervals, len(intervals))],
+        )
+        for fault in scenario.faults
+        if fault.kind is kind and fault.interval < len(intervals)
+    ]
+
+
+def stores_of(scenario: Scenario, case: Case) -> list[Store]:
+    """Return the stores of a scenario, then those of its case."""
+    return [*scenario.stores.values(), *map(CaseStore.of, case.stores)]

@@ -1,0 +1,376 @@
+"""A scenario: the YAML file that defines a run. The classes below document its keys and their defaults.
+
+    name: RTS-GMLC, 27 January 2020
+    case: 2020-01-27              # MATPOWER file or folder of CSV files, with series.csv or load_profile
+    regions: area                 # how the grid is divided: area, a number, or a CSV file bus,region
+    seed: 1
+    devices: {meters: 3000}
+    batteries:
+      - {name: hill, bus: 101, power_mw: 50, energy_mwh: 200}
+    faults:
+      - {kind: kill_validators, interval: 6, validators: bravo}
+
+Paths are relative to the YAML file.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+from collections.abc import Container, Sequence
+from enum import StrEnum
+from functools import lru_cache
+from pathlib import Path
+from typing import Annotated, Literal, TypeVar
+
+import yaml
+from pydantic import AwareDatetime, BaseModel, Field, JsonValue, model_validator
+
+from actors.cluster.settings import Cluster
+from coordinator.node.setup.contract_file import ContractTerms
+from coordinator.node.setup.errors import ConfigurationError
+from coordinator.node.setup.home import File, Name, Pace, Strict, read_settings
+from coordinator.node.setup.interval_genesis import Seconds, SuspectSettings
+from coordinator.node.setup.roles import Blocks, Micro
+from gridaccord.scenario.parties import Community, Event, HouseholdGroup
+from gridaccord.scenario.stores import (
+    Battery,
+    ChpPlant,
+    Electrolyser,
+    HeatPump,
+    OwnClass,
+    OwnStore,
+    Store,
+    Tank,
+    Vehicle,
+    WaterPump,
+)
+from topology.case_files import case_files, regions_file
+
+Share = Annotated[float, Field(ge=0, le=1)]
+_Model = TypeVar("_Model", bound=BaseModel)
+
+
+class Devices(Strict):
+    """The meters of a run, and the demand that customers can give up."""
+
+    meters: Annotated[int, Field(ge=1, le=1_000_000)] = 3_000
+    """Number of meters in all regions. Each unit and store has one or two meters. The rest measure households."""
+    flexible_share: Share = 0.05
+    """Share of the demand at each bus that customers give up when energy is expensive."""
+    fleets: Annotated[int, Field(ge=1, le=1024)] = 1
+    """Number of processes for the devices of each region."""
+
+
+class LoadProfile(Strict):
+    """Demand over time for a case without series. In each interval, every load's demand is multiplied by a factor."""
+
+    start: AwareDatetime
+    """Start of the first interval, with its offset from UTC."""
+    factors: Annotated[tuple[Annotated[float, Field(ge=0, le=10)], ...], Field(min_length=1)]
+    """One factor for each interval, relative to the case's demand."""
+    minutes: Annotated[int, Field(ge=1, le=1440)] = 60
+    """Length of an interval in minutes."""
+
+
+class Strategy(OwnClass):
+    """A class of your own that decides what some units offer."""
+
+    units: Annotated[tuple[str, ...], Field(min_length=1)]
+    """Ids of units in the case, or stores such as `vehicle-depot`. Each one gets its own instance of the class."""
+
+
+class FaultKind(StrEnum):
+    """The kinds of faults that a scenario can cause."""
+
+    KILL_VALIDATORS = "kill_validators"
+    """The process that runs an organization's validators is killed when the interval opens. It restarts at once."""
+    KILL_FLEET = "kill_fleet"
+    """One of a region's fleet processes is killed and restarts from its last snapshot. Its readings are late."""
+    SILENT = "silent"
+    """No message from a region reaches the hub in time. The hub excludes the region, which clears its own market."""
+    ISLANDED = "islanded"
+    """All tie-lines and links to other regions are out of service. The region announces this one interval ahead.
+
+    The region still takes part in the coupling, but cannot import or export.
+    """
+    LINE_OUTAGE = "line_outage"
+    """One tie-line or link is out of service. A region at one of its ends announces this one interval ahead."""
+    BYZANTINE = "byzantine"
+    """An organization's validators sign contradicting votes from this interval on."""
+    FALSE_BILLS = "false_bills"
+    """All validators of a region bill only a part of the withdrawn energy, from this interval on."""
+    LYING_METERS = "lying_meters"
+    """Some meters send old or impossible values, count backwards, or sign with a wrong key."""
+    SLOW_METERS = "slow_meters"
+    """Some meters show only a part of the energy. Their readings are plausible, so the chain accepts them."""
+    SLOW_TIE_METER = "slow_tie_meter"
+    """The meter at a region's end of a tie-line shows only a part of the energy. Its readings are plausible."""
+    LATE_READINGS = "late_readings"
+    """Some meters deliver their readings late. The late meters are chosen at random for each interval."""
+
+
+class Fault(Strict):
+    """A fault that the run causes on purpose as an interval opens."""
+
+    kind: FaultKind
+    interval: Annotated[int, Field(ge=0)]
+    """Number of the interval in which the fault begins, from 0."""
+    intervals: Annotated[int, Field(ge=1)] = 1
+    """Number of intervals that the fault lasts.
+
+    This key has no effect on `kill_validators`, `kill_fleet`, `byzantine` and `false_bills`.
+    """
+    validators: Name | None = None
+    """The organization whose validators fail."""
+    region: str | None = None
+    """The region that the fault affects."""
+    line: str | None = None
+    """The id of the affected tie-line or link. One of its ends must be in `region`."""
+    share: Share | None = None
+    """Share of household meters that the fault affects."""
+    factor: Share | None = None
+    """Share of the true energy that appears on slow meters or in false bills. With 0.8, a fifth is missing."""
+
+    @property
+    def target(self) -> str:
+        """The name of the element that fails, for display."""
+        if self.share is not None:
+            return f"{self.share:.1%} of meters"
+        return str(self.validators or self.line or self.region)
+
+    def lasts(self, interval: int) -> bool:
+        """Return whether the fault is active in the interval with this number."""
+        return self.interval <= interval < self.interval + self.intervals
+
+    @model_validator(mode="after")
+    def _names_its_target(self) -> Fault:
+        wanted = _TARGETS[self.kind]
+        given = tuple(name for name in _TARGET_KEYS if getattr(self, name) is not None)
+        if given != wanted:
+            needed, found = " and ".join(f"`{name}`" for name in wanted), ", ".join(f"`{name}`" for name in given)
+            raise ValueError(f"{self.kind} needs {needed} as its only target, but has {found or 'none'}")
+        if self.kind in OUTAGES and not self.interval:
+            raise ValueError(f"{self.kind} must be announced an interval ahead; begin it in interval 1 or later")
+        return self
+
+
+_TARGET_KEYS = ("validators", "region", "line", "share", "factor")
+_TARGETS = {
+    FaultKind.KILL_VALIDATORS: ("validators",),
+    FaultKind.BYZANTINE: ("validators",),
+    FaultKind.KILL_FLEET: ("region",),
+    FaultKind.SILENT: ("region",),
+    FaultKind.ISLANDED: ("region",),
+    FaultKind.LINE_OUTAGE: ("region", "line"),
+    FaultKind.FALSE_BILLS: ("region", "factor"),
+    FaultKind.LYING_METERS: ("share",),
+    FaultKind.SLOW_METERS: ("share", "factor"),
+    FaultKind.SLOW_TIE_METER: ("region", "line", "factor"),
+    FaultKind.LATE_READINGS: ("share",),
+}
+OUTAGES = (FaultKind.ISLANDED, FaultKind.LINE_OUTAGE)
+"""Faults that take tie-lines out of service. The region announces them one interval ahead."""
+LASTING = (
+    *OUTAGES,
+    FaultKind.SILENT,
+    FaultKind.LYING_METERS,
+    FaultKind.SLOW_METERS,
+    FaultKind.SLOW_TIE_METER,
+    FaultKind.LATE_READINGS,
+)
+"""Faults that last for some intervals and then end."""
+
+
+class Market(Strict):
+    """Rules of the market, which the consortium writes into its genesis documents."""
+
+    asset: str = "EUR"
+    collateral: Micro = 10**13
+    """Money that each region sets aside to cover its possible debts to other regions, in micro-units."""
+    imbalance_spread_per_mwh: Annotated[float, Field(ge=0)] = 0.0
+    """Penalty for each MWh that deviates from the schedule."""
+    step_s: Seconds = 15
+    """Seconds that the other regions wait for a silent region before they continue without it."""
+    absent_s: Seconds = 5
+    """Like `step_s`, but for a region that was already excluded from the previous interval."""
+    round_limit: Blocks = 20
+    fallback: Literal["zero_exchange", "held"] = "zero_exchange"
+    """The power that an excluded region imports or exports.
+
+    With `zero_exchange`, it exchanges nothing. With `held`, it keeps the last exchange that it agreed to.
+    """
+    suspects: SuspectSettings | None = SuspectSettings(losses_per_mille=0, resistance_per_mille=0)
+    """Rules for meters that show too little. The default assumes lossless lines, as in the simulation."""
+
+
+STORE_KEYS = (
+    "batteries",
+    "vehicles",
+    "heat_pumps",
+    "electrolysers",
+    "water_pumps",
+    "chp_plants",
+    "tanks",
+    "own_stores",
+)
+"""The keys of a scenario for devices that plan ahead."""
+_WITH_CODE = ("strategies", "own_stores")
+
+
+class Scenario(Strict):
+    """All settings of a run. Paths are relative to the scenario's file."""
+
+    name: str
+    case: File
+    load_profile: LoadProfile | None = None
+    """Demand over time, for a case without `series.csv`."""
+    regions: str = "area"
+    """How the grid is divided: `area` for the areas of the case, a number of regions, or a CSV file `bus,region`."""
+    seed: Annotated[int, Field(ge=0)] = 0
+    """Seed of all random choices."""
+    intervals: Annotated[int, Field(ge=1)] | None = None
+    """Number of intervals to run. Without this key, the run has all intervals of the case."""
+    clock: Literal["simulated", "wall"] = "simulated"
+    """`simulated`: an interval opens as soon as the previous one has ended.
+
+    `wall`: an interval opens every `interval_s` seconds.
+    """
+    interval_s: Annotated[float, Field(gt=0)] | None = None
+    """Seconds from the start of one interval to the start of the next, if `clock` is `wall`.
+
+    Without this key, it is the length of the intervals in the case.
+    """
+    organizations: Annotated[tuple[Name, ...], Field(min_length=4)] = ("alpha", "bravo", "charlie", "delta")
+    """Organizations that validate the chains. Each runs one process, with a validator for the hub and every region."""
+    devices: Devices = Devices()
+    batteries: tuple[Battery, ...] = ()
+    vehicles: tuple[Vehicle, ...] = ()
+    heat_pumps: tuple[HeatPump, ...] = ()
+    electrolysers: tuple[Electrolyser, ...] = ()
+    water_pumps: tuple[WaterPump, ...] = ()
+    chp_plants: tuple[ChpPlant, ...] = ()
+    tanks: tuple[Tank, ...] = ()
+    own_stores: tuple[OwnStore, ...] = ()
+    strategies: tuple[Strategy, ...] = ()
+    market: Market = Market()
+    pace: Pace = Pace(delay_ms=200, heartbeat_ms=1000)
+    """Timing of the regions' chains."""
+    hub_pace: Pace = Pace(delay_ms=200, heartbeat_ms=1000)
+    """Timing of the hub's chain."""
+    epoch_length: Annotated[int, Field(ge=10, le=1_000_000)] = 1_000
+    """Number of blocks in an epoch. Validators and protocol versions change only between epochs."""
+    cluster: Cluster = Cluster()
+    faults: tuple[Fault, ...] = ()
+    households: tuple[HouseholdGroup, ...] = ()
+    contracts: tuple[ContractTerms, ...] = ()
+    """Contracts between organizations or households, which are in force from the first interval on."""
+    communities: tuple[Community, ...] = ()
+    events: tuple[Event, ...] = ()
+
+    @model_validator(mode="after")
+    def _every_organization_has_a_host(self) -> Scenario:
+        if self.cluster.hosts and set(self.cluster.hosts) != set(self.organizations):
+            names = ", ".join(self.organizations)
+            raise ValueError(f"cluster.hosts: give an address for each of {names}, or leave this key out")
+        return self
+
+    @property
+    def stores(self) -> dict[str, Store]:
+        """All stores, keyed by their place in the scenario file, such as `batteries[0]`."""
+        return {f"{key}[{number}]": one for key in STORE_KEYS for number, one in enumerate(getattr(self, key))}
+
+    @property
+    def shown_case(self) -> str:
+        """The path of the case for error messages. It is relative if it is inside the working folder."""
+        here = Path.cwd()
+        return str(self.case.relative_to(here) if self.case.is_relative_to(here) else self.case)
+
+    @property
+    def identity(self) -> dict[str, JsonValue]:
+        """The settings that identify the scenario. Each file appears as a hash of its content, not as a path.
+
+        `cluster.address` and `cluster.spread` are left out.
+        """
+        settings = self.model_dump(mode="json", exclude={"cluster": {"address", "spread"}})
+        settings["case"] = {path.name: _file_hash(path) for path in case_files(self.case)}
+        file = regions_file(self.regions)
+        return settings if file is None else settings | {"regions": _file_hash(file)}
+
+    @property
+    def config_hash(self) -> str:
+        """The SHA-256 of `identity`. The same scenario has the same hash in every folder and on every machine."""
+        return hashlib.sha256(json.dumps(self.identity, sort_keys=True).encode()).hexdigest()
+
+    @property
+    def resolved(self) -> str:
+        """The scenario as YAML, with every default written out."""
+        return yaml.dump(self.model_dump(mode="json"), Dumper=_Dumper, sort_keys=False, allow_unicode=True)
+
+
+class _Dumper(yaml.SafeDumper):
+    """Writes multi-line strings, such as the code of strategies, as literal blocks."""
+
+
+_Dumper.add_representer(
+    str,
+    lambda dumper, text: dumper.represent_scalar("tag:yaml.org,2002:str", text, style="|" if "\n" in text else None),
+)
+
+
+def _file_hash(path: Path) -> str | None:
+    """Return the SHA-256 of a file, or None if it is missing. The code that reads the file reports the error."""
+    if not path.is_file():
+        return None
+    state = path.stat()
+    return _content_hash(path, state.st_mtime_ns, state.st_size)
+
+
+@lru_cache
+def _content_hash(path: Path, _modified_ns: int, _size: int) -> str:
+    """Return the SHA-256 of a file.
+
+    A sweep asks for the same files once for each combination, so results are cached until the file changes.
+    """
+    return hashlib.sha256(path.read_bytes()).hexdigest()
+
+
+def read_scenario(path: Path) -> Scenario:
+    """Read a scenario. Raises ConfigurationError, whose message says which key is wrong."""
+    return resolved_paths(read_settings(path, Scenario), path.parent, ("case", "regions", *_WITH_CODE))
+
+
+def resolved_paths(scenario: Scenario, base: Path, keys: Container[str]) -> Scenario:
+    """Return the scenario with the paths in `keys` made absolute. Relative paths start from the folder `base`.
+
+    If `keys` includes `strategies` or `own_stores`, the source file of each entry is read into its `code` field.
+    """
+    found: dict[str, object] = {}
+    if "case" in keys:
+        found["case"] = (base / scenario.case).resolve()
+    file = regions_file(scenario.regions)
+    if "regions" in keys and file is not None:
+        found["regions"] = str((base / file).resolve())
+    found |= {key: tuple(_with_code(one, base) for one in getattr(scenario, key)) for key in _WITH_CODE if key in keys}
+    return scenario.model_copy(update=found)
+
+
+def _with_code(entry: OwnClass, base: Path) -> OwnClass:
+    """Return the entry with the code of its module, if the module is a file in the folder `base`."""
+    file = base / f"{entry.class_path.partition(':')[0]}.py"
+    if entry.code is not None or not file.is_file():
+        return entry
+    try:
+        return entry.model_copy(update={"code": file.read_text(encoding="utf-8")})
+    except (OSError, UnicodeDecodeError) as error:
+        raise ConfigurationError(f"{file}: {error}; save it as UTF-8 text") from None
+
+
+def meters_ties(faults: Sequence[Fault]) -> bool:
+    """Return whether the run needs tie-line meters to detect any of these faults."""
+    return any(one.kind in (FaultKind.SLOW_TIE_METER, FaultKind.FALSE_BILLS) for one in faults)
+
+
+def faults_at(faults: Sequence[Fault], interval: int) -> list[Fault]:
+    """Return the faults that begin in an interval."""
+    return [fault for fault in faults if fault.interval == interval]

@@ -1,0 +1,11 @@
+"""`gridaccord couple` and `clear`: the intervals of a case, cleared in this process without chains or devices.
+
+coupled     the outcome of an interval, in MW and money per MWh
+reading     builds that outcome from the market's integer results
+summary     sums over all intervals
+output      the outcome as CSV files
+market      the market of all regions in one process; sweeps use it too
+study       couples the intervals of a case
+display     the outcome on the screen, or as JSON
+command     the commands for a case, with their options
+"""

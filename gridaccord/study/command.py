@@ -1,0 +1,235 @@
+"""`gridaccord validate`, `clear`, `couple` and `convert`: the commands for a case, without ledgers or devices."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+from contextlib import nullcontext
+from dataclasses import asdict
+from enum import StrEnum
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from coordinator.market.costs import DEFAULT_SEGMENTS
+from coordinator.market.coupling.session import DEFAULT_ROUND_LIMIT
+from gridaccord.scenario.cases import interval_at, market_intervals, run_intervals
+from gridaccord.study import display
+from gridaccord.study.coupled import IntervalResult
+from gridaccord.study.market import DEFAULT_WINDOW_PER_MWH
+from gridaccord.study.output import ResultFolder, claim_folder
+from gridaccord.study.study import Settings, Study, check_case, relaxes_minimum
+from gridaccord.study.summary import summarize
+from topology.case_files import BY_AREA, input_files, read_case, scenario_folders
+from topology.csv_folder import write_csv_folder
+from topology.pypsa_export import write_pypsa
+from topology.pypsa_import import NETCDF
+
+
+class ConventionName(StrEnum):
+    """The DC model: how impedances become susceptances."""
+
+    PGLIB = "pglib"
+    MATPOWER = "matpower"
+
+
+CasePath = Annotated[
+    Path, typer.Argument(metavar="CASE", help="A folder of CSV files, a MATPOWER .m file or a PyPSA network.")
+]
+Regions = Annotated[
+    str,
+    typer.Option(
+        metavar="N|area|FILE",
+        help="How to divide the grid: into N regions, by the case's areas, or by a CSV file with columns bus,region.",
+    ),
+]
+ConventionOption = Annotated[ConventionName, typer.Option(help="The DC model of PGLib-OPF or that of MATPOWER.")]
+Commitment = Annotated[
+    bool | None,
+    typer.Option(
+        "--relax-minimum/--keep-minimum",
+        show_default=False,
+        help="Whether units may run below their minimum power. By default, they may if the case has time series.",
+    ),
+]
+Window = Annotated[
+    float,
+    typer.Option(
+        min=0.0,
+        max=1e6,
+        help="In the first round, regions publish only the offers within this distance of the last price (per MWh).",
+    ),
+]
+RoundLimit = Annotated[int, typer.Option(min=1, help="Give up after this number of rounds.")]
+Seed = Annotated[int, typer.Option(help="Breaks ties between equally good prices.")]
+Asset = Annotated[str, typer.Option(help="The currency.")]
+AsJson = Annotated[bool, typer.Option("--json", help="Print one JSON object.")]
+Quiet = Annotated[bool, typer.Option("--quiet", help="Show no progress.")]
+
+
+def validate(case: CasePath, as_json: AsJson = False, quiet: Quiet = False) -> None:
+    """Check a case, and list its contents and possible mistakes."""
+    documents: list[display.Json] = []
+    for path in scenario_folders(case):
+        if documents and not as_json:
+            typer.echo()
+        _progress(f"reading {path}", quiet)
+        content = read_case(path)
+        intervals = market_intervals(content, str(path))
+        check_case(content, intervals)
+        facts = display.case_facts(content, len(intervals) if content.series else 0)
+        if not as_json:
+            display.show_case(facts, content.warnings)
+        documents.append({"valid": True, **facts, "warnings": list(content.warnings)})
+    if as_json:
+        _print_json(documents[0] if len(documents) == 1 else {"valid": True, "scenarios": documents})
+
+
+def clear(
+    case: CasePath,
+    regions: Regions = BY_AREA,
+    convention: ConventionOption = ConventionName.PGLIB,
+    segments: Annotated[int, typer.Option(min=1, help="Number of steps for a quadratic cost.")] = DEFAULT_SEGMENTS,
+    relax_minimum: Commitment = None,
+    time: Annotated[str | None, typer.Option(help="Start of the interval (ISO 8601); default: the first one.")] = None,
+    window: Window = DEFAULT_WINDOW_PER_MWH,
+    round_limit: RoundLimit = DEFAULT_ROUND_LIMIT,
+    seed: Seed = 0,
+    asset: Asset = "EUR",
+    check: Annotated[bool, typer.Option("--check", help="Compare with the central optimum.")] = False,
+    prices: Annotated[bool, typer.Option("--prices", help="Show the price of every bus.")] = False,
+    dispatch: Annotated[
+        bool, typer.Option("--dispatch", help="Show the dispatch of every unit; --json always has it.")
+    ] = False,
+    flows: Annotated[bool, typer.Option("--flows", help="Show the flow on every line; --json always has it.")] = False,
+    as_json: AsJson = False,
+    quiet: Quiet = False,
+) -> None:
+    """Clear one interval of a case: prices, flows and dispatch."""
+    settings = Settings(regions, convention.value, segments, relax_minimum, window, round_limit, seed, asset)
+    _progress(f"reading {case}", quiet)
+    content = read_case(case)
+    interval = interval_at(market_intervals(content, str(case)), time, str(case))
+    study = Study(content, settings)
+    _progress(f"coupling {len(study.region_names)} regions", quiet)
+    result = study.couple(interval)
+    report = display.ClearReport(
+        settings=settings,
+        relaxed_minimum=relaxes_minimum(content, settings),
+        result=result,
+        bytes_setup=study.setup_bytes,
+        warnings=study.warnings,
+        central=study.central(interval) if check else None,
+        with_prices=prices,
+        tables=[name for name, wanted in (("dispatch", dispatch), ("flows", flows)) if wanted],
+    )
+    if as_json:
+        _print_json(display.clear_json(report, content.grid.name))
+    else:
+        display.show_clear(report, content.grid.name)
+
+
+def couple(
+    case: Annotated[Path, typer.Argument(metavar="CASE", help="A case with series, or a folder of such cases.")],
+    hours: Annotated[int | None, typer.Option(min=1, help="Clear only this number of hours, from the start.")] = None,
+    regions: Regions = BY_AREA,
+    convention: ConventionOption = ConventionName.PGLIB,
+    relax_minimum: Commitment = None,
+    window: Window = DEFAULT_WINDOW_PER_MWH,
+    round_limit: RoundLimit = DEFAULT_ROUND_LIMIT,
+    seed: Seed = 0,
+    asset: Asset = "EUR",
+    output: Annotated[Path | None, typer.Option(help="Write CSV files and a manifest to this new folder.")] = None,
+    as_json: AsJson = False,
+    quiet: Quiet = False,
+) -> None:
+    """Clear all intervals of a case, without ledgers or devices."""
+    settings = Settings(
+        regions,
+        convention.value,
+        relax_minimum=relax_minimum,
+        window_per_mwh=window,
+        round_limit=round_limit,
+        seed=seed,
+        asset=asset,
+    )
+    scenarios = scenario_folders(case)
+    if output is not None:
+        claim_folder(output)
+    documents = []
+    for scenario in scenarios:
+        target = output / scenario.name if output is not None and len(scenarios) > 1 else output
+        documents.append(_run_scenario(scenario, settings, hours, target, as_json, quiet))
+    if as_json:
+        _print_json(display.run_json(settings, documents))
+
+
+def _run_scenario(
+    folder: Path, settings: Settings, hours: int | None, target: Path | None, as_json: bool, quiet: bool
+) -> display.Json:
+    """Couple the intervals of one folder. Show and write each result, and the totals at the end."""
+    case = read_case(folder)
+    intervals = run_intervals(case, str(folder), hours)
+    study = Study(case, settings)
+
+    def show_line(line: str) -> None:
+        # With --json these lines only show progress, so they belong on standard error.
+        if not quiet:
+            typer.echo(line, err=as_json)
+
+    show_line(
+        f"{case.grid.name}: {len(case.grid.buses)} buses, {len(case.grid.resources)} units, {len(intervals)} intervals"
+    )
+    show_line(display.interval_heading(study.area_labels, settings.asset))
+    documents: list[display.Json] = []
+    with ResultFolder(target) if target is not None else nullcontext() as written:
+
+        def coupled() -> Iterator[IntervalResult]:
+            for result in map(study.couple, intervals):
+                show_line(display.interval_line(result))
+                if as_json:
+                    documents.append(display.interval_json(result))
+                if written is not None:
+                    written.add(result)
+                yield result
+
+        summary = summarize(coupled(), case.grid.resources, study.setup_bytes, relaxes_minimum(case, settings))
+        if written is not None:
+            written.finish(asdict(settings) | {"hours": hours}, input_files(folder, settings.regions))
+    if not as_json:
+        display.show_summary(case.grid.name, summary, settings.asset, study.warnings)
+    return display.scenario_json(str(folder), case.grid.name, study.warnings, summary, documents)
+
+
+def convert(
+    case: CasePath,
+    target: Annotated[Path, typer.Argument(metavar="TARGET", help="A new folder, or a new .nc file for PyPSA.")],
+    pypsa: Annotated[bool, typer.Option("--pypsa", help="Write a folder for PyPSA.")] = False,
+    quiet: Quiet = False,
+) -> None:
+    """Write a case as a folder of CSV files, or as a PyPSA network."""
+    content = read_case(case)
+    warnings = list(content.warnings)
+    if target.suffix == NETCDF:
+        if target.exists():
+            raise FileExistsError(f"{target}: the file exists; give another name, because cases are never overwritten")
+    else:
+        claim_folder(target)
+    if pypsa or target.suffix == NETCDF:
+        market_intervals(content, str(case))  # Rejects time series with gaps, which PyPSA cannot use either.
+        warnings += write_pypsa(content, target)
+    else:
+        write_csv_folder(content, target)
+    for warning in warnings:
+        _progress(f"warning: {warning}", quiet)
+    _progress(f"{target}: {len(content.grid.buses)} buses, {len(content.grid.resources)} units", quiet)
+
+
+def _progress(line: str, quiet: bool) -> None:
+    if not quiet:
+        typer.echo(line, err=True)
+
+
+def _print_json(document: display.Json) -> None:
+    typer.echo(json.dumps(document, indent=2, allow_nan=False))

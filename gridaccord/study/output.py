@@ -1,0 +1,131 @@
+"""Writes results to a folder of CSV files and a manifest. docs/reference/output.md describes the columns."""
+
+from __future__ import annotations
+
+import csv
+import hashlib
+import json
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import ExitStack
+from datetime import UTC, datetime
+from importlib.metadata import version
+from pathlib import Path
+from types import TracebackType
+from typing import Self
+
+from gridaccord.study.coupled import IntervalResult
+
+_COLUMNS: Mapping[str, str] = {
+    "intervals": "time duration_s objective production_cost gap rounds bytes seconds disclosed_share flowgates"
+    " lmp_min lmp_weighted lmp_max shed_mw curtailed_mw violated_mw",
+    "prices": "time bus region carrier lmp energy congestion loss",
+    "dispatch": "time unit bus dispatched_mw offered_mw curtailed_mw",
+    "flows": "time kind id from_bus to_bus flow_mw limit_mw shadow_price",
+    "events": "time event name mw",
+}
+
+_Cell = str | int | float | None
+
+
+def claim_folder(path: Path) -> None:
+    """Create the folder of results. Raises FileExistsError if it is not empty, so that nothing is overwritten."""
+    path.mkdir(parents=True, exist_ok=True)
+    if any(path.iterdir()):
+        raise FileExistsError(f"{path}: the folder is not empty; give a new one, because results are never overwritten")
+
+
+class ResultFolder:
+    """The open files with the results of one scenario. `finish` writes the manifest; an unfinished folder has none."""
+
+    def __init__(self, path: Path) -> None:
+        self._path = path
+        self._files = ExitStack()
+        self._started = _now()
+
+    def __enter__(self) -> Self:
+        self._path.mkdir(parents=True, exist_ok=True)
+        with ExitStack() as opened:
+            streams = {
+                name: opened.enter_context((self._path / f"{name}.csv").open("x", encoding="utf-8", newline=""))
+                for name in _COLUMNS
+            }
+            self._files = opened.pop_all()
+        self._writers = {name: csv.writer(stream, lineterminator="\n") for name, stream in streams.items()}
+        for name, columns in _COLUMNS.items():
+            self._writers[name].writerow(columns.split())
+        return self
+
+    def __exit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> None:
+        self._files.close()
+
+    def add(self, result: IntervalResult) -> None:
+        """Write the results of one interval."""
+        for name, rows in _rows(result).items():
+            self._writers[name].writerows([result.interval.time, *map(_text, row)] for row in rows)
+
+    def finish(self, options: Mapping[str, str | int | float | None], inputs: Sequence[Path]) -> None:
+        """Write the manifest, with the versions, options and inputs that are needed to repeat the run."""
+        manifest = {
+            "gridaccord": version("gridaccord"),
+            "solver": f"highspy {version('highspy')}",
+            "seed": options["seed"],
+            "options": dict(options),
+            "inputs": {path.name: hashlib.sha256(path.read_bytes()).hexdigest() for path in inputs},
+            "outputs": [f"{name}.csv" for name in _COLUMNS],
+            "started": self._started,
+            "finished": _now(),
+        }
+        text = json.dumps(manifest, indent=2, ensure_ascii=False)
+        (self._path / "manifest.json").write_text(text + "\n", encoding="utf-8")
+
+
+def records(result: IntervalResult, table: str) -> list[dict[str, _Cell]]:
+    """Return the rows of a table as dictionaries by column, without the time."""
+    columns = _COLUMNS[table].split()[1:]
+    return [dict(zip(columns, row, strict=True)) for row in _rows(result)[table]]
+
+
+def _rows(result: IntervalResult) -> Mapping[str, Iterator[Sequence[_Cell]]]:
+    return {
+        "intervals": iter([_interval_row(result)]),
+        "prices": ((p.bus, p.region, p.carrier, p.lmp, p.energy, p.congestion, p.loss) for p in result.prices),
+        "dispatch": ((unit.unit, unit.bus, unit.mw, unit.offered_mw, unit.curtailed_mw) for unit in result.dispatch),
+        "flows": _flow_rows(result),
+        "events": _event_rows(result),
+    }
+
+
+def _interval_row(result: IntervalResult) -> Sequence[_Cell]:
+    unserved = (sum(power.mw for power in powers) for powers in (result.shed, result.curtailed, result.violations))
+    counts = (result.rounds, result.bytes_sent, result.seconds, result.disclosed_share, result.flowgates)
+    prices = (result.lmp_min, result.lmp_weighted, result.lmp_max)
+    costs = (result.objective, result.production_cost, result.gap)
+    return (result.interval.duration_s, *costs, *counts, *prices, *unserved)
+
+
+def _flow_rows(result: IntervalResult) -> Iterator[Sequence[_Cell]]:
+    """Return a row for every branch in service, every link, and every output of a converter."""
+    for flow in result.flows:
+        ends = (flow.id, flow.from_bus, flow.to_bus)
+        yield ("tie-line" if flow.tie else "branch", *ends, flow.flow_mw, flow.limit_mw, flow.shadow_price)
+    for link in result.links:
+        yield (link.kind, link.id, link.from_bus, link.to_bus, link.flow_mw, None, None)
+
+
+def _event_rows(result: IntervalResult) -> Iterator[Sequence[_Cell]]:
+    kinds = (("shed", result.shed), ("curtailed", result.curtailed), ("violated", result.violations))
+    return ((event, power.name, power.mw) for event, powers in kinds for power in powers)
+
+
+def _text(cell: _Cell) -> str:
+    """Return the text of a cell. Six decimals show every watt and every micro-unit."""
+    if cell is None:
+        return ""
+    # Adding zero turns -0.0 into 0.0.
+    return f"{round(cell, 6) + 0.0:.6f}" if isinstance(cell, float) else str(cell)
+
+
+def _now() -> str:
+    return datetime.now(UTC).isoformat(timespec="seconds")

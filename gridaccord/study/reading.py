@@ -1,0 +1,298 @@
+"""Converts the outcome of a coupling to the units and ids of its case: MW, money, and names of buses and branches."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+
+import numpy as np
+
+from actors.fleet.area_price import PricedDemand, weighted_lmp
+from actors.fleet.production import production_cost
+from coordinator.interval.statements.schedules import Curve
+from coordinator.market.clearing import Clearing
+from coordinator.market.coupling.session import Outcome, combined_clearing
+from coordinator.market.fixed_point import PRICE_BITS, from_fixed, multiply, scaled
+from coordinator.market.offers import MICRO, MarketRules, Offer, OfferBook, TabulatedBook, sheddable_w
+from coordinator.market.sites import injection_at_buses
+from gridaccord.scenario.cases import MarketInterval
+from gridaccord.study.coupled import (
+    BranchFlow,
+    BusPrice,
+    IntervalResult,
+    LinkFlow,
+    NamedPower,
+    RegionResult,
+    UnitDispatch,
+)
+from topology.arrays import FloatArray, IntArray
+from topology.dc import UNLIMITED_W
+from topology.grid import INSIDE
+from topology.regions import RegionCut
+from topology.units import W_PER_MW
+
+
+@dataclass(frozen=True)
+class CoupledInterval:
+    """A coupled interval with its inputs. `tables` has one entry for each region."""
+
+    cut: RegionCut
+    rules: MarketRules
+    interval: MarketInterval
+    offers: Sequence[Offer]
+    book: OfferBook
+    tables: Sequence[TabulatedBook]
+    outcome: Outcome
+
+
+def read_outcome(coupled: CoupledInterval) -> IntervalResult:
+    """Return the result of a coupled interval."""
+    outcome, cut = coupled.outcome, coupled.cut
+    steps, clearing = combined_clearing(cut, outcome, [table.steps for table in coupled.tables])
+    price = from_fixed(clearing.price, PRICE_BITS) / MICRO
+    flow_w = _flow_w(cut, clearing)
+    flows = tuple(_branch_flows(cut, clearing, flow_w))
+    shed_w = {bus: power for part in outcome.certificates for bus, power in part.shed_w.items()}
+    curtailed_w = {bus: power for part in outcome.certificates for bus, power in part.curtailed_w.items()}
+    dispatch = _dispatch(coupled, curtailed_w, shed_w)
+    return IntervalResult(
+        interval=coupled.interval,
+        objective=outcome.agreement.objective_micro_per_h / MICRO,
+        production_cost=_production_cost(coupled.offers, dispatch),
+        gap=outcome.agreement.gap_micro_per_h / MICRO,
+        rounds=outcome.rounds,
+        bytes_by_sender=dict(outcome.traffic.by_sender),
+        seconds=outcome.seconds,
+        gate_closure_seconds=outcome.gate_closure_seconds,
+        disclosed_share=outcome.disclosed_share,
+        flowgates=outcome.active_flowgates,
+        regions=_regions(coupled, price, steps.injection_w(clearing.accepted_w)),
+        prices=_prices(coupled, price),
+        flows=flows,
+        links=(*_link_flows(cut, outcome.public.link_w), *_conversions(cut, steps.injection_w(clearing.accepted_w))),
+        dispatch=dispatch,
+        shed=tuple(NamedPower(f"bus {bus}", power / W_PER_MW) for bus, power in shed_w.items()),
+        curtailed=_curtailed(coupled, dispatch, curtailed_w),
+        violations=_violations(coupled, flows, flow_w),
+        measures={carrier: cut.network.measure(carrier) for carrier in cut.network.markets},
+    )
+
+
+def _prices(coupled: CoupledInterval, price: FloatArray) -> tuple[BusPrice, ...]:
+    cut = coupled.cut
+    network, names = cut.network, cut.interconnection.region_names
+    region_of = np.zeros(network.bus_count, dtype=np.int64)
+    for region in cut.regions:
+        region_of[region.buses] = region.index
+    _, references = np.unique(network.components, return_index=True)
+    energy = price[references][network.components]
+    columns = (network.bus_ids, region_of.tolist(), network.carriers, price.tolist(), energy.tolist())
+    return tuple(
+        BusPrice(bus, names[region], carrier, lmp, base, lmp - base)
+        for bus, region, carrier, lmp, base in zip(*columns, strict=True)
+        if carrier != INSIDE
+    )
+
+
+def _regions(coupled: CoupledInterval, price: FloatArray, site_w: IntArray) -> tuple[RegionResult, ...]:
+    """Return the result of each region and carrier. Supply and demand do not include the flows on controllable links.
+
+    `site_w` is the injection at each site (bus or converter).
+    """
+    network = coupled.cut.network
+    injection_w, demand_w = injection_at_buses(network, site_w), _demand_w(coupled, site_w)
+    results, priced = [], _priced_demand(coupled, price, demand_w)
+    for region in coupled.cut.regions:
+        carriers = np.array([network.carriers[bus] for bus in region.buses])
+        for carrier in region.network.markets:
+            buses = region.buses[carriers == carrier]
+            net_w, own_demand_w = int(injection_w[buses].sum()), int(demand_w[buses].sum())
+            results.append(
+                RegionResult(
+                    name=region.name,
+                    carrier=carrier,
+                    buses=len(buses),
+                    bytes_sent=coupled.outcome.traffic.by_sender[region.name],
+                    lmp_min=float(price[buses].min()),
+                    lmp_weighted=weighted_lmp(part for bus in buses.tolist() for part in priced[bus]),
+                    lmp_max=float(price[buses].max()),
+                    supply_mw=(net_w + own_demand_w) / W_PER_MW,
+                    demand_mw=own_demand_w / W_PER_MW,
+                    net_position_mw=net_w / W_PER_MW,
+                )
+            )
+    return tuple(results)
+
+
+def _demand_w(coupled: CoupledInterval, site_w: IntArray) -> IntArray:
+    """Return the demand that is served at each bus, including the power that converters draw there."""
+    network = coupled.cut.network
+    position = {site: place for place, site in enumerate(network.site_ids)}
+    demand_w = coupled.book.withdrawal_w.copy()
+    for certificate in coupled.outcome.certificates:
+        for bus, shed_w in certificate.shed_w.items():
+            demand_w[position[bus]] -= shed_w
+    draws = network.conversions.ratio < 0
+    drawn_w = site_w[network.bus_count :][network.conversions.converter[draws]]
+    np.add.at(demand_w, network.conversions.bus[draws], drawn_w)
+    return demand_w[: network.bus_count]
+
+
+def _priced_demand(coupled: CoupledInterval, price: FloatArray, demand_w: IntArray) -> list[list[PricedDemand]]:
+    """Return the inputs of `weighted_lmp` for each bus: the LMP, weighted by the served demand.
+
+    For each unit, the LMP of its bus is also listed, with a weight of 0. These extra entries matter only if a region
+    has no demand: `weighted_lmp` then takes the plain mean of all listed LMPs.
+    """
+    priced: list[list[PricedDemand]] = [[] for _ in demand_w]
+    for bus in np.flatnonzero((coupled.book.withdrawal_w[: len(demand_w)] != 0) | (demand_w != 0)).tolist():
+        priced[bus].append(PricedDemand(float(price[bus]), int(demand_w[bus]) / W_PER_MW))
+    position = {bus: place for place, bus in enumerate(coupled.cut.network.bus_ids)}
+    for offer in coupled.offers:
+        if offer.bus in position:
+            priced[position[offer.bus]].append(PricedDemand(float(price[position[offer.bus]]), 0.0))
+    return priced
+
+
+def _flow_w(cut: RegionCut, clearing: Clearing) -> IntArray:
+    network = cut.network
+    drop = clearing.angle[network.from_bus] - clearing.angle[network.to_bus]
+    return multiply(network.susceptance_w_per_rad, drop).rounded() + network.shift_flow_w
+
+
+def _branch_flows(cut: RegionCut, clearing: Clearing, flow_w: IntArray) -> list[BranchFlow]:
+    network, ties = cut.network, set(cut.tie_branches.tolist())
+    shadow_price = from_fixed(clearing.shadow_price, PRICE_BITS) / MICRO
+    # Show the limit that binds, or else the one in the direction of the flow.
+    at_lower = np.where(shadow_price != 0, shadow_price > 0, flow_w < 0)
+    limit_w = np.where(at_lower, network.flow_min_w, network.flow_max_w)
+    return [
+        BranchFlow(
+            id=network.branch_ids[branch],
+            from_bus=network.bus_ids[network.from_bus[branch]],
+            to_bus=network.bus_ids[network.to_bus[branch]],
+            tie=branch in ties,
+            flow_mw=int(flow_w[branch]) / W_PER_MW,
+            limit_mw=None if abs(limit_w[branch]) >= UNLIMITED_W else int(limit_w[branch]) / W_PER_MW,
+            shadow_price=abs(float(shadow_price[branch])),
+        )
+        for branch in range(network.branch_count)
+    ]
+
+
+def _link_flows(cut: RegionCut, link_w: IntArray) -> tuple[LinkFlow, ...]:
+    network = cut.network
+    columns = (network.link_ids, network.link_from.tolist(), network.link_to.tolist(), link_w.tolist())
+    return tuple(
+        LinkFlow(name, network.bus_ids[head], network.bus_ids[tail], power / W_PER_MW)
+        for name, head, tail, power in zip(*columns, strict=True)
+    )
+
+
+def _conversions(cut: RegionCut, site_w: IntArray) -> tuple[LinkFlow, ...]:
+    """Return the power that each converter delivers to each of its buses, from all its operating points together."""
+    network, conversions = cut.network, cut.network.conversions
+    delivered_w = scaled(site_w[network.bus_count :][conversions.converter], conversions.ratio).tolist()
+    from_bus = conversions.bus[conversions.ratio < 0].tolist()
+    ends = list(zip(conversions.converter.tolist(), conversions.bus.tolist(), delivered_w, strict=True))
+    fed = [end for end, ratio in zip(ends, conversions.ratio.tolist(), strict=True) if ratio > 0]
+    whole_of = {bus: converter for converter, bus, _ in fed if network.carriers[bus] == INSIDE}
+    total_w: dict[tuple[int, int], int] = {}
+    for converter, bus, power_w in fed:
+        if bus not in whole_of:
+            place = (whole_of.get(from_bus[converter], converter), bus)
+            total_w[place] = total_w.get(place, 0) + power_w
+    return tuple(
+        LinkFlow(
+            id=conversions.ids[converter],
+            from_bus=network.bus_ids[from_bus[converter]],
+            to_bus=network.bus_ids[bus],
+            flow_mw=power_w / W_PER_MW,
+            kind="converter",
+        )
+        for (converter, bus), power_w in total_w.items()
+    )
+
+
+def _violations(coupled: CoupledInterval, flows: Sequence[BranchFlow], flow_w: IntArray) -> tuple[NamedPower, ...]:
+    """Return every limit that a flow exceeds.
+
+    The market overloads a line only if that is unavoidable, or if avoiding it would cost more than the penalty.
+    """
+    network = coupled.cut.network
+    excess_w = np.maximum(flow_w - network.flow_max_w, network.flow_min_w - flow_w)
+    violated = np.flatnonzero(excess_w > coupled.rules.tolerance_w).tolist()
+    return tuple(NamedPower(flows[branch].name, int(excess_w[branch]) / W_PER_MW) for branch in violated)
+
+
+def _dispatch(
+    coupled: CoupledInterval, curtailed_w: Mapping[str, int], shed_w: Mapping[str, int]
+) -> tuple[UnitDispatch, ...]:
+    """Return the dispatch of every unit.
+
+    The market reports curtailed and shed power only per bus, so this function divides both among the bus's units.
+    It divides curtailed power in proportion to the units' fixed injections, and shed power in proportion to their
+    inflexible demand (`sheddable_w`).
+    """
+    position = coupled.cut.network.site_ids.index
+    curtailed = {bus: power / int(coupled.book.injection_w[position(bus)]) for bus, power in curtailed_w.items()}
+    shed = {bus: power / int(coupled.book.sheddable_w[position(bus)]) for bus, power in shed_w.items()}
+    taken_w, free_w = _accepted_by_offer(coupled)
+    width_w = np.zeros(len(coupled.offers), dtype=np.int64)
+    np.add.at(width_w, coupled.book.offer, coupled.book.width_w)
+    dispatch = []
+    for offer, taken, free, width in zip(
+        coupled.offers, taken_w.tolist(), free_w.tolist(), width_w.tolist(), strict=True
+    ):
+        if offer.fixed_w > 0:
+            missing = curtailed.get(offer.bus, 0.0) * offer.fixed_w
+        else:
+            missing = -shed.get(offer.bus, 0.0) * sheddable_w(offer.fixed_w, offer.steps)
+        unused = free if offer.id in coupled.interval.available_mw else 0
+        dispatch.append(
+            UnitDispatch(
+                unit=offer.id,
+                bus=offer.bus,
+                mw=(offer.fixed_w - missing + taken) / W_PER_MW,
+                offered_mw=(offer.fixed_w + width) / W_PER_MW,
+                curtailed_mw=(max(0.0, missing) + unused) / W_PER_MW,
+            )
+        )
+    return tuple(dispatch)
+
+
+def _production_cost(offers: Sequence[Offer], dispatch: Sequence[UnitDispatch]) -> float:
+    pairs = zip(offers, dispatch, strict=True)
+    return sum(production_cost(Curve.of(offer), round(unit.mw * W_PER_MW)) for offer, unit in pairs)
+
+
+def _accepted_by_offer(coupled: CoupledInterval) -> tuple[IntArray, IntArray]:
+    """Return two arrays with a value in W for each offer: the accepted power, and the rejected free power.
+
+    Power is free if its price is zero or less.
+    """
+    taken_w, free_w = np.zeros((2, len(coupled.offers)), dtype=np.int64)
+    for table, clearing in zip(coupled.tables, coupled.outcome.clearings, strict=True):
+        accepted = table.accepted_by_row(clearing.accepted_w)
+        np.add.at(taken_w, table.book.offer, accepted)
+        free = table.book.price_micro_per_mwh <= 0
+        np.add.at(free_w, table.book.offer[free], (table.book.width_w - accepted)[free])
+    return taken_w, free_w
+
+
+def _curtailed(
+    coupled: CoupledInterval, dispatch: Sequence[UnitDispatch], curtailed_w: Mapping[str, int]
+) -> tuple[NamedPower, ...]:
+    """Return the curtailed power of each unit. A bus with negative demand injects power, so it can be curtailed too."""
+    units = [
+        NamedPower(f"unit {unit.unit} at bus {unit.bus}", unit.curtailed_mw) for unit in dispatch if unit.curtailed_mw
+    ]
+    of_demand = []
+    for bus, power_w in curtailed_w.items():
+        fixed_w = int(coupled.book.injection_w[coupled.cut.network.site_ids.index(bus)])
+        of_units_w = sum(offer.fixed_w for offer in coupled.offers if offer.bus == bus and offer.fixed_w > 0)
+        if fixed_w > of_units_w:
+            of_demand.append(
+                NamedPower(f"negative demand at bus {bus}", power_w * (1 - of_units_w / fixed_w) / W_PER_MW)
+            )
+    return (*units, *of_demand)

@@ -1,0 +1,128 @@
+"""Couples the intervals of a case one after another, and returns their results. It produces no output or files."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from coordinator.interval.statements.topics import Interval
+from coordinator.market.costs import DEFAULT_SEGMENTS
+from coordinator.market.coupling.session import DEFAULT_ROUND_LIMIT, regional_book
+from coordinator.market.offers import MICRO, MarketRules, Offer, OfferBook, TabulatedBook, build_book, tabulate
+from gridaccord.scenario.cases import MarketInterval, interval_demand_w, interval_offers
+from gridaccord.study.coupled import CentralReference, IntervalResult, area_label
+from gridaccord.study.market import DEFAULT_WINDOW_PER_MWH, RegionalMarket
+from gridaccord.study.reading import CoupledInterval, read_outcome
+from topology.case_files import BY_AREA, choose_regions
+from topology.dc import Convention, build_dc_network
+from topology.grid import Case
+from topology.regions import cut_network
+from topology.validation import counted
+
+
+@dataclass(frozen=True)
+class Settings:
+    """The settings for coupling a case.
+
+    In the first round, regions publish only the offers within `window_per_mwh` of the last prices. `relax_minimum` lets
+    units run below their minimum power. By default, they may do so if the case has time series.
+    """
+
+    regions: str = BY_AREA
+    convention: Convention = "pglib"
+    segments: int = DEFAULT_SEGMENTS
+    relax_minimum: bool | None = None
+    window_per_mwh: float = DEFAULT_WINDOW_PER_MWH
+    round_limit: int = DEFAULT_ROUND_LIMIT
+    seed: int = 0
+    asset: str = "EUR"
+
+
+def check_case(case: Case, intervals: Sequence[MarketInterval]) -> None:
+    """Raise GridError or OfferError if the case cannot be cleared. The check does not clear the market.
+
+    The values of time series are checked for every interval.
+    """
+    build_dc_network(case.grid)
+    rules = MarketRules()
+    for interval in intervals:
+        _book(case, interval, _offers(case, interval, Settings()), rules)
+
+
+class Study:
+    """A case divided into regions, and the market that couples its intervals."""
+
+    def __init__(self, case: Case, settings: Settings) -> None:
+        self.case = case
+        self.settings = settings
+        network = build_dc_network(case.grid, settings.convention)
+        self._cut = cut_network(network, choose_regions(case.grid, network, settings.regions))
+        self._market = RegionalMarket(
+            self._cut,
+            asset=settings.asset,
+            seed=settings.seed,
+            window_per_mwh=settings.window_per_mwh,
+            round_limit=settings.round_limit,
+        )
+
+    @property
+    def region_names(self) -> tuple[str, ...]:
+        """The names of the regions, in their order."""
+        return self._cut.interconnection.region_names
+
+    @property
+    def area_labels(self) -> tuple[str, ...]:
+        """The names of the regions' markets: one for each region and carrier."""
+        return tuple(area_label(one.name, carrier) for one in self._cut.regions for carrier in one.network.markets)
+
+    @property
+    def setup_bytes(self) -> int:
+        """The size of the boundary equivalents in bytes. Regions send them once for each topology."""
+        return self._market.setup_bytes
+
+    @property
+    def warnings(self) -> tuple[str, ...]:
+        """The case's warnings, plus a warning if stores stay idle or the number of regions is not as requested."""
+        choice, count, found = self.settings.regions, len(self.region_names), self.case.warnings
+        if stores := [store.id for store in self.case.stores]:
+            found += (counted("stores that stay idle, because only `run` and `sweep` plan ahead", stores),)
+        if choice.isdecimal() and int(choice) != count:
+            found += (f"automatic regions: asked for {choice}, but the grid is divided into {count}",)
+        return found
+
+    def couple(self, interval: MarketInterval) -> IntervalResult:
+        """Couple one interval. Raises OfferError, RoundLimitError, CertificateError, SolverError."""
+        offers, book, tables = self._offered(interval)
+        outcome = self._market.couple(
+            Interval(interval.start_s, interval.duration_s), [table.steps for table in tables]
+        )
+        return read_outcome(CoupledInterval(self._cut, self._market.rules, interval, offers, book, tables, outcome))
+
+    def central(self, interval: MarketInterval) -> CentralReference:
+        """Solve one interval centrally, with the data of all regions. Raises OfferError, SolverError."""
+        _, _, tables = self._offered(interval)
+        solution = self._market.central([table.steps for table in tables])
+        return CentralReference(solution.objective_micro_per_h / MICRO, solution.seconds)
+
+    def _offered(self, interval: MarketInterval) -> tuple[list[Offer], OfferBook, list[TabulatedBook]]:
+        """Return all offers, their book, and a table of offer steps for each region."""
+        offers, rules = _offers(self.case, interval, self.settings), self._market.rules
+        book = _book(self.case, interval, offers, rules)
+        regions = range(len(self._cut.regions))
+        return offers, book, [tabulate(regional_book(self._cut, book, region), rules) for region in regions]
+
+
+def relaxes_minimum(case: Case, settings: Settings) -> bool:
+    """Return whether units may run below their published minimum."""
+    return bool(case.series) if settings.relax_minimum is None else settings.relax_minimum
+
+
+def _offers(case: Case, interval: MarketInterval, settings: Settings) -> list[Offer]:
+    relax_minimum = relaxes_minimum(case, settings)
+    return interval_offers(
+        case, interval, segments=settings.segments, relax_minimum=relax_minimum, asset=settings.asset
+    )
+
+
+def _book(case: Case, interval: MarketInterval, offers: Sequence[Offer], rules: MarketRules) -> OfferBook:
+    return build_book(offers, interval_demand_w(case.grid, interval), case.grid.site_position, rules)

@@ -1,0 +1,195 @@
+"""The file of a sweep: a scenario, and the values to try for some of its keys. Every combination of the values is run.
+
+name: storage and ties
+scenario: ../rts_gmlc/storage.yaml    # relative to this file
+parameters:
+  batteries.hill.energy_mwh: [200, 400]
+  study.tie_line_scale: [0.4, 1.0]
+seeds: [1, 2, 3]
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+from collections.abc import Mapping
+from dataclasses import dataclass
+from itertools import product
+from pathlib import Path
+from typing import Annotated
+
+from pydantic import Field, JsonValue, ValidationError
+
+from coordinator.node.setup.errors import ConfigurationError
+from coordinator.node.setup.home import Strict, read_settings
+from coordinator.node.setup.setting_errors import explain
+from gridaccord.scenario.scenario import STORE_KEYS, Scenario, read_scenario, resolved_paths
+from gridaccord.sweep.exchange import ExchangeKind
+
+COMBINATIONS_MAX = 100_000
+_STUDY = "study"
+_MARKET = (
+    "case",
+    "load_profile",
+    "regions",
+    "intervals",
+    *STORE_KEYS,
+    "strategies",
+    "households",
+    "events",
+    "devices.flexible_share",
+    "market.round_limit",
+)
+"""A sweep can vary only the seed and these keys of a scenario. The other keys do not change the market."""
+_ELSEWHERE = ("name", "cluster")
+"""These keys of a scenario cannot affect the results, so `Combination.identity` leaves them out."""
+Values = Annotated[tuple[JsonValue, ...], Field(min_length=1)]
+
+
+class Study(Strict):
+    """Keys that only a sweep has. Their names begin with `study.`."""
+
+    tie_line_scale: Annotated[float, Field(ge=0)] = 1.0
+    """Factor for the ratings of all tie-lines."""
+    exchange: ExchangeKind = ExchangeKind.COUPLED
+    """Trade between regions. `coupled`: the regions are coupled. `none`: each region clears its own market."""
+    window_per_mwh: Annotated[float, Field(ge=0, le=1e6)] = 3.0
+    """At first, regions publish only the offers whose price per MWh differs from the last LMP by at most this much."""
+    foresight: bool = True
+    """Also compute `foresight_cost`, the lowest possible cost if all intervals were known in advance.
+
+    This needs a lot of memory if the scenario covers several weeks.
+    """
+
+
+class SweepFile(Strict):
+    """The YAML file of a sweep. Paths are relative to this file."""
+
+    name: str
+    scenario: Path
+    """The base scenario, to which each combination applies its values."""
+    parameters: dict[str, Values] = Field(default_factory=dict)
+    """A list of values for each key, such as `devices.flexible_share`. Every combination of the values is run."""
+    seeds: Annotated[tuple[Annotated[int, Field(ge=0)], ...], Field(min_length=1)] | None = None
+    """Each combination is run with each of these seeds. Without this key, the scenario's seed is used."""
+
+
+@dataclass(frozen=True, slots=True)
+class Combination:
+    """One value for each parameter, and the scenario with these values."""
+
+    parameters: Mapping[str, JsonValue]
+    scenario: Scenario
+    study: Study
+
+    @property
+    def identity(self) -> dict[str, JsonValue]:
+        """All settings that determine the results. A saved result is reused only if they and the code are unchanged."""
+        scenario = self.scenario.identity
+        for key in _ELSEWHERE:
+            del scenario[key]
+        return scenario | {_STUDY: self.study.model_dump(mode="json")}
+
+
+@dataclass(frozen=True, slots=True)
+class Sweep:
+    """All combinations of a sweep. They are ordered like nested loops, with the seed as the innermost loop."""
+
+    name: str
+    keys: tuple[str, ...]
+    combinations: tuple[Combination, ...]
+
+    @property
+    def config_hash(self) -> str:
+        """The SHA-256 of the identities of all combinations."""
+        content = json.dumps([one.identity for one in self.combinations], sort_keys=True)
+        return hashlib.sha256(content.encode()).hexdigest()
+
+
+def read_sweep(path: Path) -> Sweep:
+    """Read the file of a sweep. Raises ConfigurationError, which names the wrong key."""
+    given = read_settings(path, SweepFile)
+    scenario = read_scenario(path.parent / given.scenario)
+    return make_sweep(given.name, scenario, given.parameters, given.seeds, base=path.parent)
+
+
+def make_sweep(
+    name: str,
+    scenario: Scenario,
+    parameters: Mapping[str, tuple[JsonValue, ...] | list[JsonValue]],
+    seeds: tuple[int, ...] | list[int] | None = None,
+    *,
+    base: Path = Path(),
+) -> Sweep:
+    """Return a sweep with every combination of the values and seeds. Paths in values are relative to `base`.
+
+    Raises ConfigurationError, which names the wrong key.
+    """
+    for key in parameters:
+        _check_key(key, scenario)
+    points = list(product(*parameters.values(), seeds if seeds is not None else (scenario.seed,)))
+    if len(points) > COMBINATIONS_MAX:
+        raise ConfigurationError(f"sweep {name} has {len(points)} combinations; give at most {COMBINATIONS_MAX}")
+    made = []
+    for *values, seed in points:
+        given = dict(zip(parameters, values, strict=True))
+        made.append(_combination(scenario, {**given, "seed": seed}, base))
+    if len({f"{one.scenario!r} {one.study!r}" for one in made}) != len(made):
+        raise ConfigurationError(f"sweep {name}: a combination occurs twice; give each value once")
+    return Sweep(name, tuple(parameters), tuple(made))
+
+
+def _check_key(key: str, scenario: Scenario) -> None:
+    if key == "seed":
+        raise ConfigurationError("sweep: seed: give seeds under the key `seeds`, not under `parameters`")
+    if key.startswith(f"{_STUDY}."):
+        return
+    if any(key == known or key.startswith(f"{known}.") for known in _MARKET):
+        return
+    remedy = "use one of " + ", ".join((*_MARKET, *(f"{_STUDY}.{name}" for name in Study.model_fields)))
+    try:
+        _put(scenario.model_dump(mode="json"), key, None)
+    except ConfigurationError:
+        grids = "To change a line or a unit, edit a copy of the grid, and list both grids under `case`"
+        raise ConfigurationError(f"sweep: {key}: unknown key; {remedy}. {grids}") from None
+    raise ConfigurationError(f"sweep: {key}: this key does not change the market; {remedy}")
+
+
+def _combination(scenario: Scenario, point: Mapping[str, JsonValue], base: Path) -> Combination:
+    document = scenario.model_dump(mode="json") | {_STUDY: Study().model_dump(mode="json")}
+    for key, value in point.items():
+        _put(document, key, value)
+    study = document.pop(_STUDY)
+    try:
+        made = Combination(point, Scenario.model_validate(document), Study.model_validate(study))
+    except ValidationError as error:
+        of_study = error.title == Study.__name__
+        problem = f"{_STUDY}.{explain(error, Study, study)}" if of_study else explain(error, Scenario, document)
+        raise ConfigurationError(f"sweep: {problem} (with {_shown(point)})") from None
+    return Combination(point, resolved_paths(made.scenario, base, point.keys()), made.study)
+
+
+def _put(document: JsonValue, key: str, value: JsonValue) -> None:
+    """Set the value of a dotted key. An entry of a list is found by its `name` or number. Raises ConfigurationError."""
+    *way, last = key.split(".")
+    for part in way:
+        document = _inside(document, part, key)
+    if not isinstance(document, dict) or last not in document:
+        raise ConfigurationError(f"sweep: {key}: there is no {last}; correct the key")
+    document[last] = value
+
+
+def _inside(document: JsonValue, part: str, key: str) -> JsonValue:
+    if isinstance(document, dict) and part in document:
+        return document[part]
+    if isinstance(document, list):
+        for entry in document:
+            if isinstance(entry, dict) and entry.get("name") == part:
+                return entry
+        if part.isdecimal() and int(part) < len(document):
+            return document[int(part)]
+    raise ConfigurationError(f"sweep: {key}: there is no {part}; correct the key")
+
+
+def _shown(point: Mapping[str, JsonValue]) -> str:
+    return ", ".join(f"{key}={value}" for key, value in point.items())

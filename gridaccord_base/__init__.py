@@ -1,0 +1,6 @@
+"""The few things that every package of GridAccord needs. This package imports none of the others.
+
+errors   the base class of all errors
+moved    the table of import paths that earlier releases had
+aliases  makes those paths work
+"""

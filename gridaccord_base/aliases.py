@@ -1,0 +1,74 @@
+"""Makes the import paths of earlier releases work, as the table in `moved` lists them.
+
+An old path gives the same module object as the new one, so patches, pickles and `isinstance` work across both. Nothing
+is imported before a program asks for it.
+"""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Sequence
+from functools import partial
+from importlib import import_module
+from importlib.machinery import ModuleSpec, PathFinder, SourceFileLoader
+from importlib.util import find_spec
+from types import CodeType, ModuleType
+
+from gridaccord_base.moved import MODULES, NAMES
+
+
+def install() -> None:
+    """Let Python find the old paths. A second call changes nothing."""
+    if not any(isinstance(finder, _Finder) for finder in sys.meta_path):
+        sys.meta_path.insert(0, _Finder())
+
+
+def current_path(module: str) -> str:
+    """Return today's name of a module."""
+    if module in MODULES:
+        return MODULES[module]
+    package, _, name = module.rpartition(".")
+    if not package:
+        return module
+    path = f"{current_path(package)}.{name}"
+    return MODULES.get(path, path)
+
+
+class _Finder:
+    def find_spec(self, name: str, path: Sequence[str] | None, target: ModuleType | None = None) -> ModuleSpec | None:
+        current = current_path(name)
+        if current != name:
+            found = find_spec(current)
+            return found and ModuleSpec(name, _OldModule(current, str(found.origin)), origin=found.origin)
+        spec = PathFinder.find_spec(name, path) if name in NAMES else None
+        if spec and isinstance(spec.loader, SourceFileLoader):
+            spec.loader = _WithOldNames(name, spec.loader.path)
+        return spec
+
+
+class _OldModule(SourceFileLoader):
+    """Answers the import of an old path with the module `name`."""
+
+    def exec_module(self, module: ModuleType) -> None:
+        # An import returns the entry of sys.modules, even if the loader has replaced it.
+        sys.modules[module.__name__] = import_module(self.name)
+
+    def get_code(self, fullname: str) -> CodeType:
+        """Return the code that `python -m` runs for the old path."""
+        source = f"import runpy; runpy.run_module({self.name!r}, run_name='__main__', alter_sys=True)"
+        return compile(source, f"<{fullname}>", "exec")
+
+
+class _WithOldNames(SourceFileLoader):
+    """Loads a module as usual, and lets it find the names that have left it."""
+
+    def exec_module(self, module: ModuleType) -> None:
+        super().exec_module(module)
+        vars(module)["__getattr__"] = partial(_old_name, self.name)
+
+
+def _old_name(module: str, name: str) -> object:
+    if name not in NAMES[module]:
+        raise AttributeError(f"module {module!r} has no attribute {name!r}")
+    home, _, new_name = NAMES[module][name].partition(":")
+    return getattr(import_module(home), new_name or name)

@@ -1,0 +1,104 @@
+"""`gridaccord gateway --check` compares a configuration with the chain. Each error names the key and the remedy."""
+
+from __future__ import annotations
+
+import sys
+from pathlib import Path
+
+import pytest
+
+from coordinator.consensus.signing import Ed25519Scheme
+from coordinator.ledger.machine.genesis import machine_of
+from coordinator.ledger.storage.store import Store
+from coordinator.node.setup.home import Home
+from coordinator.node.setup.modules import MODULES
+from gridaccord.runner.locking import locked_folder
+from tests.gridaccord.support import ROOT, gridaccord
+
+EXAMPLE = ROOT / "examples" / "gateway"
+
+
+@pytest.fixture(scope="module")
+def consortium(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """Return the example's consortium. The region `valley` has a ledger with the genesis block."""
+    folder = tmp_path_factory.mktemp("gateway") / "quick"
+    assert gridaccord("init", EXAMPLE / "consortium.yaml", "-o", folder).code == 0
+    for chain in ("valley", "hub"):
+        home = Home(folder / "beta")
+        genesis = home.genesis(chain)
+        machine = machine_of(genesis, MODULES, Ed25519Scheme())
+        Store.create(home.chain_folder(chain) / "ledger.sqlite", genesis, machine).close()
+    return folder
+
+
+def check(consortium: Path, old: str = "", new: str = "", is_start: bool = False) -> tuple[int, str]:
+    """Check the example after a change of its text. Return the exit code and the last line of output."""
+    text = (EXAMPLE / "valley.yaml").read_text(encoding="utf-8").replace("../../quick", str(consortium))
+    assert old in text
+    config = consortium / "gateway.yaml"
+    config.write_text(text.replace(old, new), encoding="utf-8")
+    ran = gridaccord("gateway", config, *([] if is_start else ["--check"]))
+    return ran.code, (ran.err or ran.out).strip().splitlines()[-1]
+
+
+def test_the_example_fits_its_chain(consortium: Path) -> None:
+    assert check(consortium) == (0, "load-town  offers -20,000,000 to 0 W")
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "problem"),
+    [
+        (
+            "load-town:",
+            "load-mill:",
+            "load-mill: this resource does not exist; resources of beta: load-ridge, load-town",
+        ),
+        ("/beta", "/alpha", "there is no ledger yet; start the node"),
+        ("chain: valley", "chain: hub", "the chain hub is not a region"),
+        ("chain: valley", "chain: hill", "does not validate the chain hill, so it has no readings; choose one of hub"),
+        ("injected:", "produced:", "produced is not a register; use injected, withdrawn, withdrawn.POINT, or feeder"),
+        ("injected:", "withdrawn.1.check:", "only an accredited participant can register the meter"),
+        (
+            '{mqtt: {broker: {address: "127.0.0.1:7883"}, topic: town/register}}',
+            "{}",
+            "meters.withdrawn: give exactly one of csv, mqtt, sunspec",
+        ),
+        (
+            "topic: town/register}",
+            f"topic: x}}, public_key: {'a' * 64}",
+            "the chain does not have this key; register it",
+        ),
+        ('"127.0.0.1:7502"', "here", "'here' is not an address; give HOST:PORT"),
+        ("safe_w: 0", "safe_w: -1", "safe_w must be between lowest_w and highest_w"),
+        (
+            "highest_w: 30000000",
+            "highest_w: 9",
+            "offer: offers 0 to 30000000 W, but the limits are 0 to 9 W; offer less",
+        ),
+        ("price_per_mwh: 1.50", "price_per_mwh: 1e9", "devices.unit-breeze.offer: offer unit-breeze at bus"),
+        ("fixed_w", "fixed_mw", "devices.load-town.offer.fixed_mw: there is no such key; did you mean fixed_w?"),
+        ("{fixed_w: -20000000}", "{forecast: x.csv}", "No such file"),
+    ],
+)
+def test_a_wrong_configuration_is_explained(consortium: Path, old: str, new: str, problem: str) -> None:
+    code, line = check(consortium, old, new)
+    assert code == 1
+    assert problem in line
+
+
+def test_the_operator_of_the_grid_reads_feeder_meters(consortium: Path) -> None:
+    assert check(consortium, "withdrawn:", "feeder:")[0] == 0
+
+
+def test_a_missing_library_is_named(consortium: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setitem(sys.modules, "pymodbus.client", None)
+    code, line = check(consortium, "7502", "7503", is_start=True)
+    assert code == 1
+    assert "use the environment that `make install` creates, or add paho-mqtt and pymodbus to your own" in line
+
+
+def test_only_one_gateway_uses_a_folder(consortium: Path) -> None:
+    with locked_folder(consortium / "beta" / "gateway" / "valley", create=True):
+        code, line = check(consortium, is_start=True)
+    assert code == 1
+    assert "another process is writing there" in line

@@ -1,0 +1,78 @@
+"""What `gridaccord contract list` and `show` say: all that binds a party, whatever the other one wrote."""
+
+from __future__ import annotations
+
+import json
+from dataclasses import replace
+from pathlib import Path
+from types import SimpleNamespace
+from xml.etree import ElementTree
+
+import pytest
+import yaml
+from typer.testing import CliRunner
+
+from coordinator.economy.contracts import id_of
+from coordinator.economy.templates import TEMPLATES
+from coordinator.node.setup.contract_file import ContractFile
+from gridaccord.cli.accounts import contract
+from tests.coordinator.economy.economy_support import HOUR_S, Region, hour
+from tests.coordinator.economy.test_contracts import TARIFF
+from tests.coordinator.ledger.support import MILLION
+
+
+def output_of(region: Region, monkeypatch: pytest.MonkeyPatch, *arguments: str) -> str:
+    monkeypatch.setattr(contract, "Home", lambda path: SimpleNamespace(path=path))
+    monkeypatch.setattr(contract, "_region", lambda home, chain: "A")
+    monkeypatch.setattr(contract, "view_of", lambda home, chain: region.chain.state.view)
+    result = CliRunner().invoke(contract.commands, arguments)
+    assert result.exit_code == 0, result.exception
+    return result.output
+
+
+def test_no_term_can_be_hidden(monkeypatch: pytest.MonkeyPatch) -> None:
+    region = Region()
+    region.give("carol", 5 * MILLION)
+    hidden = replace(
+        TARIFF,
+        name="[/red] \x1b[2Ktariff",
+        formula="billed\r + 1",
+        payee_collateral=5 * MILLION,
+        notice_s=3650 * 86_400,
+    )
+    assert region.agree(hidden, parties=("bob", "carol")) == ["", ""]
+    shown = output_of(region, monkeypatch, "show", "home", id_of(hidden).hex())
+    assert "\x1b" not in shown
+    assert "\r" not in shown
+    for part in ("billed? + 1", "carol deposits 5.00", "notice: 3650 days", "covers 100 %"):
+        assert part in shown
+    assert "[/red] ?[2Ktariff" in output_of(region, monkeypatch, "list", "home")
+
+
+def test_the_list_says_whether_a_contract_applies(monkeypatch: pytest.MonkeyPatch) -> None:
+    region = Region()
+    later = replace(TARIFF, name="later", from_s=2 * HOUR_S, until_s=3 * HOUR_S)
+    assert region.agree(replace(TARIFF, until_s=2 * HOUR_S), later, parties=("bob", "carol")) == ["", ""]
+    states = []
+    for number in (1, 2):
+        region.clear(hour(number))
+        rows = json.loads(output_of(region, monkeypatch, "list", "home", "--json"))
+        states.append({row["name"]: row["state"] for row in rows})
+    assert states == [{"tariff of bob": "ended", "later": "in force"}, {"tariff of bob": "ended", "later": "ended"}]
+
+
+@pytest.mark.parametrize("template", TEMPLATES)
+def test_each_template_is_a_contract(template: str) -> None:
+    written = CliRunner().invoke(contract.commands, ["new", template]).output
+    (one,) = ContractFile.model_validate(yaml.safe_load(written)).contracts
+    assert one.terms().baseline_days == TEMPLATES[template].baseline_days
+
+
+@pytest.mark.parametrize("template", ["forward", "transmission_right"])
+def test_a_trial_plots_each_payment(small_run: Path, tmp_path: Path, template: str) -> None:
+    terms, plot = tmp_path / "terms.yaml", tmp_path / "plot.svg"
+    terms.write_text(CliRunner().invoke(contract.commands, ["new", template]).output)
+    arguments = ["try", str(terms), "--run", str(small_run), "--plot", str(plot), "--json"]
+    (tried,) = json.loads(CliRunner().invoke(contract.commands, arguments, catch_exceptions=False).output)
+    bars = [one.text for one in ElementTree.parse(plot).findall(".//{*}rect/{*}title")]
+    assert bars == [f"{time}: {amount:,.2f}" for time, amount in tried["payments"].items()]
