@@ -26,6 +26,8 @@ MODULES = {
     "actors.study": "gridaccord.study",
     "actors.sweep": "gridaccord.sweep",
     "actors.trace": "gridaccord.cli.proofs.trace",
+    "coordinator.interval.chain.recovery": "coordinator.interval.chain.region.recovery",
+    "coordinator.interval.chain.sealing": "coordinator.interval.chain.region.sealing",
     "gridaccord.study.area_price": "actors.fleet.area_price",
 }
 """Maps old modules to today's. The line of a package covers all its modules that have no line of their own."""

@@ -22,8 +22,8 @@ from coordinator.economy.contracts import NAME as CONTRACTS
 from coordinator.economy.contracts import blocks_to_pay
 from coordinator.interval.chain.hub_books import NAME as HUB
 from coordinator.interval.chain.region import DISPATCH_EVENT, NAME, OUTAGE, TARGET
+from coordinator.interval.chain.region.sealing import OPEN, SEAL
 from coordinator.interval.chain.region_records import read_resources
-from coordinator.interval.chain.sealing import OPEN, SEAL
 from coordinator.interval.conduct.meter_names import INJECTED
 from coordinator.interval.statements.decisions import Agreed, decode_hub_message
 from coordinator.interval.statements.outages import Outage

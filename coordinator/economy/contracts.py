@@ -46,7 +46,6 @@ from coordinator.economy.pseudonyms import DEFAULTS, NEW_PSEUDONYM, change_pseud
 from coordinator.economy.sites import Site, has_sites
 from coordinator.economy.terms import PPM, RENT, Contracts, MissingPrice, Terms, payment
 from coordinator.escrow.protocol.types import NEUTRAL
-from coordinator.interval.chain.recovery import RENT_EVENT
 from coordinator.interval.chain.region import (
     BILLED_EVENT,
     DELIVERED_EVENT,
@@ -56,6 +55,7 @@ from coordinator.interval.chain.region import (
     Paid,
     RegionIntervals,
 )
+from coordinator.interval.chain.region.recovery import RENT_EVENT
 from coordinator.interval.chain.region_records import Position
 from coordinator.interval.statements.schedules import Dispatch
 from coordinator.interval.statements.topics import Interval

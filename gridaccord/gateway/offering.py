@@ -10,8 +10,8 @@ import time
 from collections.abc import Mapping
 from pathlib import Path
 
+from coordinator.interval.chain.region.sealing import OPEN, SEAL
 from coordinator.interval.chain.region_records import Parameters, Resource
-from coordinator.interval.chain.sealing import OPEN, SEAL
 from coordinator.interval.statements.schedules import Curve, Offers, check_curve
 from coordinator.interval.statements.sealed import OpenedOffers, SealedOffers
 from coordinator.interval.statements.topics import Interval

@@ -12,10 +12,10 @@ from coordinator.escrow.protocol.types import Event as EscrowEvent
 from coordinator.escrow.protocol.types import Receipt as EscrowReceipt
 from coordinator.escrow.protocol.types import SettlementId, Verdict
 from coordinator.escrow.protocol.types import decode_event as decode_escrow_event
-from coordinator.interval.chain.recovery import RECOVERED_EVENT, RENT_EVENT
 from coordinator.interval.chain.region import BILLED_EVENT, NAME, NEW_RULES_EVENT, OFFERS, Billed, Paid, RegionIntervals
+from coordinator.interval.chain.region.recovery import RECOVERED_EVENT, RENT_EVENT
+from coordinator.interval.chain.region.sealing import OPEN, UNOPENED_EVENT, counted_offers
 from coordinator.interval.chain.region_records import NewRules, Parameters, Resource, read_parameters
-from coordinator.interval.chain.sealing import OPEN, UNOPENED_EVENT, counted_offers
 from coordinator.interval.statements.schedules import Bill as MeteredBill
 from coordinator.interval.statements.schedules import Curve, Metered, Offers, Schedule
 from coordinator.interval.statements.shipments import Batch, Shipment

@@ -15,7 +15,5 @@ hub             the hub's transactions, and the rules that run at the end of eac
 region_records  a region's records: resources, schedules, bills
 region_ties     a region's ends of tie-lines, and their meters
 region_outages  outages that the owners of breakers announce on the region's chain
-region          a region's transactions: offers, schedules, bills
-sealing         offers that stay secret until the gate is closed
-recovery        charges owners for a deficit in a region's neutral account
+region/         a region's transactions: offers, schedules, bills
 """

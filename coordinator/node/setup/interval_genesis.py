@@ -53,7 +53,8 @@ from pydantic import AwareDatetime, Field
 from coordinator.economy import contracts, origin
 from coordinator.economy.sites import sites_section
 from coordinator.economy.terms import CONTRACTS_MAX, Contracts
-from coordinator.interval.chain import hub_books, recovery, region, sealing
+from coordinator.interval.chain import hub_books, region
+from coordinator.interval.chain.region import recovery, sealing
 from coordinator.interval.statements.changes import BILLING_DELAY_MAX_S, GATE_CLOSURE_MAX_S, WAIT_MAX_S
 from coordinator.interval.statements.schedules import RESOURCE_MAX_W
 from coordinator.ledger.formats.codec import INT64_MAX

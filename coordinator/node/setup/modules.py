@@ -12,9 +12,9 @@ from coordinator.economy.contracts import CONTRACTS
 from coordinator.economy.origin import ORIGIN
 from coordinator.escrow.ledger.handlers import ESCROW_HUB, ESCROW_REGION
 from coordinator.interval.chain.hub import INTERVAL_HUB
-from coordinator.interval.chain.recovery import RECOVERY
 from coordinator.interval.chain.region import INTERVAL_REGION
-from coordinator.interval.chain.sealing import SEALING
+from coordinator.interval.chain.region.recovery import RECOVERY
+from coordinator.interval.chain.region.sealing import SEALING
 from coordinator.ledger.machine.handlers import CORE
 from coordinator.ledger.machine.state import Module
 

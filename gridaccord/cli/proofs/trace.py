@@ -19,8 +19,8 @@ from coordinator.interval.chain.hub import END_EVENT
 from coordinator.interval.chain.hub_books import NAME as HUB
 from coordinator.interval.chain.hub_books import Ended
 from coordinator.interval.chain.region import DISPATCH_EVENT, OFFERS, RegionIntervals
+from coordinator.interval.chain.region.sealing import OPEN, counted_offers
 from coordinator.interval.chain.region_records import Position
-from coordinator.interval.chain.sealing import OPEN, counted_offers
 from coordinator.interval.conduct.meter_names import parse_register_name
 from coordinator.interval.metering.energy import meters
 from coordinator.interval.statements.decisions import Agreed, decode_hub_message

@@ -10,8 +10,8 @@ from coordinator.economy.origin import ORIGIN
 from coordinator.economy.terms import Contracts, Terms
 from coordinator.escrow.ledger.handlers import ESCROW_REGION
 from coordinator.escrow.protocol.types import NEUTRAL
-from coordinator.interval.chain.recovery import RECOVERY
 from coordinator.interval.chain.region import INTERVAL_REGION, OFFERS
+from coordinator.interval.chain.region.recovery import RECOVERY
 from coordinator.interval.statements.schedules import Bill, Curve, Metered, Offers, Schedule, Scheduled
 from coordinator.interval.statements.shipments import Shipment
 from coordinator.interval.statements.topics import Interval, Step, Topic

@@ -6,8 +6,8 @@ from coordinator.economy.contracts import PAY_DEBT, Debt, id_of
 from coordinator.economy.pseudonyms import DEFAULTS, NEW_PSEUDONYM, NewPseudonym
 from coordinator.economy.terms import Terms
 from coordinator.interval.chain.region import CONNECTION, MANDATE, OFFERS, RegionIntervals
+from coordinator.interval.chain.region.sealing import SEALING
 from coordinator.interval.chain.region_records import Mandate, NamedResource, Resource
-from coordinator.interval.chain.sealing import SEALING
 from coordinator.interval.statements.schedules import Bill, Curve, Metered, Offers, Schedule, Scheduled
 from coordinator.interval.statements.topics import Step, Topic
 from coordinator.ledger.formats.envelope import ANY_CHAIN, Holder, KeyClaim, prove_possession

@@ -12,7 +12,7 @@ from coordinator.economy.contracts import RegionContracts, id_of
 from coordinator.economy.templates import TEMPLATES
 from coordinator.economy.terms import RENT, RIGHT, Terms
 from coordinator.escrow.ledger.money import money
-from coordinator.interval.chain.recovery import RECOVERY
+from coordinator.interval.chain.region.recovery import RECOVERY
 from coordinator.ledger.errors import BooksBroken
 from tests.coordinator.economy.economy_support import HOUR_S, Region, history_of, hour, objections
 from tests.coordinator.ledger.support import MILLION

@@ -6,8 +6,8 @@ import pytest
 
 from coordinator.escrow.ledger.handlers import ESCROW_REGION
 from coordinator.escrow.protocol.types import NEUTRAL
-from coordinator.interval.chain.recovery import RECOVERED_EVENT, RECOVERY
 from coordinator.interval.chain.region import INTERVAL_REGION, OFFERS, Paid
+from coordinator.interval.chain.region.recovery import RECOVERED_EVENT, RECOVERY
 from coordinator.interval.statements.schedules import (
     Bill,
     Curve,

@@ -5,8 +5,15 @@ from __future__ import annotations
 import pytest
 
 from coordinator.interval.chain.region import MANDATE, Paid, are_offers_final
+from coordinator.interval.chain.region.sealing import (
+    COLLECTED_EVENT,
+    OPEN,
+    SEAL,
+    SEALING,
+    UNOPENED_EVENT,
+    counted_offers,
+)
 from coordinator.interval.chain.region_records import Mandate
-from coordinator.interval.chain.sealing import COLLECTED_EVENT, OPEN, SEAL, SEALING, UNOPENED_EVENT, counted_offers
 from coordinator.interval.statements.schedules import Curve, Offers
 from coordinator.interval.statements.sealed import OpenedOffers, SealedOffers, with_salt
 from coordinator.interval.statements.topics import Step, Topic

@@ -17,8 +17,8 @@ import pytest
 from coordinator.escrow.ledger.finalized import hub_books
 from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.chain.hub_exchange import Exchanges
-from coordinator.interval.chain.recovery import RECOVERED_EVENT
 from coordinator.interval.chain.region import OFFERS, TARGET, Paid, RegionIntervals
+from coordinator.interval.chain.region.recovery import RECOVERED_EVENT
 from coordinator.interval.statements.schedules import Offers, credit
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.formats.envelope import Holder, KeyClaim, prove_possession

@@ -36,7 +36,10 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 
-from coordinator.interval.chain.region import SEALED, SEALING_NAME, Paid, RegionIntervals, check_open, pay, put_offers
+from coordinator.interval.chain.region.bills import pay
+from coordinator.interval.chain.region.books import SEALED, SEALING_NAME, Paid, RegionIntervals
+from coordinator.interval.chain.region.gates import check_open
+from coordinator.interval.chain.region.offers import put_offers
 from coordinator.interval.conduct.scores import BEST
 from coordinator.interval.statements.changes import SealingChange, changed
 from coordinator.interval.statements.moment import Moment

@@ -31,7 +31,7 @@ from collections.abc import Mapping
 from coordinator.escrow.ledger.money import money, set_sum
 from coordinator.escrow.protocol.netting import recovery_shares
 from coordinator.escrow.protocol.types import NEUTRAL
-from coordinator.interval.chain.region import (
+from coordinator.interval.chain.region.books import (
     BILLED_EVENT,
     DISPATCH_EVENT,
     EXCHANGED_EVENT,
@@ -39,7 +39,7 @@ from coordinator.interval.chain.region import (
     Paid,
     RegionIntervals,
 )
-from coordinator.interval.chain.sealing import COLLECTED_EVENT
+from coordinator.interval.chain.region.sealing import COLLECTED_EVENT
 from coordinator.interval.statements.schedules import Dispatch
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.machine import accounts

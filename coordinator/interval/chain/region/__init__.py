@@ -1,0 +1,76 @@
+"""The ledger modules on a region's chain: offers, gate closure, schedules, and bills.
+
+books        the entries, for anyone to read
+gates        which intervals are open
+connections  resources with their owners, agents and limits
+offers       checks and stores offers
+meters       who may register which meter
+scheduling   positions and dispatch instructions
+bills        applies bills and pays them
+statements   what the region's validators have signed
+module       lists all transactions and events; genesis and changes of rules
+sealing      offers that stay secret until the gate is closed
+recovery     charges owners for a deficit in a region's neutral account
+"""
+
+from coordinator.interval.chain.region.bills import pay, release_owed
+from coordinator.interval.chain.region.books import (
+    BILLED_EVENT,
+    BILLING_PREFIXES,
+    CONNECTION,
+    DELIVERED_EVENT,
+    DISPATCH_EVENT,
+    EXCHANGED_EVENT,
+    MANDATE,
+    NAME,
+    NEW_OWNER_EVENT,
+    NEW_RULES_EVENT,
+    OFFERS,
+    OUTAGE,
+    RESOURCE,
+    RESOURCES_PREFIX,
+    RULES,
+    SEALED,
+    SEALING_NAME,
+    TARGET,
+    Billed,
+    OwnOffer,
+    Paid,
+    RegionIntervals,
+)
+from coordinator.interval.chain.region.gates import are_offers_final, check_open
+from coordinator.interval.chain.region.meters import check_meter_name
+from coordinator.interval.chain.region.module import INTERVAL_REGION
+from coordinator.interval.chain.region.offers import put_offers
+
+__all__ = [
+    "BILLED_EVENT",
+    "BILLING_PREFIXES",
+    "CONNECTION",
+    "DELIVERED_EVENT",
+    "DISPATCH_EVENT",
+    "EXCHANGED_EVENT",
+    "INTERVAL_REGION",
+    "MANDATE",
+    "NAME",
+    "NEW_OWNER_EVENT",
+    "NEW_RULES_EVENT",
+    "OFFERS",
+    "OUTAGE",
+    "RESOURCE",
+    "RESOURCES_PREFIX",
+    "RULES",
+    "SEALED",
+    "SEALING_NAME",
+    "TARGET",
+    "Billed",
+    "OwnOffer",
+    "Paid",
+    "RegionIntervals",
+    "are_offers_final",
+    "check_meter_name",
+    "check_open",
+    "pay",
+    "put_offers",
+    "release_owed",
+]

@@ -1,0 +1,104 @@
+"""Applies bills, and moves their money between owners and the neutral account."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Mapping
+from dataclasses import replace
+
+from coordinator.escrow.ledger.money import money_key, set_sum
+from coordinator.escrow.protocol.types import AMOUNT_MAX, NEUTRAL
+from coordinator.interval.chain.region.books import (
+    BILLED_EVENT,
+    OWED_KEY,
+    SCHEDULE_KEY,
+    Billed,
+    RegionIntervals,
+)
+from coordinator.interval.chain.region_records import (
+    Position,
+)
+from coordinator.interval.conduct.scores import PPM, resource_entry
+from coordinator.interval.statements.schedules import (
+    Bill,
+    credit,
+)
+from coordinator.interval.statements.topics import (
+    Topic,
+)
+from coordinator.ledger.errors import Rejected
+from coordinator.ledger.machine import accounts
+from coordinator.ledger.machine.registry import present_name
+
+
+def apply_bill(books: RegionIntervals, topic: Topic, message: bytes) -> None:
+    """Pay or charge owners for their metered energy. If a bill corrects an earlier one, settle only the difference."""
+    interval, paid = topic.interval, 0
+    bill = Bill.decode(message)
+    if bill.readings_height >= books.context.block.height:
+        raise Rejected("malformed", f"{topic}: the bill refers to block {bill.readings_height}, which does not exist")
+    positions = books.positions(interval)
+    missed_before = _missed_ppm(positions, interval.duration_s)
+    for row in bill.rows:
+        before = positions.get(row.resource)
+        if before is None:
+            raise Rejected("not_scheduled", f"{row.resource[:60]!r} has no schedule at {interval.start_s} s")
+        if topic.round != before.version + 1:
+            raise Rejected("bad_version", f"{row.resource}: version {before.version + 1} is next, not {topic.round}")
+        amount = credit(before.power_w, before.price, row.energy_wh, interval.duration_s, before.imbalance_spread)
+        if abs(amount) > AMOUNT_MAX:
+            raise Rejected("bad_amount", f"{row.resource}: {amount} micro-units for {row.energy_wh} Wh exceed int64")
+        after = positions[row.resource] = replace(
+            before,
+            version=topic.round,
+            metered_wh=row.energy_wh,
+            substituted=row.substituted,
+            credited=amount,
+            estimated_wh=row.estimated_wh,
+        )
+        books.records.put(SCHEDULE_KEY + interval.encode() + row.resource.encode(), after.encode())
+        pay(books, before.owner, amount - before.credited)
+        paid += amount - before.credited
+    books.context.emit(BILLED_EVENT, Billed(interval, topic.round, paid).encode())
+    for name, missed_ppm in _missed_ppm(positions, interval.duration_s).items():
+        is_unpaid = topic.round == 1 and books.owed(name) < 0
+        books.scores.lose(name, PPM if is_unpaid else missed_ppm - missed_before[name], interval)
+
+
+def _missed_ppm(positions: Mapping[str, Position], duration_s: int) -> dict[str, int]:
+    """Return the share of energy that was not delivered or not measured as agreed, in millionths.
+
+    The result has an entry for each owner, and one for each resource.
+    """
+    whole_wh, missed_wh = Counter[str](), Counter[str]()
+    for resource, position in positions.items():
+        energy_wh, not_delivered_wh = position.energy_wh(duration_s)
+        for name in (position.owner, resource_entry(resource)):
+            whole_wh[name] += energy_wh
+            missed_wh[name] += not_delivered_wh
+    return {name: missed_wh[name] * PPM // max(1, energy_wh) for name, energy_wh in whole_wh.items()}
+
+
+def pay(books: RegionIntervals, owner: str, amount: int) -> None:
+    """Transfer an amount between the neutral account and an owner, together with any earlier unpaid bills.
+
+    A positive amount goes to the owner. If the payer cannot afford the whole sum, nothing is paid and the debt remains.
+    """
+    view, asset, neutral = books.context.view, books.parameters.asset, NEUTRAL.decode()
+    owner = present_name(view, owner)
+    due = amount + books.owed(owner)
+    payer, payee = (neutral, owner) if due > 0 else (owner, neutral)
+    still_owed = 0
+    if due:
+        try:
+            accounts.transfer(view, asset, payer, payee, abs(due))
+        except Rejected:
+            still_owed = due
+    set_sum(books.records, money_key(OWED_KEY, owner.encode(), asset), still_owed)
+
+
+def release_owed(books: RegionIntervals, owner: str) -> int:
+    """Clear an owner's unpaid bills and return their total. Call this when another party takes them over."""
+    owed = books.owed(owner)
+    set_sum(books.records, money_key(OWED_KEY, owner.encode(), books.parameters.asset), 0)
+    return owed

@@ -1,0 +1,257 @@
+"""A region's entries about intervals, and the names of its transactions and events.
+
+Key                              entry
+parameters                       Parameters
+resource/<name>                  Resource
+gate                             the last interval whose gate is closed
+target                           the interval whose gate the stepper wants to close
+offer/<interval><name>           OwnOffer; kept until the interval has its schedule
+scheduled                        the topic of the last schedule
+schedule/<interval><name>        Position (schedule and bill); kept as long as late readings can correct the bill
+stated/<topic>                   present once this TIES, ACCEPT or REPAY statement has been applied; prevents a replay
+owed/<owner> 0x00 <asset>        what the region still owes the owner (16 bytes); negative if the owner is in debt
+
+`region_ties`, `region_outages`, `conduct/suspects` and `conduct/scores` list further entries.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+
+from coordinator.escrow.ledger.books import RegionLedger
+from coordinator.escrow.ledger.handlers import ESCROW_REGION
+from coordinator.escrow.ledger.money import money, money_key
+from coordinator.escrow.protocol.types import NEUTRAL
+from coordinator.interval.chain.region_outages import RegionOutages
+from coordinator.interval.chain.region_records import (
+    Parameters,
+    Position,
+    Resource,
+)
+from coordinator.interval.chain.region_ties import RegionTies
+from coordinator.interval.conduct.scores import RegionScores
+from coordinator.interval.conduct.suspects import RegionSuspects
+from coordinator.interval.statements.schedules import (
+    BillTotals,
+    Curve,
+    scheduled_wh,
+)
+from coordinator.interval.statements.shipments import Channel
+from coordinator.interval.statements.topics import (
+    INTERVAL_BYTES,
+    Interval,
+    Topic,
+    agreed_nonce,
+    netting_nonce,
+)
+from coordinator.ledger.formats.codec import Int64, Int128, Record, Uint32
+from coordinator.ledger.machine.readings import reading_rules
+from coordinator.ledger.machine.registry import present_name
+from coordinator.ledger.machine.view import Context, Records, View, reading_context
+
+NAME = "interval_region"
+PREFIX = NAME.encode() + b"/"
+OFFERS, TARGET, OUTAGE, MANDATE = "interval_offers", "interval_target", "tie_outage", "mandate"
+RULES, RESOURCE, CONNECTION = "interval_rules", "resource", "connection"
+DISPATCH_EVENT, BILLED_EVENT, EXCHANGED_EVENT, NEW_OWNER_EVENT = "dispatch", "billed", "exchanged", "new_owner"
+DELIVERED_EVENT, NEW_RULES_EVENT = "delivered", "new_rules"
+SEALING_NAME, SEALED = "sealing", b"sealed/"
+"""The name of the module for sealed offers, and the key prefix of offers that are still sealed.
+
+After gate closure, sealed offers are opened. The schedule waits until no sealed offer is left. During this wait, owners
+cannot change their agents.
+"""
+PARAMETERS_KEY, RESOURCE_KEY, GATE_KEY, TARGET_KEY = b"parameters", b"resource/", b"gate", b"target"
+OFFER_KEY, SCHEDULED_KEY, SCHEDULE_KEY = b"offer/", b"scheduled", b"schedule/"
+OWED_KEY, STATED_KEY = b"owed/", b"stated/"
+BILLING_PREFIXES = tuple(PREFIX + key for key in (PARAMETERS_KEY, GATE_KEY, SCHEDULE_KEY))
+"""Prefixes of the entries that decide which bill is due. The decision also depends on meters and readings."""
+RESOURCES_PREFIX = PREFIX + RESOURCE_KEY
+"""Prefix of the resource entries. Billing watches them for new owners, since only the owner's meters count."""
+
+
+@dataclass(frozen=True, slots=True)
+class Billed(Record):
+    """The event `billed`: a version of an interval's bill, and the sum that it paid to resources in micro-units."""
+
+    interval: Interval
+    version: Uint32
+    paid: Int128
+
+
+@dataclass(frozen=True, slots=True)
+class Paid(Record):
+    """The content of the events `exchanged`, `recovered`, `rent_paid`, `unopened` and `collected`.
+
+    `amount` is what the neutral account receives for the interval, in micro-units.
+    """
+
+    interval: Interval
+    amount: Int64
+
+
+@dataclass(frozen=True, slots=True)
+class OwnOffer(Record):
+    """An offer and its owner. This owner is billed even if the resource is sold before the interval."""
+
+    owner: str
+    curve: Curve
+
+
+@dataclass(frozen=True, slots=True)
+class RegionIntervals:
+    """The region's entries about intervals. Anyone may read them; only the handlers of this package write them."""
+
+    context: Context
+
+    @staticmethod
+    def of(view: View) -> RegionIntervals:
+        """Return the entries in a state, for reading."""
+        return RegionIntervals(reading_context(view))
+
+    @property
+    def records(self) -> Records:
+        """The entries of this module."""
+        return Records(self.context.view, PREFIX)
+
+    @property
+    def escrow(self) -> RegionLedger:
+        """The books of the escrow protocol on the same chain."""
+        return RegionLedger(replace(self.context, records=Records(self.context.view, ESCROW_REGION.prefix)))
+
+    @property
+    def parameters(self) -> Parameters:
+        """The current parameters."""
+        parameters = self.records.find(PARAMETERS_KEY, Parameters)
+        assert parameters is not None, "genesis writes the parameters of intervals"
+        return parameters
+
+    @property
+    def gate(self) -> Interval | None:
+        """The last interval whose gate is closed."""
+        return self.records.find(GATE_KEY, Interval)
+
+    @property
+    def target(self) -> Interval | None:
+        """The interval whose gate the stepper wants to close."""
+        return self.records.find(TARGET_KEY, Interval)
+
+    def due(self, time_ms: int) -> Interval | None:
+        """Return the latest interval whose gate should have closed by `time_ms`, or None.
+
+        If there is a stepper, return the interval whose gate it wants to close. The time then does not matter.
+        """
+        parameters = self.parameters
+        if parameters.stepper:
+            return self.target
+        length = parameters.duration_s
+        count = (time_ms // 1000 + parameters.gate_closure_s - parameters.opens_s) // length
+        return None if count < 0 else Interval(parameters.opens_s + count * length, length)
+
+    def resource(self, name: str) -> Resource | None:
+        """Return a registered resource, or None."""
+        return self.records.find(RESOURCE_KEY + name.encode(), Resource)
+
+    def resources(self) -> dict[str, Resource]:
+        """Return all resources by name, in the byte order of their names."""
+        entries = self.records.items(RESOURCE_KEY)
+        return {key[len(RESOURCE_KEY) :].decode(): Resource.decode(value) for key, value in entries}
+
+    def offers(self, interval: Interval) -> dict[str, Curve]:
+        """Return the offers for an interval, by resource."""
+        prefix = OFFER_KEY + interval.encode()
+        return {key[len(prefix) :].decode(): OwnOffer.decode(value).curve for key, value in self.records.items(prefix)}
+
+    @property
+    def scheduled_topic(self) -> Topic | None:
+        """The topic of the last schedule. Its attempt is `ALONE` if the region cleared its own market."""
+        return self.records.find(SCHEDULED_KEY, Topic)
+
+    def position(self, interval: Interval, resource: str) -> Position | None:
+        """Return a resource's schedule and bill in an interval, or None."""
+        return self.records.find(SCHEDULE_KEY + interval.encode() + resource.encode(), Position)
+
+    def positions(self, interval: Interval) -> dict[str, Position]:
+        """Return the schedules and bills of an interval, by resource."""
+        prefix = SCHEDULE_KEY + interval.encode()
+        return {key[len(prefix) :].decode(): Position.decode(value) for key, value in self.records.items(prefix)}
+
+    def bill_totals(self, interval: Interval) -> BillTotals | None:
+        """Return the sums of an interval's bills, or None while a bill is missing."""
+        deviation_wh = energy_wh = 0
+        for _, value in self.records.items(SCHEDULE_KEY + interval.encode()):
+            position = Position.decode(value)
+            if not position.version:
+                return None
+            deviation_wh += position.metered_wh - scheduled_wh(position.power_w, interval.duration_s)
+            energy_wh += abs(position.metered_wh)
+        return BillTotals(deviation_wh, energy_wh)
+
+    def scheduled(self) -> list[Interval]:
+        """Return the intervals that have schedules, in chronological order. This reads all schedules."""
+        keys = (key[len(SCHEDULE_KEY) :][:INTERVAL_BYTES] for key, _ in self.records.items(SCHEDULE_KEY))
+        return [Interval.decode(key) for key in dict.fromkeys(keys)]
+
+    def owed(self, owner: str) -> int:
+        """Return how much the region still owes an owner, in micro-units. It is negative if the owner is in debt."""
+        return money(
+            self.records, money_key(OWED_KEY, present_name(self.context.view, owner).encode(), self.parameters.asset)
+        )
+
+    def total_owed(self) -> int:
+        """Return the sum of `owed` over all participants, including former owners."""
+        return sum(money(self.records, key) for key, _ in self.records.items(OWED_KEY))
+
+    def nonce(self, interval: Interval) -> bytes:
+        """Return the nonce of the interval's netting."""
+        return netting_nonce(interval, self.parameters.topology, self.parameters.asset)
+
+    @property
+    def first_open_s(self) -> int:
+        """UTC time in seconds at which the first interval with an open gate starts."""
+        gate = self.gate
+        return self.parameters.opens_s if gate is None else gate.end_s
+
+    def is_settled(self, interval: Interval) -> bool:
+        """Return whether the deadline for late readings of an interval has passed."""
+        gate = self.gate
+        return gate is not None and interval.end_s + reading_rules(self.context.view).late_limit_s < gate.start_s
+
+    @property
+    def outages(self) -> RegionOutages:
+        """Changes of the breakers at the region's ends of tie-lines."""
+        return RegionOutages(self.records)
+
+    @property
+    def shipments(self) -> Channel:
+        """The region's end of its channel to the hub."""
+        return Channel(self.records)
+
+    @property
+    def ties(self) -> RegionTies:
+        """The region's ends of tie-lines, and their metered energy."""
+        return RegionTies(self.records)
+
+    @property
+    def suspects(self) -> RegionSuspects:
+        """Meters that show too little, and the rules about them."""
+        return RegionSuspects(self.records)
+
+    @property
+    def scores(self) -> RegionScores:
+        """The scores of owners, as of the last interval whose gate is closed."""
+        gate = self.gate
+        return RegionScores(self.records, self.parameters.opens_s if gate is None else gate.start_s)
+
+    def accepted(self, topic: Topic) -> int | None:
+        """Return the amount that the region agreed to pay or receive in a settlement, or None if it has not agreed.
+
+        `topic` identifies the statement in which the region agreed. An ACCEPT statement settles metered exchange. A
+        REPAY statement settles the balance of the region's collateral account at the hub. The amount is deleted when
+        the settlement is committed.
+        """
+        return self.escrow.expected_amount(self.nonce_of(topic), NEUTRAL, self.parameters.asset)
+
+    def nonce_of(self, topic: Topic) -> bytes:
+        """Return the nonce of the netting that the region's ACCEPT or REPAY statement approves."""
+        return agreed_nonce(topic, self.parameters.topology, self.parameters.asset, self.escrow.region)

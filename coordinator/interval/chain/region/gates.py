@@ -1,0 +1,68 @@
+"""Which intervals are open, and the closing of their gates."""
+
+from __future__ import annotations
+
+from coordinator.interval.chain.region.books import (
+    GATE_KEY,
+    OFFER_KEY,
+    SEALED,
+    SEALING_NAME,
+    TARGET_KEY,
+    RegionIntervals,
+)
+from coordinator.interval.statements.topics import (
+    INTERVAL_BYTES,
+    Interval,
+)
+from coordinator.ledger.errors import Rejected
+from coordinator.ledger.machine.view import Context, View
+
+
+def check_open(books: RegionIntervals, interval: Interval) -> None:
+    """Raise Rejected unless the interval's gate is open and the interval is within the horizon.
+
+    The horizon is the range of intervals that accept offers. It has a fixed length, and normally starts at the first
+    open gate. But no gates close while the chain is stalled, so the whole range could end up in the past. To prevent
+    this, the horizon also moves with the clock. If several gates are overdue, it starts at the latest of them.
+    """
+    parameters, earliest_s = books.parameters, books.first_open_s
+    length = parameters.duration_s
+    if interval != Interval(interval.start_s, length) or (interval.start_s - parameters.opens_s) % length:
+        raise Rejected("no_such_interval", f"an interval starts every {length} s, beginning at {parameters.opens_s} s")
+    if interval.start_s < earliest_s:
+        raise Rejected("gate_closed", f"the gate of the interval at {interval.start_s} s is closed")
+    if interval.start_s >= horizon_end_s(books):
+        raise Rejected("too_early", f"only the next {parameters.horizon} intervals are open; submit again later")
+
+
+def horizon_start_s(books: RegionIntervals) -> int:
+    """Return the start of the interval whose gate closes next. The horizon starts there."""
+    due = None if books.parameters.stepper else books.due(books.context.block.time_ms)
+    return max(books.first_open_s, 0 if due is None else due.start_s)
+
+
+def horizon_end_s(books: RegionIntervals) -> int:
+    """Return the time at which the horizon ends, in seconds."""
+    return horizon_start_s(books) + books.parameters.horizon * books.parameters.duration_s
+
+
+def are_offers_final(view: View, interval: Interval) -> bool:
+    """Return True if an interval has no sealed offers left to open."""
+    return not any(view.items(SEALING_NAME.encode() + b"/" + SEALED + interval.encode()))
+
+
+def on_target(context: Context, content: bytes) -> None:
+    books, interval = RegionIntervals(context), Interval.decode(content)
+    if not context.signer or context.signer != books.parameters.stepper:
+        raise Rejected("not_stepper", f"{context.signer} may not close gates; only the `stepper` set in genesis may")
+    check_open(books, interval)
+    books.records.put(TARGET_KEY, interval.encode())
+
+
+def close_gate(books: RegionIntervals, interval: Interval) -> None:
+    """Close the gate of an interval. Delete offers for earlier intervals that never got a schedule."""
+    for key, _ in books.records.items(OFFER_KEY):
+        if key[len(OFFER_KEY) :][:INTERVAL_BYTES] >= interval.encode():
+            break
+        books.records.delete(key)
+    books.records.put(GATE_KEY, interval.encode())

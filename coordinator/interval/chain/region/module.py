@@ -1,0 +1,156 @@
+"""The ledger module for intervals on a region's chain: offers, gate closure, schedules, and bills.
+
+Gates normally close at fixed times. Alternatively, genesis can name a participant, the "stepper", who decides when each
+gate closes.
+
+Transactions
+interval_offers  offers for the signer's resources
+interval_target  the stepper asks the validators to close the gate of an interval
+mandate          lets an agent make offers for the signer's resource, until the signer withdraws this right
+statement        a message signed by the region's validators
+tie_outage       opens or closes the signer's breaker at the end of a tie-line
+
+Events
+dispatch   an interval, the Merkle root of its instructions, and the number of instructions
+billed     an interval, the version of its bill, and the sum paid to resources
+exchanged  an interval, and the sum that the region receives for metered exchange over tie-lines
+new_owner  the name of a resource whose owner has changed
+new_rules  `NewRules`: the parameters before and after a change
+delivered  a `Batch` of shipments from other regions
+
+Changes (they need a quorum of the validators)
+interval_rules  `IntervalChange`, such as a new time of gate closure or a new grid operator
+resource        `NamedResource`: a new resource, or changed data of an existing one
+
+Agreement
+connection      like `resource`, but approved by the grid operator and the old and new owners, not by the validators
+
+Only the region's validators can judge a schedule or metered energy, because they have the grid, the offers and the
+readings. A quorum of them signs each statement. This module computes the consequences in integers, so anyone can
+reproduce them.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import replace
+
+from coordinator.interval.chain.region.books import (
+    CONNECTION,
+    MANDATE,
+    NAME,
+    NEW_RULES_EVENT,
+    OFFER_KEY,
+    OFFERS,
+    OUTAGE,
+    PARAMETERS_KEY,
+    RESOURCE,
+    RULES,
+    TARGET,
+    RegionIntervals,
+)
+from coordinator.interval.chain.region.connections import change_resource, connect, on_mandate, put_resource
+from coordinator.interval.chain.region.gates import (
+    check_open,
+    horizon_end_s,
+    horizon_start_s,
+    on_target,
+)
+from coordinator.interval.chain.region.meters import guard_device
+from coordinator.interval.chain.region.offers import on_offers
+from coordinator.interval.chain.region.statements import on_statement
+from coordinator.interval.chain.region_records import (
+    NewRules,
+    read_parameters,
+    read_resources,
+)
+from coordinator.interval.statements.changes import IntervalChange, changed
+from coordinator.interval.statements.outages import Outage
+from coordinator.interval.statements.signed import STATEMENT
+from coordinator.interval.statements.topics import (
+    Interval,
+)
+from coordinator.ledger.errors import GenesisError, Rejected
+from coordinator.ledger.formats.records import VALIDATOR, Asset
+from coordinator.ledger.machine.misconduct import EVENT as MISCONDUCT_EVENT
+from coordinator.ledger.machine.misconduct import Conviction
+from coordinator.ledger.machine.registry import participant_of
+from coordinator.ledger.machine.state import Module
+from coordinator.ledger.machine.view import Context
+
+
+def _on_outage(context: Context, content: bytes) -> None:
+    """Open or close the signer's breaker at a tie-line. This affects only intervals whose gate is still open."""
+    books, outage = RegionIntervals(context), Outage.decode(content)
+    if books.ties.breaker_owner(outage.tie) != context.signer:
+        raise Rejected("not_owner", f"{context.signer} owns no end of tie-line {outage.tie[:60]!r} in this region")
+    outage = replace(outage, from_s=max(outage.from_s, books.first_open_s))
+    check_open(books, Interval(outage.from_s, books.parameters.duration_s))
+    books.outages.add(outage)
+
+
+def _on_conviction(context: Context, payload: bytes) -> None:
+    """Lower the score of the organization whose validator was convicted of misconduct."""
+    owner = Conviction.decode(payload).participant.removesuffix(VALIDATOR)
+    RegionIntervals(context).scores.convict(owner)
+
+
+def _change_rules(context: Context, content: bytes) -> None:
+    books, change = RegionIntervals(context), IntervalChange.decode(content)
+    if change.operator is not None and participant_of(context.view, change.operator) is None:
+        raise Rejected("unknown_participant", f"operator {change.operator[:60]!r} is not registered")
+    before, next_gate_s = books.parameters, horizon_start_s(books)
+    books.records.put(PARAMETERS_KEY, changed(before, change).encode())
+    if horizon_start_s(books) > next_gate_s:
+        remedy = f"raise `gate_closure_s` in steps of at most {before.duration_s} s, one step after each schedule"
+        raise Rejected("bad_rules", f"the region would skip the interval at {next_gate_s} s; {remedy}")
+    context.emit(NEW_RULES_EVENT, NewRules(before, books.parameters).encode())
+
+
+def _on_new_rules(context: Context, payload: bytes) -> None:
+    """Hand the grid operator's breakers and meters over to a new operator, and delete offers beyond the new horizon.
+
+    This work is too costly for `_change_rules`, which runs each time a validator requests the change. This listener
+    runs only when a quorum has requested the change.
+    """
+    books, rules = RegionIntervals(context), NewRules.decode(payload)
+    if rules.after.operator != rules.before.operator:
+        books.ties.hand_over(rules.before.operator, rules.after.operator)
+    horizon_s = horizon_end_s(books)
+    for key, _ in books.records.items(OFFER_KEY):
+        if Interval.of_key(key[len(OFFER_KEY) :]).start_s >= horizon_s:
+            books.records.delete(key)
+
+
+def _genesis(context: Context, section: Mapping[str, object]) -> None:
+    books = RegionIntervals(context)
+    parameters = read_parameters(section, NAME)
+    if parameters.stepper and participant_of(context.view, parameters.stepper) is None:
+        raise GenesisError(f"{NAME}: stepper {parameters.stepper} is not a participant; add it, or remove `stepper`")
+    if context.view.get(Asset.key(parameters.asset)) is None:
+        raise GenesisError(f"{NAME}: asset {parameters.asset} does not exist on this chain; add it to `assets`")
+    books.records.put(PARAMETERS_KEY, parameters.encode())
+    for part in (books.ties, books.suspects, books.scores):
+        part.initialize(section, NAME)
+    for name, resource in read_resources(section, NAME):
+        if books.resource(name) is not None:
+            raise GenesisError(f"{NAME}: resource {name} is listed twice; remove one")
+        put_resource(books, name, resource)
+
+
+INTERVAL_REGION = Module(
+    name=NAME,
+    handlers={
+        OFFERS: on_offers,
+        TARGET: on_target,
+        OUTAGE: _on_outage,
+        MANDATE: on_mandate,
+        STATEMENT: on_statement,
+    },
+    guards={"register_device": guard_device},
+    changes={RULES: _change_rules, RESOURCE: change_resource},
+    agreements={CONNECTION: connect},
+    genesis=_genesis,
+    listeners={MISCONDUCT_EVENT: _on_conviction, NEW_RULES_EVENT: _on_new_rules},
+)
+"""The ledger module. It needs the escrow module of a region."""

@@ -1,0 +1,56 @@
+"""Checks and stores the offers of owners and their agents."""
+
+from __future__ import annotations
+
+from coordinator.interval.chain.region.books import (
+    OFFER_KEY,
+    OwnOffer,
+    RegionIntervals,
+)
+from coordinator.interval.chain.region.gates import (
+    check_open,
+)
+from coordinator.interval.statements.schedules import (
+    Offers,
+    check_curve,
+)
+from coordinator.ledger.errors import Rejected
+from coordinator.ledger.machine.view import Context
+from coordinator.market.errors import OfferError
+from coordinator.market.offers import MarketRules
+
+
+def on_offers(context: Context, content: bytes) -> None:
+    books, offers = RegionIntervals(context), Offers.decode(content)
+    check_open(books, offers.interval)
+    selling = [books.resource(name) for name, curve in offers.curves if curve.highest_w > 0]
+    for owner in sorted({resource.owner for resource in selling if resource is not None}):
+        _check_can_sell(books, owner)
+    put_offers(books, context.signer, offers)
+
+
+def _check_can_sell(books: RegionIntervals, owner: str) -> None:
+    """Raise Rejected if the score of an owner is too low for offers that inject power."""
+    score, least = books.scores.score(owner), books.scores.least
+    if score < least:
+        problem = f"{owner} has a score of {score}, but needs {least} to sell"
+        raise Rejected("low_score", f"{problem}; the score recovers a little every day")
+
+
+def put_offers(books: RegionIntervals, signer: str, offers: Offers) -> None:
+    """Store the offers of an owner or its agent. Raises Rejected if an offer breaks the rules of the market."""
+    for name, curve in offers.curves:
+        resource = books.resource(name)
+        if resource is None or not resource.obeys(signer):
+            problem = f"{signer} is neither the owner nor the agent of a resource named {name[:60]!r} in this region"
+            raise Rejected("not_owner", problem)
+        try:
+            check_curve(name, resource.bus, curve, MarketRules())
+        except OfferError as error:
+            raise Rejected("bad_offer", str(error)) from None
+        if not resource.lowest_w <= curve.lowest_w <= curve.highest_w <= resource.highest_w:
+            limits = f"{resource.lowest_w} to {resource.highest_w} W"
+            raise Rejected("bad_offer", f"offer {name} exceeds the limits of its connection ({limits})")
+        books.records.put(
+            OFFER_KEY + offers.interval.encode() + name.encode(), OwnOffer(resource.owner, curve).encode()
+        )

@@ -1,0 +1,82 @@
+"""Turns an interval's schedule into positions and dispatch instructions."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from coordinator.escrow.protocol.types import NEUTRAL
+from coordinator.interval.chain.region.books import (
+    DISPATCH_EVENT,
+    OFFER_KEY,
+    SCHEDULE_KEY,
+    SCHEDULED_KEY,
+    STATED_KEY,
+    OwnOffer,
+    RegionIntervals,
+)
+from coordinator.interval.chain.region_records import (
+    Position,
+)
+from coordinator.interval.statements.schedules import (
+    Dispatch,
+    Schedule,
+    Scheduled,
+    setpoints,
+)
+from coordinator.interval.statements.topics import (
+    Interval,
+    Topic,
+)
+from coordinator.ledger.errors import Rejected
+from coordinator.ledger.formats.merkle import MerkleTree, leaf_hash
+from coordinator.ledger.machine.readings import reading_rules
+
+
+def set_schedule(books: RegionIntervals, topic: Topic, message: bytes) -> None:
+    interval, last = topic.interval, books.scheduled_topic
+    if interval != books.gate or (last is not None and last.interval == interval):
+        rule = "only the interval whose gate closed last can get a schedule, and only once"
+        raise Rejected("unexpected", f"{topic}: {rule}")
+    schedule, offers = Schedule.decode(message), books.offers(interval)
+    if [row.resource for row in schedule.rows] != list(offers):
+        raise Rejected("other_resources", "a schedule must have one row for each resource with an offer, and no others")
+    for row in schedule.rows:
+        curve = offers[row.resource]
+        if not curve.lowest_w <= row.power_w <= curve.highest_w:
+            raise Rejected("beyond_offer", f"{row.resource}: {row.power_w} W is outside its offer")
+    prefix, scores, spread = interval.encode(), books.scores, books.parameters.imbalance_spread
+    for row in schedule.rows:
+        offer = books.records.find(OFFER_KEY + prefix + row.resource.encode(), OwnOffer)
+        assert offer is not None, "the schedule has the resources with offers"
+        distrust = scores.distrust_per_mille(offer.owner, row.resource)
+        agreed = (row.power_w, row.price, offer.owner, offer.curve.highest_w)
+        position = Position(*agreed, distrust_per_mille=distrust, imbalance_spread=spread)
+        books.records.put(SCHEDULE_KEY + prefix + row.resource.encode(), position.encode())
+        books.records.delete(OFFER_KEY + prefix + row.resource.encode())
+    if schedule.transfer:
+        books.escrow.put_expected_amount(books.nonce(interval), NEUTRAL, books.parameters.asset, schedule.transfer)
+    books.records.put(SCHEDULED_KEY, topic.encode())
+    _dispatch(books, interval, schedule.rows)
+    _prune(books, interval)
+
+
+def _dispatch(books: RegionIntervals, interval: Interval, rows: Sequence[Scheduled]) -> None:
+    """Emit the Merkle root over the instructions.
+
+    A device obeys an instruction only with two proofs: a Merkle path to this root, and proof that the root is final.
+    """
+    leaves = [leaf_hash(leaf) for leaf in setpoints(interval, rows, books.context.view.tree.secret)]
+    if leaves:
+        books.context.emit(DISPATCH_EVENT, Dispatch(interval, MerkleTree(leaves).root, len(leaves)).encode())
+
+
+def _prune(books: RegionIntervals, interval: Interval) -> None:
+    """Delete the records of intervals whose deadline for late readings has passed."""
+    late_s = reading_rules(books.context.view).late_limit_s
+    for prefix in (SCHEDULE_KEY, STATED_KEY):
+        for key, _ in books.records.items(prefix):
+            if Interval.of_key(key[len(prefix) :]).end_s + late_s >= interval.start_s:
+                break
+            books.records.delete(key)
+    books.ties.prune(late_s, interval.start_s)
+    books.suspects.prune(late_s, interval.start_s)

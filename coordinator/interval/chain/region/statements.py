@@ -1,0 +1,82 @@
+"""Checks the statements that a region's validators have signed, and applies them."""
+
+from __future__ import annotations
+
+from coordinator.escrow.protocol.types import NEUTRAL
+from coordinator.interval.chain.region.bills import apply_bill
+from coordinator.interval.chain.region.books import (
+    DELIVERED_EVENT,
+    EXCHANGED_EVENT,
+    STATED_KEY,
+    Paid,
+    RegionIntervals,
+)
+from coordinator.interval.chain.region.gates import (
+    check_open,
+    close_gate,
+)
+from coordinator.interval.chain.region.scheduling import set_schedule
+from coordinator.interval.statements.signed import Statement, check_quorum
+from coordinator.interval.statements.topics import (
+    SETTLEMENT_STEPS,
+    Amount,
+    Interval,
+    Step,
+    Topic,
+)
+from coordinator.ledger.errors import Rejected
+from coordinator.ledger.machine.registry import CURRENT, validator_set
+from coordinator.ledger.machine.view import Context
+
+
+def on_statement(context: Context, content: bytes) -> None:
+    books, statement, block = RegionIntervals(context), Statement.decode(content), context.block
+    topic = statement.topic
+    validators = validator_set(context.view, CURRENT, block.chain_id, block.epoch)
+    check_quorum(statement, validators, block.chain_id, block.scheme)
+    if topic.step is Step.GATE:
+        check_open(books, topic.interval)
+        close_gate(books, topic.interval)
+    elif topic.step is Step.SCHEDULE:
+        set_schedule(books, topic, statement.message)
+    elif topic.step is Step.METERED:
+        apply_bill(books, topic, statement.message)
+    elif topic.step is Step.SUSPECTS:
+        _suspect(books, topic, statement.message)
+    elif topic.step is Step.SHIPMENTS:
+        books.shipments.receive(statement.message)
+        context.emit(DELIVERED_EVENT, statement.message)
+    elif topic.step in SETTLEMENT_STEPS:
+        _check_settlement_step(books, topic)
+        if topic.step is Step.TIES:
+            books.ties.put_stated(topic.interval, statement.message)
+        else:
+            _accept(books, topic, statement.message)
+    else:
+        raise Rejected("unexpected", f"{topic}: this statement belongs on the hub's chain")
+
+
+def _suspect(books: RegionIntervals, topic: Topic, message: bytes) -> None:
+    """Store the list of suspected meters. The list affects only intervals whose gate is still open."""
+    if books.gate is None or topic.interval >= books.gate or topic != Topic(topic.interval, topic.step):
+        raise Rejected("unexpected", f"{topic}: the interval must be over, and attempt and round must be 0")
+    first = Interval(books.first_open_s, books.parameters.duration_s)
+    books.suspects.put(topic.interval, first, message)
+
+
+def _check_settlement_step(books: RegionIntervals, topic: Topic) -> None:
+    if books.gate is None or topic.interval > books.gate or topic != Topic(topic.interval, topic.step):
+        raise Rejected("unexpected", f"{topic}: the interval's gate must be closed, and attempt and round must be 0")
+    if books.is_settled(topic.interval):
+        raise Rejected("too_late", f"{topic}: the interval is settled")
+    if books.records.get(STATED_KEY + topic.encode()) is not None:
+        raise Rejected("stated", f"{topic}: the region has already made this statement")
+    books.records.put(STATED_KEY + topic.encode(), b"\x01")
+
+
+def _accept(books: RegionIntervals, topic: Topic, message: bytes) -> None:
+    """Store the amount to which the region agrees. The region votes against a netting with a different amount."""
+    amount = Amount.decode(message).amount
+    books.escrow.put_expected_amount(books.nonce_of(topic), NEUTRAL, books.parameters.asset, amount)
+    if topic.step is Step.ACCEPT:
+        books.context.emit(EXCHANGED_EVENT, Paid(topic.interval, amount).encode())
