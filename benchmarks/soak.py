@@ -139,9 +139,9 @@ class Soak:
             progress(f"{step.__name__}: done")
 
     def install_release(self) -> None:
-        """Install a release that also supports protocol version 2. Each node uses it after its next restart."""
-        source = self.release / "coordinator" / "ledger" / "machine" / "state.py"
-        source.write_text(source.read_text("utf-8").replace("VERSIONS = (1,)", "VERSIONS = (1, 2)"), "utf-8")
+        """Install a release that also supports protocol version 3. Each node uses it after its next restart."""
+        source = self.release / "coordinator" / "ledger" / "machine" / "versions.py"
+        source.write_text(source.read_text("utf-8").replace("VERSIONS = (", "VERSIONS = (3, "), "utf-8")
 
     def change_members(self) -> None:
         """Admit a fifth organization, replace its keys and its node, and dismiss it."""
@@ -188,7 +188,7 @@ class Soak:
         """Signal the new version when all nodes have restarted."""
         self.wait_for_interval(self.intervals // _DAYS + 2)
         for name in MEMBERS[:3]:
-            gridaccord("signal", self.home(name), "version", '{"version": 2}')
+            gridaccord("signal", self.home(name), "version", '{"version": 3}')
 
     def sample(self, interval: int) -> Sample:
         """Wait for an interval, and return the size of alpha's node."""
@@ -229,7 +229,7 @@ def criteria(soak: Soak, failure: BaseException | None, samples: list[Sample]) -
         Criterion("all commands of the operators succeeded", failure is None, str(failure or "")),
         Criterion("no payment is lost or doubled", received == _PAYMENTS, f"{received} of {_PAYMENTS}"),
         Criterion("late readings corrected all bills", corrected > 0 and not left, f"{corrected}, {left} left"),
-        Criterion("all chains use the new protocol", versions == {2}, f"versions {sorted(versions)}"),
+        Criterion("all chains use the new protocol", versions == {3}, f"versions {sorted(versions)}"),
         Criterion("files grow only with the number of blocks", growth <= _GROWTH_LIMIT, f"x {growth:.2f}"),
         Criterion("memory grows less than the files", memory_mb <= folder_mb, f"{memory_mb:.0f}, {folder_mb:.0f} MB"),
     ]

@@ -3,7 +3,7 @@
 The document is JSON, so that people can read it and agree on it. Unknown keys, repeated keys, floats and values out of
 range are errors.
 
-    {"format": "gridaccord-genesis-1", "name": "north", "time_ms": 1900000000000, "version": 1, "epoch_length": 1000,
+    {"format": "gridaccord-genesis-1", "name": "north", "time_ms": 1900000000000, "version": 2, "epoch_length": 1000,
      "validators": [{"name": "north-1", "public_key": "<hex>"}, ...],      # registered as participants
      "participants": [{"name": "utility", "public_key": "<hex>"}],
      "devices": [{"name": "meter-1", "owner": "utility", "account": "utility", "public_key": "<hex>"}],
@@ -42,7 +42,8 @@ from coordinator.ledger.formats.state_tree import StateTree
 from coordinator.ledger.machine import accounts, registry
 from coordinator.ledger.machine.invariants import check_books
 from coordinator.ledger.machine.readings import reading_rules
-from coordinator.ledger.machine.state import EPOCH_LENGTH, SUPPORTED_VERSIONS, LedgerState, Machine, Module
+from coordinator.ledger.machine.state import EPOCH_LENGTH, LedgerState, Machine, Module
+from coordinator.ledger.machine.versions import SUPPORTED_VERSIONS
 from coordinator.ledger.machine.view import BlockContext, Context, Records, View
 
 FORMAT = "gridaccord-genesis-1"

@@ -49,9 +49,9 @@ from coordinator.ledger.machine.registry import (
     signal,
     validator_set,
 )
+from coordinator.ledger.machine.versions import SUPPORTED_VERSIONS, VERSION_1
 from coordinator.ledger.machine.view import BlockContext, Context, Records, View
 
-SUPPORTED_VERSIONS = (1,)
 EPOCH_LENGTH = "epoch_length"
 
 MALFORMED = "malformed"
@@ -97,6 +97,8 @@ class Module:
     `end_of_block` runs after the transactions of each block, in the order of the modules. It must not raise.
     `genesis` writes the initial records, using the module's section of the genesis document.
     `check` raises BooksBroken if the module's own entries contradict each other.
+    `since` gives the protocol version that added a kind of transaction, change or agreement. Under earlier versions,
+    the kind is unknown.
     """
 
     name: str
@@ -108,6 +110,7 @@ class Module:
     guards: Mapping[str, Handler] = field(default_factory=dict)
     changes: Mapping[str, Handler] = field(default_factory=dict)
     agreements: Mapping[str, Handler] = field(default_factory=dict)
+    since: Mapping[str, int] = field(default_factory=dict)
 
     @property
     def prefix(self) -> bytes:
@@ -352,7 +355,7 @@ class Machine:
             elif transaction.kind == ACCEPT:
                 events = self._agree(view, block, accept(view, block, transaction.signer, transaction.content))
             else:
-                found = _find(self._handlers, transaction.kind, "transactions")
+                found = _find(self._handlers, transaction.kind, "transactions", block)
                 for module in self.modules:
                     if guard := module.guards.get(transaction.kind):
                         _call((module, guard), view, block, transaction.signer, transaction.content, is_trial=True)
@@ -371,7 +374,7 @@ class Machine:
         Each signal triggers a dry run of the change, so that validators learn at once if the change is not possible.
         """
         change = Change.decode(content)
-        found = _find(self._changes, change.kind, "changes")
+        found = _find(self._changes, change.kind, "changes", block)
         is_agreed = signal(view, signer, change.kind, hashlib.sha256(content).digest(), block.time_ms)
         return _call(found, view, block, QUORUM, change.content, is_trial=not is_agreed)
 
@@ -386,7 +389,7 @@ class Machine:
             close(view, agreement)
         elif len(proposal.accepted) > 1:
             return ()
-        found = _find(self._agreements, agreement.kind, "agreements")
+        found = _find(self._agreements, agreement.kind, "agreements", block)
         return _call(found, view, block, "", agreement.content, agreement.parties, is_trial=not is_agreed)
 
     def _notify(self, view: View, block: BlockContext, events: Sequence[Event]) -> list[Event]:
@@ -434,10 +437,15 @@ def _few_agreements(candidates: Iterable[SignedTransaction]) -> Iterator[SignedT
         left -= is_agreement
 
 
-def _find(handlers: Mapping[str, tuple[Module, Handler]], kind: str, name: str) -> tuple[Module, Handler]:
+def _find(
+    handlers: Mapping[str, tuple[Module, Handler]], kind: str, name: str, block: BlockContext
+) -> tuple[Module, Handler]:
     found = handlers.get(kind)
     if found is None:
         raise Rejected("unknown_kind", f"this chain has no {name} of kind {kind!r}; it has {', '.join(handlers)}")
+    if block.version < (needed := found[0].since.get(kind, VERSION_1)):
+        remedy = f"the validators must first signal version {needed}"
+        raise Rejected("unknown_kind", f"protocol version {block.version} has no {name} of kind {kind!r}; {remedy}")
     return found
 
 

@@ -42,6 +42,7 @@ from pydantic import Field
 from coordinator.consensus.errors import DecodeError
 from coordinator.consensus.signing import Ed25519Scheme
 from coordinator.ledger.machine.genesis import FORMAT, Genesis, decode_genesis, encode_genesis, machine_of, start
+from coordinator.ledger.machine.versions import NEWEST_VERSION
 from coordinator.node.setup.certificates import AUTHORITY, AUTHORITY_DAYS, record_issued, write_private
 from coordinator.node.setup.errors import ConfigurationError
 from coordinator.node.setup.home import ChainSettings, File, Key, Name, NodeSettings, Pace, Strict, read_settings
@@ -340,7 +341,7 @@ def _genesis(
         "format": FORMAT,
         "name": chain.name,
         "time_ms": int(now.timestamp() * 1000),
-        "version": 1,
+        "version": NEWEST_VERSION,
         "epoch_length": chain.epoch_length,
         "validators": [
             {"name": validator_of(name), "public_key": members[name].validator_key} for name in consortium.seats(chain)

@@ -29,6 +29,7 @@ from coordinator.ledger.machine.handlers import CORE
 from coordinator.ledger.machine.readings import Column, MeterBatch, SignedColumn, sign_column
 from coordinator.ledger.machine.registry import participant_of
 from coordinator.ledger.machine.state import Applied, Change, Machine, Module
+from coordinator.ledger.machine.versions import NEWEST_VERSION
 from coordinator.ledger.storage.store import Finalized, Store
 from protos.gridaccord.v1 import ledger_pb2 as pb
 
@@ -50,6 +51,7 @@ class Chain:
 
     real: bool = True
     epoch_length: int = 1000
+    version: int = field(default=NEWEST_VERSION, kw_only=True)
     modules: Sequence[Module] = (CORE,)
     parameters: Mapping[str, str] = field(default_factory=dict)
     issuers: Mapping[str, str] = field(default_factory=lambda: {"EUR": "carol"})
@@ -82,7 +84,7 @@ class Chain:
             "format": "gridaccord-genesis-1",
             "name": "north",
             "time_ms": TIME_MS,
-            "version": 1,
+            "version": self.version,
             "epoch_length": self.epoch_length,
             "validators": named(VALIDATORS),
             "participants": named(PARTICIPANTS),

@@ -75,8 +75,8 @@ REJECTED = {
     "not_issuer": lambda c: c.transaction("alice", "mint", issue("alice", 1)),
     "not_owner": lambda c: c.transaction("carol", "burn", issue("alice", 1)),
     "overflow": lambda c: c.transaction("carol", "mint", issue("alice", 2**63 - 1)),
-    "not_validator": lambda c: c.transaction("alice", SIGNAL, change("version", pb.Version(version=2))),
-    "bad_version": lambda c: c.transaction("v0", SIGNAL, change("version", pb.Version(version=3))),
+    "not_validator": lambda c: c.transaction("alice", SIGNAL, change("version", pb.Version(version=3))),
+    "bad_version": lambda c: c.transaction("v0", SIGNAL, change("version", pb.Version(version=4))),
     "no_possession": lambda c: c.transaction(
         "alice", "rotate_key", pb.NewKey(public_key=c.key("alice2"), possession=bytes(64)).SerializeToString()
     ),
@@ -219,15 +219,15 @@ def test_a_validator_votes_with_its_rotated_key_two_epochs_later() -> None:
 
 def test_a_quorum_schedules_a_version_that_older_software_refuses() -> None:
     chain = Chain(epoch_length=3)
-    content = change("version", pb.Version(version=2))
+    content = change("version", pb.Version(version=3))
     for name in VALIDATORS[:3]:
         chain.add(chain.transaction(name, SIGNAL, content))
-    assert [config.version for config in chain.state.epoch_configs()] == [1, 2]
+    assert [config.version for config in chain.state.epoch_configs()] == [2, 3]
     for _ in range(3):
         chain.add()
     block, _ = chain.machine.build(chain.state, [], chain.state.header.time_ms + 1)
-    assert block.header.version == 2
-    with pytest.raises(InvalidBlock, match="protocol version 2, but this release knows only 1") as caught:
+    assert block.header.version == 3
+    with pytest.raises(InvalidBlock, match="protocol version 3, but this release knows only 1, 2") as caught:
         chain.machine.apply(chain.state, block)
     assert caught.value.field == "version"
 

@@ -196,10 +196,10 @@ def test_commands_against_a_running_node(running: Cluster) -> None:
     status = json.loads(gridaccord("status", home, "--json").stdout)
     assert status["chains"][0]["healthy"]
     assert [peer["connected"] for peer in status["peers"]] == [True] * 3
-    known = gridaccord("signal", home, "version", '{"version": 1}', check=False)
-    assert "a quorum agrees on version 1" in known.stdout
-    unknown = gridaccord("signal", home, "version", '{"version": 2}', check=False)
-    assert "this node runs version 1, not 2; install the new release first" in unknown.stderr
+    known = gridaccord("signal", home, "version", '{"version": 2}', check=False)
+    assert "a quorum agrees on version 2" in known.stdout
+    unknown = gridaccord("signal", home, "version", '{"version": 3}', check=False)
+    assert "this node runs version 1, 2, not 3; install the new release first" in unknown.stderr
     failed = gridaccord("submit", home, "transfer", '{"to": "nobody", "asset": "EUR", "amount": 2}', check=False)
     assert failed.returncode == 1
     assert "unknown_participant" in failed.stderr

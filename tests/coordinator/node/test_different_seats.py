@@ -110,12 +110,12 @@ def test_an_interrupted_rotation_ends_with_one_key_on_all_chains(running: Consor
 
 
 def test_a_version_is_signalled_on_all_own_chains(running: Consortium) -> None:
-    running.restart("gamma", program=SCRIPT, options=("1", "2"))
+    running.restart("gamma", program=SCRIPT, options=("2", "3"))
     asyncio.run(running.ready(["gamma"]))
     for _ in range(2):
-        succeed("signal", running.home("gamma"), "version", '{"version": 2}')
+        succeed("signal", running.home("gamma"), "version", '{"version": 3}')
         for chain in ("south", "west"):
-            assert registry.protocol(running.state("gamma", chain).view).pending_version == 2
+            assert registry.protocol(running.state("gamma", chain).view).pending_version == 3
 
 
 def test_a_newcomer_gets_seats_from_different_members(running: Consortium, tmp_path: Path) -> None:

@@ -152,7 +152,7 @@ def test_only_recent_proposals_of_validators_show_a_wrong_clock(
 
 def test_a_followed_chain_announces_a_version_that_the_node_lacks(tmp_path: Path) -> None:
     hub = Hub(tmp_path, epoch_length=1000)
-    change = Change("version", ledger_pb2.Version(version=2).SerializeToString()).encode()
+    change = Change("version", ledger_pb2.Version(version=3).SerializeToString()).encode()
 
     async def scenario() -> None:
         async with hub.followed() as chain:
