@@ -8,9 +8,72 @@ report/    the report of a run, as a web page
 sweep/     runs a scenario with many combinations of parameters
 gateway/   connects meters and devices to a node
 openadr/   serves prices to devices, and receives their usage reports
+api/       the functions that this package exports
 cli/       the command `gridaccord`
 """
 
+from importlib import import_module
+from types import ModuleType
+from typing import TYPE_CHECKING, Any
+
 from gridaccord_base import aliases
+from gridaccord_base.errors import GridAccordError
+
+__all__ = [
+    "Case",
+    "GridAccordError",
+    "RunListener",
+    "RunResult",
+    "Scenario",
+    "copy_example",
+    "make_sweep",
+    "read_case",
+    "read_scenario",
+    "read_tables",
+    "run",
+    "sweep",
+]
+
+_HOMES = {
+    "Case": "topology.grid",
+    "RunListener": "gridaccord.api.running",
+    "RunResult": "gridaccord.api.running",
+    "Scenario": "gridaccord.scenario.scenario",
+    "copy_example": "gridaccord.api.examples",
+    "make_sweep": "gridaccord.sweep.combinations",
+    "read_case": "gridaccord.api.files",
+    "read_scenario": "gridaccord.api.files",
+    "read_tables": "gridaccord.api.files",
+    "run": "gridaccord.api.running",
+}
+"""The module of each exported name. It is imported at the first use, so that commands start without Ray and solvers."""
+
+
+class _SweepPackage(ModuleType):
+    """`gridaccord.sweep` is a package, and programs call it as a function too."""
+
+    @property
+    def __call__(self) -> Any:
+        return import_module("gridaccord.api.sweeping").sweep
+
 
 aliases.install()
+import_module("gridaccord.sweep").__class__ = _SweepPackage
+
+if TYPE_CHECKING:
+    from gridaccord.api.examples import copy_example
+    from gridaccord.api.files import read_case, read_scenario, read_tables
+    from gridaccord.api.running import RunListener, RunResult, run
+    from gridaccord.api.sweeping import sweep
+    from gridaccord.scenario.scenario import Scenario
+    from gridaccord.sweep.combinations import make_sweep
+    from topology.grid import Case
+else:
+
+    def __getattr__(name: str) -> Any:
+        if name not in _HOMES:
+            raise AttributeError(f"module 'gridaccord' has no attribute {name!r}")
+        return getattr(import_module(_HOMES[name]), name)
+
+    def __dir__() -> list[str]:
+        return __all__

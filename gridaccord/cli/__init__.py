@@ -6,6 +6,7 @@ after a wrong option.
 consortium/  commands that create and operate a consortium
 accounts/    commands for payments, bills and contracts
 proofs/      commands that check a ledger, or prove a fact in it
+example      `gridaccord example`
 simulate     `gridaccord simulate`
 run          `gridaccord run`
 __main__     `python -m gridaccord.cli`
@@ -30,6 +31,7 @@ from gridaccord_base.errors import GridAccordError
 
 PLAN, RESEARCH, OPERATE = "Plan a grid", "Research", "Operate a consortium"
 COMMANDS = {
+    "example": (PLAN, "gridaccord.cli.example"),
     "validate": (PLAN, "gridaccord.study.command"),
     "clear": (PLAN, "gridaccord.study.command"),
     "couple": (PLAN, "gridaccord.study.command"),
@@ -69,10 +71,10 @@ COMMANDS = {
 """Maps each command to its help group and its module. The module has a function named after the command."""
 WELCOME = """GridAccord clears one electricity market among regions that do not trust each other.
 
-Three things to try:
-  gridaccord run examples/five_buses/day.yaml           a small market for six hours, in a minute
-  gridaccord clear examples/rts_gmlc/2020-01-27 --check  the prices of one hour in a grid of 73 buses
-  gridaccord validate YOUR_CASE.m                       the contents and the faults of a MATPOWER file
+To begin, in any folder:
+  gridaccord example five_buses                      copy a small grid and its scenario here
+  gridaccord clear examples/five_buses/grid --check  the prices of one hour
+  gridaccord run examples/five_buses/day.yaml        six hours from offers to payments, in a minute
 
 gridaccord --help lists all commands."""
 

@@ -4,25 +4,21 @@ from __future__ import annotations
 
 import asyncio
 import json
-import signal
-import sys
+import shlex
 from collections.abc import Mapping
-from contextlib import redirect_stdout
-from datetime import UTC, datetime
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from gridaccord.runner.locking import locked_folder
-from gridaccord.scenario.scenario import Scenario, read_scenario
+from gridaccord.api import running
+from gridaccord.api.files import new_results_folder
+from gridaccord.scenario.scenario import read_scenario
 from gridaccord.study.summary import RELAXED_COMMITMENT
 
 if TYPE_CHECKING:
-    from actors.cluster.backend import Backend
     from gridaccord.runner.driver import Run
     from gridaccord.runner.events import Value
-    from gridaccord.runner.run_folder import RunFolder
 
 _INTERRUPTED = 130
 _SMALL_MW = 10
@@ -31,7 +27,7 @@ _SMALL_MW = 10
 
 def run(
     scenario: Annotated[
-        Path, typer.Argument(metavar="SCENARIO", help="A YAML file, such as examples/five_buses/day.yaml.")
+        Path, typer.Argument(metavar="SCENARIO", help="A YAML file. `gridaccord example` lists some to begin with.")
     ],
     output: Annotated[
         Path | None,
@@ -48,79 +44,35 @@ def run(
     given = read_scenario(scenario)
     if resume and output is None:
         raise typer.BadParameter("--resume needs --output, the folder of the run to continue")
-    from gridaccord.runner.prepare import prepare
-    from gridaccord.runner.run_folder import RunFolder
-
-    folder = RunFolder(output or _new_folder(scenario.stem))
-    progress = _Progress(quiet)
-    with locked_folder(folder.path, create=not resume):
-        doing = "continuing the run" if resume else "creating keys, ledgers and devices"
-        progress.say(f"{given.name}: {doing} in {folder.path}")
-        prepared = prepare(given, folder, resume=resume)
-        progress.heading(prepared)
-        try:
-            _drive(prepared, _backend(given, folder, in_process), progress)
-        except (KeyboardInterrupt, asyncio.CancelledError):
-            typer.echo(f"interrupted; continue with: gridaccord run {scenario} --resume -o {folder.path}", err=True)
-            raise typer.Exit(_INTERRUPTED) from None
-        _finish(prepared, progress, as_json)
-
-
-def _new_folder(stem: str) -> Path:
-    return Path("results") / f"{stem}-{datetime.now(UTC):%Y%m%dT%H%M%SZ}"
-
-
-def _backend(scenario: Scenario, folder: RunFolder, in_process: bool) -> Backend:
-    if in_process:
-        from actors.cluster.local_backend import LocalBackend
-
-        return LocalBackend(folder.logs)
-    from actors.cluster.ray_backend import RayBackend
-
-    return RayBackend(scenario.cluster, folder.logs)
-
-
-def _drive(prepared: Run, backend: Backend, progress: _Progress) -> None:
-    from gridaccord.runner.driver import Driver
-    from gridaccord.runner.events import Events
-
-    async def go() -> None:
-        task = asyncio.ensure_future(Driver(prepared, backend, events).run())
-        asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, task.cancel)
-        await task
-
-    # Ray reports killed processes on standard output, which is reserved for the result. Redirect Ray's messages.
-    with Events(prepared.folder.events, progress.event) as events, redirect_stdout(sys.stderr):
-        events.add("run_started", scenario=prepared.scenario.name, config_hash=prepared.scenario.config_hash)
-        asyncio.run(go())
-        events.add("run_ended", seconds=round(events.elapsed_s, 1))
-
-
-def _finish(prepared: Run, progress: _Progress, as_json: bool) -> None:
-    """Write the tables and the report, and verify the run. Exit with code 1 if a check fails."""
-    from gridaccord.report.command import REPORT, create_report, show, verdict
-    from gridaccord.results.production import production_totals
-
-    folder = prepared.folder
-    folder.complete(prepared.scenario)
-    verification, _ = create_report(folder.path, progress.say)
-    report = folder.path / REPORT
-    if as_json:
-        document = {
-            "run": str(folder.path),
-            "report": str(report),
-            "commitment": RELAXED_COMMITMENT,
-            "totals": production_totals(folder.path),
-            **verdict(verification),
-        }
-        typer.echo(json.dumps(document, indent=2, allow_nan=False))
-    else:
-        show(verification, report)
-    if not verification.passed:
+    folder = output or new_results_folder(scenario.stem)
+    try:
+        result = running.run(given, folder, resume=resume, in_process=in_process, listener=_Progress(quiet))
+    except (KeyboardInterrupt, asyncio.CancelledError):
+        again = shlex.join(["gridaccord", "run", str(scenario), "--resume", "-o", str(folder)])
+        typer.echo(f"interrupted; continue with: {again}", err=True)
+        raise typer.Exit(_INTERRUPTED) from None
+    _show(result, as_json)
+    if not result.verified:
         raise typer.Exit(1)
 
 
-class _Progress:
+def _show(result: running.RunResult, as_json: bool) -> None:
+    from gridaccord.report.command import show, verdict
+
+    if as_json:
+        document = {
+            "run": str(result.folder),
+            "report": str(result.report),
+            "commitment": RELAXED_COMMITMENT,
+            "totals": result.totals,
+            **verdict(result.verification),
+        }
+        typer.echo(json.dumps(document, indent=2, allow_nan=False))
+    else:
+        show(result.verification, result.report)
+
+
+class _Progress(running.RunListener):
     """Prints the progress of the run on standard error."""
 
     def __init__(self, quiet: bool) -> None:

@@ -1,7 +1,7 @@
 """`gridaccord sweep`: runs the market of a scenario for many combinations of parameters.
 
 A sweep simulates only the market. For chains, meters and payments, use `gridaccord run`. Python programs can call
-`gridaccord.sweep.sweeping.sweep`.
+`gridaccord.sweep(plan, output)`.
 
 exchange      clears one interval of all regions, coupled or separately
 combinations  the file of a sweep, and its combinations of parameters

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from base64 import b64encode
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
@@ -99,18 +100,36 @@ def test_non_canonical_checkpoints_are_refused(text: str) -> None:
         parse_checkpoint(text)
 
 
-@given(st.text(max_size=80) | st.text("o7\n=+ —A", max_size=30))
-def test_arbitrary_text_is_parsed_or_refused(text: str) -> None:
-    for parse in (
-        lambda: parse_checkpoint(text).text == text,
-        lambda: parse_note(text.encode()),
-        lambda: parse_note_key(text),
-    ):
-        with suppress(CheckpointError):
-            parse()
+NOTE_SIGNER = Ed25519Signer(bytes(32))
+
+
+def written_note(text):
+    note = parse_note(text.encode())
+    lines = (f"\u2014 {one.name} {b64encode(one.key_id + one.signature).decode()}\n" for one in note.signatures)
+    return f"{note.text}\n{''.join(lines)}"
+
+
+@pytest.mark.parametrize(
+    ("valid", "written_again"),
+    [
+        ("o\n7\ncm9vdA==\n", lambda text: parse_checkpoint(text).text),
+        (sign_note("o\n", "log", NOTE_SIGNER).decode(), written_note),
+        (NoteKey("log", NOTE_SIGNER.public_key).text, lambda text: parse_note_key(text).text),
+    ],
+    ids=["checkpoint", "note", "key"],
+)
+@given(
+    place=st.integers(0, 120), removed=st.integers(0, 2), added=st.text(max_size=80) | st.text("o07\n=+ —A", max_size=2)
+)
+def test_edited_text_is_refused_or_written_again_unchanged(valid, written_again, place, removed, added):
+    assert written_again(valid) == valid
+    place %= len(valid) + 1
+    text = valid[:place] + added + valid[place + removed :]
+    with suppress(CheckpointError):
+        assert written_again(text) == text
 
 
 @given(st.binary(max_size=80))
-def test_arbitrary_bytes_are_a_note_or_refused(data: bytes) -> None:
-    with suppress(CheckpointError):
-        parse_note(data)
+def test_bytes_without_a_signature_line_are_refused(data: bytes) -> None:
+    with pytest.raises(CheckpointError):
+        parse_note(data.replace("\u2014".encode(), b"-"))

@@ -1,0 +1,7 @@
+"""The functions that programs get with `import gridaccord`. Every path can be a `str` or a `Path`.
+
+examples  the examples that come with the package
+files     reads cases, scenarios and the tables of runs
+running   runs a scenario to a verified report
+sweeping  runs a sweep
+"""

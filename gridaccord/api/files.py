@@ -1,0 +1,47 @@
+"""Reads cases, scenarios and the tables of runs."""
+
+from __future__ import annotations
+
+from datetime import UTC, datetime
+from os import PathLike
+from pathlib import Path
+
+import pyarrow as pa
+
+from gridaccord.results import tables
+from gridaccord.results.errors import RunError
+from gridaccord.scenario import scenario
+from topology import case_files
+from topology.grid import Case
+
+AnyPath = str | PathLike[str]
+
+
+def read_case(path: AnyPath) -> Case:
+    """Read a grid with its costs and time series, in any format that the commands accept."""
+    return case_files.read_case(Path(path))
+
+
+def read_scenario(path: AnyPath) -> scenario.Scenario:
+    """Read and check a scenario file."""
+    return scenario.read_scenario(Path(path))
+
+
+def read_tables(run: AnyPath) -> dict[str, pa.Table]:
+    """Return each table of a run by its name. `run` is the run's folder, or the folder `tables` in it."""
+    inside = Path(run) / tables.FOLDER
+    try:
+        return tables.read_tables(inside if inside.is_dir() else Path(run))
+    except FileNotFoundError:
+        remedy = "give the folder of a run, and write its tables with `gridaccord report`"
+        raise RunError(f"{run}: tables are missing; {remedy}") from None
+
+
+def new_results_folder(name: str) -> Path:
+    """Return a path in `results/` that is named after the current time and not taken."""
+    first = folder = Path("results") / f"{name.replace('/', '-')}-{datetime.now(UTC):%Y%m%dT%H%M%SZ}"
+    number = 1
+    while folder.exists():
+        number += 1
+        folder = first.with_name(f"{first.name}-{number}")
+    return folder

@@ -1,0 +1,148 @@
+"""Runs a scenario to a verified report, for programs and for the command `gridaccord run`."""
+
+from __future__ import annotations
+
+import asyncio
+import signal
+import sys
+import threading
+from collections.abc import Coroutine, Mapping
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import redirect_stdout, suppress
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from coordinator.node.setup.errors import ConfigurationError
+from gridaccord.api.files import AnyPath, new_results_folder, read_scenario, read_tables
+from gridaccord.runner.locking import locked_folder
+from gridaccord.scenario.scenario import Scenario
+
+if TYPE_CHECKING:
+    import pyarrow as pa
+
+    from actors.cluster.backend import Backend
+    from gridaccord.results.checks.verdict import Verification
+    from gridaccord.runner.driver import Run
+    from gridaccord.runner.events import Value
+    from gridaccord.runner.run_folder import RunFolder
+
+
+@dataclass(frozen=True, slots=True)
+class RunResult:
+    """A finished run. `report` is its HTML page, and `totals` has the sums that `gridaccord run` prints."""
+
+    folder: Path
+    report: Path
+    totals: Mapping[str, float | None]
+    verification: Verification = field(repr=False)
+
+    @property
+    def verified(self) -> bool:
+        """True if every check passed. Otherwise, `verification.failures` lists the reasons."""
+        return self.verification.passed
+
+    @property
+    def tables(self) -> dict[str, pa.Table]:
+        """The tables of the run by name, read from its folder."""
+        return read_tables(self.folder)
+
+
+class RunListener:
+    """Receives the progress of a run. Override the methods that you need."""
+
+    def say(self, line: str) -> None:
+        """Receive a sentence about the step that begins."""
+
+    def heading(self, prepared: Run) -> None:
+        """Receive the run before its first interval. By default, print the warnings about its case."""
+        for warning in prepared.warnings:
+            print(f"warning: {warning}", file=sys.stderr)
+
+    def event(self, kind: str, fields: Mapping[str, Value]) -> None:
+        """Receive an event, as the run's file of events has it."""
+
+
+def run(
+    scenario: Scenario | AnyPath,
+    output: AnyPath | None = None,
+    *,
+    resume: bool = False,
+    in_process: bool = False,
+    listener: RunListener | None = None,
+) -> RunResult:
+    """Run a scenario from offers to payments, verify the result, and write tables and a report.
+
+    `output` is a new folder, by default one in `results/`. With `resume`, the run in that folder continues.
+    `in_process` runs without Ray. A failed check raises no error: look at `verified` of the result.
+    """
+    if resume and output is None:
+        raise ConfigurationError("resume needs `output`, the folder of the run to continue")
+    given = scenario if isinstance(scenario, Scenario) else read_scenario(scenario)
+    # These imports take seconds, and an error in the scenario should not wait for them.
+    from gridaccord.report.command import REPORT, create_report
+    from gridaccord.results.production import production_totals
+    from gridaccord.runner.prepare import prepare
+    from gridaccord.runner.run_folder import RunFolder
+
+    folder = RunFolder(new_results_folder(given.name) if output is None else Path(output))
+    listener = listener or RunListener()
+    with locked_folder(folder.path, create=not resume):
+        doing = "continuing the run" if resume else "creating keys, ledgers and devices"
+        listener.say(f"{given.name}: {doing} in {folder.path}")
+        prepared = prepare(given, folder, resume=resume)
+        listener.heading(prepared)
+        _drive(prepared, _backend(given, folder, in_process), listener)
+        folder.complete(prepared.scenario)
+        verification, _ = create_report(folder.path, listener.say)
+        return RunResult(folder.path, folder.path / REPORT, production_totals(folder.path), verification)
+
+
+def _backend(scenario: Scenario, folder: RunFolder, in_process: bool) -> Backend:
+    if in_process:
+        from actors.cluster.local_backend import LocalBackend
+
+        return LocalBackend(folder.logs)
+    from actors.cluster.ray_backend import RayBackend
+
+    return RayBackend(scenario.cluster, folder.logs)
+
+
+def _drive(prepared: Run, backend: Backend, listener: RunListener) -> None:
+    from gridaccord.runner.driver import Driver
+    from gridaccord.runner.events import Events
+
+    async def go() -> None:
+        task = asyncio.ensure_future(Driver(prepared, backend, events).run())
+        if threading.current_thread() is threading.main_thread():
+            asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, task.cancel)
+        await task
+
+    # Ray reports killed processes on standard output, which is reserved for the result. Redirect Ray's messages.
+    with Events(prepared.folder.events, listener.event) as events, redirect_stdout(sys.stderr):
+        events.add("run_started", scenario=prepared.scenario.name, config_hash=prepared.scenario.config_hash)
+        (_run_in_thread if _has_event_loop() else asyncio.run)(go())
+        events.add("run_ended", seconds=round(events.elapsed_s, 1))
+
+
+def _has_event_loop() -> bool:
+    with suppress(RuntimeError):
+        return asyncio.get_running_loop().is_running()
+    return False
+
+
+def _run_in_thread(work: Coroutine[None, None, None]) -> None:
+    """Do the work beside a notebook's event loop. If the user interrupts it, wait until the nodes have stopped."""
+    loop = asyncio.new_event_loop()
+    task = loop.create_task(work)
+
+    def finish() -> None:
+        with asyncio.Runner(loop_factory=lambda: loop) as runner:
+            runner.get_loop().run_until_complete(task)
+
+    with ThreadPoolExecutor(1) as pool:
+        try:
+            pool.submit(finish).result()
+        except KeyboardInterrupt:
+            loop.call_soon_threadsafe(task.cancel)
+            raise

@@ -1,0 +1,27 @@
+"""Runs a sweep from its file or its plan."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pyarrow as pa
+
+from coordinator.node.setup.errors import ConfigurationError
+from gridaccord.api.files import AnyPath, new_results_folder
+from gridaccord.sweep.combinations import Sweep, read_sweep
+from gridaccord.sweep.sweeping import sweep as sweep_plan
+
+
+def sweep(
+    plan: Sweep | AnyPath, output: AnyPath | None = None, *, address: str | None = None, resume: bool = False
+) -> pa.Table:
+    """Run every combination of a sweep on Ray, and return a table with a row for each.
+
+    `plan` is a sweep file, or the result of `make_sweep`. `output` is a new folder, by default one in `results/`.
+    `address="auto"` uses the Ray cluster that is running. With `resume`, finished combinations do not run again.
+    """
+    if resume and output is None:
+        raise ConfigurationError("resume needs `output`, the folder of the sweep to continue")
+    given = plan if isinstance(plan, Sweep) else read_sweep(Path(plan))
+    folder = new_results_folder(given.name) if output is None else Path(output)
+    return sweep_plan(given, folder, address=address, resume=resume)

@@ -1,0 +1,77 @@
+"""What a program gets with `import gridaccord`, the examples, and the import paths of earlier releases."""
+
+import ast
+import builtins
+import pickle
+import shlex
+import subprocess
+import sys
+from importlib import import_module
+from pathlib import Path
+
+import pytest
+
+import gridaccord as ga
+from gridaccord.api.examples import EXAMPLES
+from gridaccord.sweep.combinations import read_sweep
+from gridaccord_base.moved import MODULES
+from tests.gridaccord.support import ROOT, gridaccord
+from tests.test_rooms import MODULES as SOURCES
+from tests.test_rooms import modules_after_import, parsed
+
+
+def test_exported_names_exist_and_load_late():
+    assert all(callable(getattr(ga, name)) for name in ga.__all__)
+    assert not modules_after_import("gridaccord") & {"numpy", "ray", "pyarrow"}
+
+
+@pytest.mark.parametrize("name", ["read_case", "read_scenario", "read_tables", "run", "sweep", "copy_example"])
+def test_a_wrong_path_raises_the_base_class(name):
+    with pytest.raises(ga.GridAccordError, match="nowhere"):
+        getattr(ga, name)("nowhere")
+
+
+def test_every_public_error_has_the_base_class():
+    built_in = {name for name in dir(builtins) if name.endswith(("Error", "Exception"))}
+    classes = [node for path in SOURCES for node in parsed(path).body if isinstance(node, ast.ClassDef)]
+    bases = {node.name: set(map(ast.unparse, node.bases)) for node in classes if not node.name.startswith("_")}
+    assert [name for name, found in bases.items() if found and found <= built_in] == ["GridAccordError"]
+
+
+def test_old_paths_give_the_same_modules():
+    for old, new in {**MODULES, "actors.results.checks.money": "gridaccord.results.checks.money"}.items():
+        assert import_module(old) is import_module(new)
+        assert import_module(new).__spec__.name == new
+    assert pickle.loads(b"cactors.scenario.scenario\nScenario\n.") is ga.Scenario
+    with pytest.raises(ModuleNotFoundError, match=r"actors\.results\.nothing"):
+        import_module("actors.results.nothing")
+
+
+def test_the_old_path_of_the_command_runs():
+    shown = subprocess.check_output([sys.executable, "-m", "actors.cli", "--version"], text=True)
+    assert shown.startswith("gridaccord ")
+
+
+def test_every_example_is_listed():
+    folders = {path.name for path in (ROOT / "examples").glob("[a-z]*/") if path.is_dir()}
+    assert set(gridaccord("example", "--json").json["examples"]) == folders
+
+
+@pytest.mark.parametrize("name", EXAMPLES)
+def test_a_copied_example_has_all_that_its_command_reads(name, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    _, command, file, *options = shlex.split(gridaccord("example", name, "-o", "my grids", "--json").json["command"])
+    if command == "init":
+        assert gridaccord(command, file, *options).code == 0
+    elif command == "sweep":
+        assert read_sweep(Path(file)).combinations
+    else:
+        assert ga.read_case(ga.read_scenario(file).case if command == "run" else file).grid.buses
+
+
+def test_a_second_copy_keeps_the_changes_of_the_user(tmp_path):
+    assert ga.copy_example("five_buses", str(tmp_path)) == []
+    file = tmp_path / "five_buses" / "day.yaml"
+    file.write_text("mine")
+    assert f"kept your {file}" in gridaccord("example", "five_buses", "-o", tmp_path).out
+    assert file.read_text() == "mine"
