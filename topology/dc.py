@@ -16,7 +16,6 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
 from functools import cached_property
 from math import radians
-from typing import Literal
 
 import numpy as np
 import scipy.sparse as sp
@@ -25,9 +24,8 @@ import scipy.sparse.linalg as spl
 from topology.arrays import FloatArray, IntArray
 from topology.errors import GridError
 from topology.grid import INSIDE, Branch, Grid, Measure
+from topology.grid import Convention as Convention
 from topology.units import RATIO_BITS, watts
-
-Convention = Literal["pglib", "matpower"]
 
 UNLIMITED_W = 1 << 50
 """A flow limit of this size means no limit."""
@@ -241,14 +239,14 @@ def _flow_limits_w(branch: Branch, susceptance_w: int, shift_w: int) -> tuple[in
     return max(low, -UNLIMITED_W), min(high, UNLIMITED_W)
 
 
-def build_dc_network(grid: Grid, convention: Convention = "pglib") -> DcNetwork:
+def build_dc_network(grid: Grid, convention: Convention | None = None) -> DcNetwork:
     """Return the integer DC model of the in-service part of a grid.
 
     Raise GridError if a reactance is zero or outside the range of the integer model, or if the limits of a branch
     contradict each other.
     """
     position = grid.bus_position
-    susceptance_of = _CONVENTIONS[convention]
+    susceptance_of = _CONVENTIONS[convention or grid.convention]
     branches = [branch for branch in grid.branches if branch.in_service]
     susceptances, shifts, lows, highs = [], [], [], []
     for branch in branches:

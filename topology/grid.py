@@ -11,9 +11,9 @@ from __future__ import annotations
 import hashlib
 import re
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import cached_property
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, Literal, NamedTuple
 
 from topology.units import W_PER_MW
 
@@ -28,6 +28,9 @@ class Ratings(NamedTuple):
     long_term_mw: float | None = None
     short_term_mw: float | None = None
 
+
+Convention = Literal["pglib", "matpower"]
+"""How impedances, taps and phase shifts determine flows (see `topology.dc`)."""
 
 ELECTRICITY = "electricity"
 """The default carrier of a bus."""
@@ -99,7 +102,7 @@ class Branch:
 
     `tap` is the off-nominal turns ratio (1.0 for a line). `shift_deg` is the phase shift; a positive value delays the
     to-side (MATPOWER manual, eq. 3.2). `reverse` ratings default to the forward ones. The angle limits apply to the
-    angle at `from_bus` minus the angle at `to_bus`; None means no limit. Reactance may be negative, but not zero.
+    angle at `from_bus` minus the angle at `to_bus`; None means no limit. Reactance may be negative or zero.
     """
 
     id: str
@@ -193,6 +196,7 @@ class Grid:
     links: tuple[ControllableLink, ...] = ()
     converters: tuple[Converter, ...] = ()
     measures: tuple[Measure, ...] = ()
+    convention: Convention = "pglib"
 
     @cached_property
     def bus_position(self) -> Mapping[str, int]:
@@ -315,6 +319,10 @@ class Case:
     series: tuple[SeriesRow, ...] = ()
     warnings: tuple[str, ...] = field(default=())
     stores: tuple[StoreRow, ...] = ()
+
+    def with_convention(self, convention: Convention | None) -> Case:
+        """Return the case with another convention. With None, the case keeps its own."""
+        return self if convention is None else replace(self, grid=replace(self.grid, convention=convention))
 
     @property
     def load_buses(self) -> tuple[str, ...]:
