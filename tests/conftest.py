@@ -6,6 +6,7 @@ Files run in parallel on all cores, and the tests of a file one after another. T
 
 from __future__ import annotations
 
+import os
 import signal
 from pathlib import Path
 from zlib import crc32
@@ -23,6 +24,8 @@ settings.register_profile(
 settings.load_profile("gridaccord")
 # A background job of a shell ignores Ctrl-C, and its children inherit this. Some tests interrupt their children.
 signal.signal(signal.SIGINT, signal.default_int_handler)
+# The Ray clusters of tests are at the loopback address. Without this, a driver would look for them at the outer one.
+os.environ["RAY_ENABLE_WINDOWS_OR_OSX_CLUSTER"] = "0"
 
 
 _ROOT = Path(__file__).parent
@@ -34,6 +37,7 @@ _SLOW = (
     "coordinator/node/byzantine",
     "coordinator/node/between/test_between_regions.py",
     "actors/cluster/test_ray_cluster.py",
+    "actors/cluster/test_confinement.py",
     "gridaccord/runner/test_interruptions.py",
     "gridaccord/runner/test_machines.py",
     "gridaccord/runner/test_examples.py",

@@ -13,6 +13,7 @@ from contextlib import chdir, contextmanager, redirect_stdout
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
+from unittest.mock import patch
 
 import ray
 
@@ -26,6 +27,8 @@ _ENVIRONMENT = {
     # from their working directory.
     "RAY_OVERRIDE_JOB_RUNTIME_ENV": "1",
 }
+_SEVERAL_MACHINES = "RAY_ENABLE_WINDOWS_OR_OSX_CLUSTER"
+"""Sets `ENABLE_RAY_CLUSTER` in the processes that Ray starts, on Linux too."""
 OWN_CLUSTER = "local"
 _ANSWER_S = 10.0
 
@@ -45,13 +48,35 @@ def connect(address: str | None, own_cpus: int | None = None) -> None:
     if chosen == OWN_CLUSTER:
         # Workers search the working directory first. A user's file named `topology.py` could shadow our package,
         # so start the cluster outside the user's folder.
-        with chdir(sys.prefix):
-            _start(chosen, num_cpus=own_cpus)
+        with chdir(sys.prefix), confined_to_machine():
+            # If Ray finds a TPU, it asks the cloud's metadata service about it.
+            _start(chosen, num_cpus=own_cpus, resources={"TPU": 0})
         return
     with TemporaryDirectory() as folder:
         sources = Path(folder) / "gridaccord.zip"
         sources.write_bytes(source_archive())
         _start(chosen, runtime_env={"working_dir": str(sources)})
+
+
+@contextmanager
+def confined_to_machine() -> Iterator[None]:
+    """Make the Ray nodes that start within a `with` block use only the loopback address.
+
+    Ray has no public setting for this. If a version of Ray lacks one of the patched names, nothing starts.
+    """
+    with (
+        # The API server asks the metadata services of three clouds, even with the dashboard and usage statistics off.
+        patch("ray._private.node.Node.start_api_server"),
+        # Otherwise Ray looks up the route to a public name server to find its address, and listens on all interfaces.
+        patch("ray._private.ray_constants.ENABLE_RAY_CLUSTER", False),
+    ):
+        # Restore only this variable. Ray sets others as it starts, and needs them later.
+        before, os.environ[_SEVERAL_MACHINES] = os.environ.get(_SEVERAL_MACHINES), "0"
+        try:
+            yield
+        finally:
+            del os.environ[_SEVERAL_MACHINES]
+            os.environ.update({} if before is None else {_SEVERAL_MACHINES: before})
 
 
 def _start(address: str, **options: Any) -> None:

@@ -15,7 +15,7 @@ from pathlib import Path
 
 from gridaccord.runner.ports import free_ports
 
-RAY = Path(sys.executable).with_name("ray")
+RAY = (sys.executable, str(Path(__file__).with_name("confined_ray.py")))
 WITHIN_S = 240.0
 """Longest wait in seconds. The machine may be several times slower than usual."""
 ENVIRONMENT = {
@@ -79,7 +79,7 @@ class RayNodes:
         shutil.rmtree(self._folder, ignore_errors=True)
 
     def _start(self, *options: str) -> subprocess.Popen[bytes]:
-        command = [str(RAY), "start", "--block", "--num-cpus=1", "--object-store-memory=100000000", *options]
+        command = [*RAY, "start", "--block", "--num-cpus=1", "--object-store-memory=100000000", *options]
         return subprocess.Popen(command, env=environment(), stdout=self._log, stderr=self._log)
 
     def _started(self) -> int:
@@ -89,7 +89,7 @@ class RayNodes:
     def _answers(self) -> bool:
         if self._nodes[0].poll() is not None:
             raise AssertionError((self._folder / "start.log").read_text(errors="replace"))
-        command = [str(RAY), "health-check", f"--address={self.address}"]
+        command = [*RAY, "health-check", f"--address={self.address}"]
         return subprocess.run(command, env=environment(), capture_output=True, check=False).returncode == 0
 
 

@@ -12,6 +12,7 @@ import pytest
 import ray
 
 from actors.cluster import ray_backend
+from actors.cluster.connection import confined_to_machine
 from actors.cluster.ray_backend import RayBackend
 from coordinator.ledger.machine.misconduct import offences
 from coordinator.node.setup.errors import ServiceError
@@ -35,12 +36,13 @@ def cluster() -> Iterator[Any]:
     os.environ |= {"RAY_USAGE_STATS_ENABLED": "0", "RAY_worker_niceness": "0"}
     from ray.cluster_utils import Cluster as RayCluster
 
-    started = RayCluster(
-        initialize_head=True,
-        head_node_args={"num_cpus": 2, "include_dashboard": False, "_system_config": dict(_NOTICED_FAST)},
-    )
-    for _ in ORGANIZATIONS:
-        started.add_node(num_cpus=2)
+    with confined_to_machine():
+        started = RayCluster(
+            initialize_head=True,
+            head_node_args={"num_cpus": 2, "include_dashboard": False, "_system_config": dict(_NOTICED_FAST)},
+        )
+        for _ in ORGANIZATIONS:
+            started.add_node(num_cpus=2)
     yield started
     started.shutdown()  # type: ignore[no-untyped-call]
 

@@ -7,7 +7,6 @@ import sys
 from pathlib import Path
 
 import pytest
-import ray
 
 from gridaccord.runner.ports import free_ports
 from tests.actors.cluster.ray_nodes import descendants, ray_nodes, title, wait
@@ -16,8 +15,7 @@ from tests.gridaccord.runner.support import WITHIN_S, events, of_kind, scenario_
 pytestmark = [
     pytest.mark.skipif(sys.platform != "linux", reason="uses 127.0.0.2, and finds the processes of a node in /proc"),
 ]
-FIRST, SECOND = ray.util.get_node_ip_address(), "127.0.0.2"  # type: ignore[no-untyped-call]
-"""Addresses of the machines. Ray gives a node at 127.0.0.1 the address that other machines see."""
+FIRST, SECOND = "127.0.0.1", "127.0.0.2"
 
 
 def validators(node: int) -> int:
