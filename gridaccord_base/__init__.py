@@ -1,6 +1,8 @@
 """The few things that every package of GridAccord needs. This package imports none of the others.
 
-errors   the base class of all errors
-moved    the table of import paths that earlier releases had
-aliases  makes those paths work
+errors      the base class of all errors
+moved       the table of import paths that earlier releases had
+aliases     makes those paths work
+stamps      the format of each stored file
+identities  hashes of settings and plans that survive a new key
 """

@@ -34,9 +34,11 @@ from coordinator.interval.statements.schedules import Dispatch, Offers
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.machine.genesis import Genesis
 from coordinator.ledger.machine.readings import BATCH_COLUMNS_MAX, MeterBatch
+from gridaccord_base.stamps import KEY, Format
 
 NO_TIES: Mapping[str, int] = {}
 _NEVER_S = -1
+_SNAPSHOT = Format("fleet")
 
 
 class Fleet:
@@ -140,6 +142,7 @@ class Fleet:
         state = {**self._meters.state(), **self._resources.state()}
         state["plan"] = np.frombuffer(self._plan.digest, dtype=np.int64)
         state |= {"obeyed_s": self._obeyed_s, "instructed_w": self._instructed_w, "price": self._price}
+        state[KEY] = np.array(_SNAPSHOT.stamp)
         file = io.BytesIO()
         np.savez(file, allow_pickle=False, **state)
         return file.getvalue()
@@ -153,6 +156,7 @@ class Fleet:
                 state = dict(found)
         except (ValueError, OSError, zipfile.BadZipFile) as error:
             raise FleetError(f"the snapshot cannot be read ({error}); restore a backup, or start a new run") from None
+        _SNAPSHOT.check(state.pop(KEY, None), f"snapshot of the fleet of {plan.region}")
         if "plan" not in state or state.pop("plan").tobytes() != plan.digest:
             raise FleetError(
                 "the snapshot belongs to another plan; resume with the original scenario and the same number of fleets"

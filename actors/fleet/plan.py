@@ -20,6 +20,7 @@ from coordinator.interval.conduct.meter_names import INJECTED, WITHDRAWN
 from coordinator.interval.statements.schedules import Curve
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.formats.codec import INT64_MAX
+from gridaccord_base.identities import counted_repr
 
 PER_MILLE = 1000
 MILLION = 1_000_000
@@ -296,7 +297,7 @@ class FleetPlan:
     @cached_property
     def digest(self) -> bytes:
         """The SHA-256 of the whole plan."""
-        return hashlib.sha256(repr(self).encode()).digest()
+        return hashlib.sha256(counted_repr(self).encode()).digest()
 
     def position(self, interval: Interval) -> int:
         """Return the index of an interval in the plan. Raises FleetError if the plan does not have it."""

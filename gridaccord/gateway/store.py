@@ -22,7 +22,9 @@ from coordinator.interval.statements.sealed import OpenedOffers
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.machine.readings import Column, SignedColumn
 from coordinator.ledger.storage.database import transaction, translate_errors
+from gridaccord_base.stamps import Format
 
+_FORMAT = Format("gateway")
 _TABLES = (
     "readings (device TEXT, start_s INTEGER, column BLOB NOT NULL, signature BLOB NOT NULL, refusal TEXT,"
     " PRIMARY KEY (device, start_s)) WITHOUT ROWID",
@@ -50,6 +52,7 @@ class Store:
         os.close(os.open(path, os.O_CREAT | os.O_RDWR, 0o600))
         with translate_errors(path):
             self._connection = sqlite3.connect(path, isolation_level=None)
+            _FORMAT.stamp_database(self._connection, path)
             self._connection.execute("PRAGMA journal_mode = WAL")
             self._connection.execute("PRAGMA synchronous = FULL")
             for table in _TABLES:

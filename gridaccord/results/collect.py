@@ -6,6 +6,7 @@ import json
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Any
 
 from actors.fleet.area_price import scheduled_lmp
 from actors.fleet.plan import LOAD, STORES
@@ -36,6 +37,8 @@ from gridaccord.results.settlement_rows import settlement_rows, tie_rents
 from gridaccord.results.suspects import misfit_rows, read_registers, suspect_rows
 from gridaccord.results.tables import FOLDER, PRODUCTION, TABLES, Row, write_tables
 from gridaccord.results.whole_grid import join
+from gridaccord.runner.run_folder import FORMAT
+from gridaccord_base.stamps import FormatError
 from topology.dc import UNLIMITED_W
 from topology.grid import ELECTRICITY, INSIDE
 from topology.regions import tie_name
@@ -60,6 +63,7 @@ class RunRecord:
 
 def read_run(run: Path) -> RunRecord:
     """Read the ledgers of a run as they are now. The run may still be going on. Raises RunError."""
+    _manifest(run)  # Refuses the run of a later release.
     folder = open_run(run)
     study = GridStudy(join(folder.public.interconnection, folder.grids))
     # The regions are read first, so that the hub's ledger is never older than theirs.
@@ -88,15 +92,18 @@ def write_record(record: RunRecord) -> dict[str, int]:
 
 def complete_manifest(run: Path, counts: dict[str, int]) -> None:
     """Add row counts to manifest.json, under `tables`. Raises RunError if the file is not JSON."""
-    path = run / MANIFEST
-    try:
-        manifest = json.loads(path.read_text(encoding="utf-8")) if path.is_file() else {}
-    except ValueError as error:
-        raise RunError(f"{path}: not JSON ({error}); restore it or remove it") from None
+    path, manifest = run / MANIFEST, FORMAT.stamped(_manifest(run))
     manifest["tables"] = {**manifest.get("tables", {}), **counts}
     partial = path.with_name(f"{MANIFEST}.partial")
     partial.write_text(json.dumps(manifest, indent=2, ensure_ascii=False) + "\n", encoding="utf-8")
     partial.replace(path)
+
+
+def _manifest(run: Path) -> dict[str, Any]:
+    try:
+        return FORMAT.read_json(run / MANIFEST) if (run / MANIFEST).is_file() else {}
+    except FormatError as error:
+        raise RunError(str(error)) from None
 
 
 def table_rows(record: RunRecord) -> dict[str, list[Row]]:

@@ -31,8 +31,12 @@ from coordinator.node.setup.consortium import unfinished
 from coordinator.node.setup.errors import ConfigurationError
 from gridaccord.runner.locking import now_iso
 from gridaccord.scenario.scenario import Scenario
+from gridaccord_base.stamps import Format, FormatError
 
 RUNNING, COMPLETE = "running", "complete"
+FORMAT = Format("run")
+"""The stamp of the manifest. It also covers the scenario, the stores, the events and the tables."""
+_PROGRESS = Format("progress")
 
 
 @dataclass(frozen=True, slots=True)
@@ -115,11 +119,11 @@ class RunFolder:
         """Return the manifest. Raises ConfigurationError if it cannot be read."""
         path = self.path / "manifest.json"
         try:
-            content = json.loads(path.read_text(encoding="utf-8"))
-        except (OSError, ValueError) as error:
+            return FORMAT.read_json(path)
+        except FormatError as error:
+            raise ConfigurationError(str(error)) from None
+        except OSError as error:
             raise ConfigurationError(f"{path}: {error}; give the folder of a run") from None
-        assert isinstance(content, dict)
-        return content
 
     def complete(self, scenario: Scenario) -> None:
         """Mark the run as complete."""
@@ -129,7 +133,7 @@ class RunFolder:
         """Update the manifest. Keys that are not given keep their values."""
         before = self.manifest() if (self.path / "manifest.json").exists() else {}
         content = {
-            **before,
+            **FORMAT.stamped(before),
             "gridaccord": version("gridaccord"),
             "python": platform.python_version(),
             "solver": f"highspy {version('highspy')}",
@@ -147,7 +151,7 @@ class RunFolder:
     def progress(self) -> Progress:
         """Return the progress of the run. If no interval has ended yet, the next one is the first."""
         path = self.path / "progress.json"
-        return Progress(**json.loads(path.read_text(encoding="utf-8"))) if path.exists() else Progress()
+        return Progress(**_PROGRESS.read_json(path)) if path.exists() else Progress()
 
     def snapshots(self, region: str, count: int) -> tuple[bytes, ...]:
         """Return the snapshots of a region's fleets before the next interval. They are empty at the start of a run."""
@@ -166,7 +170,8 @@ class RunFolder:
         for region, of_region in snapshots.items():
             for shard, data in enumerate(of_region):
                 replace_file(self._snapshot(number + 1, region, shard), data)
-        replace_file(self.path / "progress.json", json.dumps(asdict(Progress(number + 1, dict(heights)))).encode())
+        progress = _PROGRESS.stamped(asdict(Progress(number + 1, dict(heights))))
+        replace_file(self.path / "progress.json", json.dumps(progress).encode())
         for path in (self.path / "fleets").glob(f"{number}-*"):
             path.unlink()
 

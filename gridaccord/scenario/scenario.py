@@ -45,6 +45,7 @@ from gridaccord.scenario.stores import (
     Vehicle,
     WaterPump,
 )
+from gridaccord_base.identities import counted_settings
 from topology.case_files import case_files, regions_file
 
 Share = Annotated[float, Field(ge=0, le=1)]
@@ -292,7 +293,9 @@ class Scenario(Strict):
 
         `cluster.address` and `cluster.spread` are left out.
         """
-        settings = self.model_dump(mode="json", exclude={"cluster": {"address", "spread"}})
+        settings = counted_settings(self)
+        cluster = counted_settings(self.cluster)
+        settings["cluster"] = {key: value for key, value in cluster.items() if key not in ("address", "spread")}
         settings["case"] = {path.name: _file_hash(path) for path in case_files(self.case)}
         file = regions_file(self.regions)
         return settings if file is None else settings | {"regions": _file_hash(file)}

@@ -14,6 +14,7 @@ from types import TracebackType
 from typing import Self
 
 from gridaccord.study.coupled import IntervalResult
+from gridaccord_base.stamps import Format
 
 _COLUMNS: Mapping[str, str] = {
     "intervals": "time duration_s objective production_cost gap rounds bytes seconds disclosed_share flowgates"
@@ -24,6 +25,7 @@ _COLUMNS: Mapping[str, str] = {
     "events": "time event name mw",
 }
 
+_FORMAT = Format("study")
 _Cell = str | int | float | None
 
 
@@ -77,7 +79,7 @@ class ResultFolder:
             "started": self._started,
             "finished": _now(),
         }
-        text = json.dumps(manifest, indent=2, ensure_ascii=False)
+        text = json.dumps(_FORMAT.stamped(manifest), indent=2, ensure_ascii=False)
         (self._path / "manifest.json").write_text(text + "\n", encoding="utf-8")
 
 

@@ -25,6 +25,7 @@ from coordinator.node.setup.home import Strict, read_settings
 from coordinator.node.setup.setting_errors import explain
 from gridaccord.scenario.scenario import STORE_KEYS, Scenario, read_scenario, resolved_paths
 from gridaccord.sweep.exchange import ExchangeKind
+from gridaccord_base.identities import counted_settings
 
 COMBINATIONS_MAX = 100_000
 _STUDY = "study"
@@ -88,7 +89,7 @@ class Combination:
         scenario = self.scenario.identity
         for key in _ELSEWHERE:
             del scenario[key]
-        return scenario | {_STUDY: self.study.model_dump(mode="json")}
+        return scenario | {_STUDY: counted_settings(self.study)}
 
 
 @dataclass(frozen=True, slots=True)

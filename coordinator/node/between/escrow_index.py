@@ -21,7 +21,9 @@ from coordinator.escrow.protocol.types import (
 )
 from coordinator.ledger.formats.receipt import Receipt as BlockReceipt
 from coordinator.ledger.storage.store import Store
+from gridaccord_base.stamps import Format
 
+_FORMAT = Format("escrow-index")
 _BLOCKS_PER_STEP = 1_000
 
 
@@ -42,6 +44,7 @@ class EscrowIndex:
 
     def __init__(self, path: Path) -> None:
         self._connection = sqlite3.connect(path, isolation_level=None)
+        _FORMAT.stamp_database(self._connection, path)
         path.chmod(0o600)
         for statement in (
             "PRAGMA journal_mode = WAL",

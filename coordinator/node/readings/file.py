@@ -11,6 +11,9 @@ from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 
 from coordinator.ledger.storage.database import transaction, translate_errors
+from gridaccord_base.stamps import Format
+
+_FORMAT = Format("batches")
 
 
 class BatchFile:
@@ -21,6 +24,7 @@ class BatchFile:
         self._path = path
         with translate_errors(path):
             self._connection = sqlite3.connect(path, isolation_level=None)
+            _FORMAT.stamp_database(self._connection, path)
             path.chmod(0o600)
             for statement in (
                 "PRAGMA journal_mode = WAL",

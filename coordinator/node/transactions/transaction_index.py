@@ -8,6 +8,9 @@ from pathlib import Path
 
 from coordinator.ledger.formats.receipt import END_OF_BLOCK, Receipt
 from coordinator.ledger.storage.store import Store
+from gridaccord_base.stamps import Format
+
+_FORMAT = Format("transaction-index")
 
 
 class TransactionIndex:
@@ -18,6 +21,7 @@ class TransactionIndex:
 
     def __init__(self, path: Path) -> None:
         self._connection = sqlite3.connect(path, isolation_level=None)
+        _FORMAT.stamp_database(self._connection, path)
         path.chmod(0o600)
         for statement in (
             "PRAGMA journal_mode = WAL",
