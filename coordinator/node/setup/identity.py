@@ -105,6 +105,7 @@ def _self_signed(key: ec.EllipticCurvePrivateKey, subject: x509.Name, now: datet
     certificate = (
         _builder(subject, subject, key.public_key(), now, days)
         .add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
+        .add_extension(_key_usage(is_authority=True), critical=True)
         .sign(key, hashes.SHA256())
     )
     return Authority(key, certificate)
@@ -162,6 +163,8 @@ def certify(
         .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
         .add_extension(names, critical=False)
         .add_extension(usages, critical=False)
+        .add_extension(_key_usage(is_authority=False), critical=True)
+        .add_extension(_authority_key(authority), critical=False)
         .sign(authority.key, hashes.SHA256())
     )
 
@@ -177,13 +180,40 @@ def _builder(
         .serial_number(x509.random_serial_number())
         .not_valid_before(not_before)
         .not_valid_after(not_before + datetime.timedelta(days=days))
+        .add_extension(x509.SubjectKeyIdentifier.from_public_key(key), critical=False)
     )
+
+
+def _key_usage(*, is_authority: bool) -> x509.KeyUsage:
+    return x509.KeyUsage(
+        digital_signature=not is_authority,
+        content_commitment=False,
+        key_encipherment=False,
+        data_encipherment=False,
+        key_agreement=False,
+        key_cert_sign=is_authority,
+        crl_sign=is_authority,
+        encipher_only=False,
+        decipher_only=False,
+    )
+
+
+def _authority_key(authority: Authority) -> x509.AuthorityKeyIdentifier:
+    """Identify the authority by its key alone, so that the identifier stays right when the authority is extended."""
+    return x509.AuthorityKeyIdentifier.from_issuer_public_key(authority.key.public_key())
+
+
+def suits_strict_clients(certificate: bytes) -> bool:
+    """Return whether a PEM certificate of the consortium has the extensions that RFC 5280 and Python 3.13 demand."""
+    found = {type(one.value) for one in x509.load_pem_x509_certificate(certificate).extensions}
+    return {x509.SubjectKeyIdentifier, x509.KeyUsage} <= found
 
 
 def make_revocations(authority: Authority, serials: Sequence[int], now: datetime.datetime) -> bytes:
     """Return the signed list of revoked certificates, in PEM."""
     builder = x509.CertificateRevocationListBuilder().issuer_name(authority.certificate.subject)
     builder = builder.last_update(now).next_update(now + datetime.timedelta(days=3650))
+    builder = builder.add_extension(_authority_key(authority), critical=False)
     for serial in serials:
         entry = x509.RevokedCertificateBuilder().serial_number(serial).revocation_date(now).build()
         builder = builder.add_revoked_certificate(entry)
