@@ -11,6 +11,7 @@ import os
 import shutil
 from pathlib import Path
 
+from coordinator.ledger.storage.files import sync_file
 from coordinator.node.api.alerts import FREE_BYTES
 from coordinator.node.setup.errors import ConfigurationError
 from gridaccord.openadr.requests import Json, Problem
@@ -59,7 +60,7 @@ class Journal:
         try:
             if self._file.write(line) != len(line):
                 raise OSError("the disk is full")
-            os.fsync(self._file.fileno())
+            sync_file(self._file.fileno())
         except OSError:
             self._file.truncate(self._size)
             raise

@@ -10,7 +10,7 @@ from __future__ import annotations
 import os
 import sqlite3
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from pathlib import Path
 
 from coordinator.ledger.errors import StoreCorrupt, StoreError, StoreFull
@@ -97,7 +97,7 @@ def _check_tables(connection: sqlite3.Connection, path: Path) -> None:
 
 def _connect(path: Path, mode: str) -> sqlite3.Connection:
     with translate_errors(path):
-        connection = sqlite3.connect(f"{path.absolute().as_uri()}?mode={mode}", uri=True, isolation_level=None)
+        connection = _reader(path) if mode == "ro" else _open(path, f"mode={mode}")
     try:
         with translate_errors(path):
             connection.text_factory = bytes.decode
@@ -105,10 +105,46 @@ def _connect(path: Path, mode: str) -> sqlite3.Connection:
             if mode != "ro":
                 _demand(connection, path, "journal_mode", "WAL", "wal")
                 _demand(connection, path, "synchronous", "FULL", 2)
+                _demand(connection, path, "fullfsync", "ON", 1)  # See `files.sync_file`.
     except StoreError:
         connection.close()
         raise
     return connection
+
+
+def _open(path: Path, options: str) -> sqlite3.Connection:
+    return sqlite3.connect(f"{path.absolute().as_uri()}?{options}", uri=True, isolation_level=None)
+
+
+def _reader(path: Path) -> sqlite3.Connection:
+    """Open a file for reading, also in a folder that this process cannot write to.
+
+    SQLite's readers and writers coordinate through the files `-wal` and `-shm`, and a reader creates them if they are
+    missing. Where it cannot, their absence shows that no writer has the file open, so it reads without them.
+    """
+    path = path.resolve()
+    has_log, has_index = (Path(f"{path}-{end}").exists() for end in ("wal", "shm"))
+    if (has_log and has_index) or os.access(path.parent, os.W_OK):
+        return _open(path, "mode=ro")
+    if not has_log:
+        return _open(path, "mode=ro&immutable=1")
+    # `immutable` would ignore the commits in the log. With these settings, SQLite indexes the log in memory.
+    connection = _open(path, "mode=ro&vfs=unix-none")
+    connection.execute("PRAGMA locking_mode = EXCLUSIVE")
+    return connection
+
+
+def copy_database(source: Path, target: Path) -> None:
+    """Copy one snapshot of any SQLite file to a new private file, while others write. Raises StoreError.
+
+    SQLite's backup API starts over after each commit of another process, so it may never finish on a running node.
+    """
+    target.touch(0o600, exist_ok=False)
+    try:
+        with closing(_connect(source, "ro")) as connection, translate_errors(source):
+            connection.execute("VACUUM INTO ?", (str(target.absolute()),))
+    except StoreFull:
+        raise StoreFull(f"{target}: the disk or its quota is full; make room") from None
 
 
 def _demand(connection: sqlite3.Connection, path: Path, setting: str, value: str, answer: str | int) -> None:

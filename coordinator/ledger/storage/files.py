@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import errno
+import fcntl
 import hashlib
 import os
 from abc import ABC, abstractmethod
@@ -45,7 +47,7 @@ def replace_file(path: Path, data: bytes) -> None:
     with _beside(path).open("wb") as stream:
         stream.write(data)
         stream.flush()
-        os.fsync(stream.fileno())
+        sync_file(stream.fileno())
     install_replacement(path)
 
 
@@ -58,7 +60,7 @@ def write_replacement(path: Path, data: bytes) -> int:
     try:
         os.fchmod(handle, 0o600)
         write_all(handle, data)
-        os.fsync(handle)
+        sync_file(handle)
     except BaseException:
         os.close(handle)
         raise
@@ -71,11 +73,27 @@ def install_replacement(path: Path) -> None:
     sync_folder(path)
 
 
+def sync_file(handle: int) -> None:
+    """Return once an open file's content would survive a power failure.
+
+    On macOS, `fsync` leaves the data in the drive's cache. Only `F_FULLFSYNC` empties that cache.
+    """
+    if (full_sync := getattr(fcntl, "F_FULLFSYNC", None)) is not None:
+        try:
+            fcntl.fcntl(handle, full_sync)
+            return
+        except OSError as error:
+            # Network file systems lack the call. Any other error means that the data may be lost.
+            if error.errno not in (errno.ENOTSUP, errno.ENOTTY, errno.EINVAL):
+                raise
+    os.fsync(handle)
+
+
 def sync_folder(path: Path) -> None:
     """Make sure that a new or replaced file is still in its folder after a power failure."""
     handle = os.open(path.parent, os.O_RDONLY)
     try:
-        os.fsync(handle)
+        sync_file(handle)
     finally:
         os.close(handle)
 

@@ -33,6 +33,7 @@ from coordinator.ledger.storage.files import (
     create_private,
     install_replacement,
     read_all,
+    sync_file,
     write_all,
     write_replacement,
 )
@@ -119,7 +120,7 @@ class JournalFile(ClosableFile):
         self._failed = True
         with _translated(self._path):
             write_all(self._file, frame)
-            os.fsync(self._file)
+            sync_file(self._file)
         self._failed = False
         self._take(places, len(records), len(frame))
 
@@ -190,7 +191,7 @@ class JournalFile(ClosableFile):
         if not _is_torn(data, self._size, self._sequence):
             raise JournalCorrupt(f"{self._path}: damaged at byte {self._size} of {len(data)}; {_REMEDY}")
         os.ftruncate(self._file, self._size)
-        os.fsync(self._file)
+        sync_file(self._file)
         os.lseek(self._file, 0, os.SEEK_END)
         return len(data) - self._size
 

@@ -41,6 +41,7 @@ from coordinator.ledger.storage.files import (
     create_private,
     install_replacement,
     read_all,
+    sync_file,
     write_all,
     write_replacement,
 )
@@ -146,7 +147,7 @@ class SignGuard(ClosableFile):
 
     def sync(self) -> None:
         """Make all recorded votes durable."""
-        os.fsync(self._file)
+        sync_file(self._file)
 
     def compact(self) -> None:
         """Rewrite the file with the floor and the votes above it."""
@@ -199,7 +200,7 @@ class SignGuard(ClosableFile):
                 raise GuardCorrupt(f"{self._path}: the record at byte {place} is damaged; {_REMEDY}")
             else:
                 os.ftruncate(self._file, place)
-                os.fsync(self._file)
+                sync_file(self._file)
                 break
         os.lseek(self._file, 0, os.SEEK_END)
 

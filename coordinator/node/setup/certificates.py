@@ -19,7 +19,7 @@ from pathlib import Path
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding, load_pem_private_key
 
-from coordinator.ledger.storage.files import replace_file
+from coordinator.ledger.storage.files import replace_file, sync_file
 from coordinator.ledger.storage.keys import load_key
 from coordinator.node.setup.errors import ConfigurationError, PeerRefused
 from coordinator.node.setup.home import NODE, Home
@@ -82,7 +82,7 @@ def write_private(path: Path, content: bytes) -> None:
     with os.fdopen(os.open(path, os.O_CREAT | os.O_EXCL | os.O_WRONLY, 0o600), "wb") as stream:
         stream.write(content)
         stream.flush()
-        os.fsync(stream.fileno())
+        sync_file(stream.fileno())
 
 
 def renew(output: Path, organization: str, now: datetime.datetime, days: int) -> None:
