@@ -13,7 +13,7 @@ from coordinator.interval.statements.schedules import STEPS_MAX, Curve
 from coordinator.interval.statements.topics import Interval
 from coordinator.market.offers import MICRO, Step
 from coordinator.node.setup.errors import ConfigurationError
-from coordinator.node.setup.home import File, Key, Name, Strict
+from coordinator.node.setup.home import ChainName, File, Key, Name, Strict
 from gridaccord.gateway.adapter import Adapter, MessageSource
 from gridaccord.gateway.csv_file import CsvSettings
 from gridaccord.gateway.mqtt import MqttSettings
@@ -130,5 +130,5 @@ class GatewaySettings(Strict):
     """The content of a configuration file."""
 
     home: File
-    chain: Name
+    chain: ChainName
     devices: Annotated[dict[Name, DeviceSettings], Field(min_length=1)]

@@ -8,6 +8,7 @@ from pathlib import Path
 
 from actors.fleet.plan import BATTERY, LOAD, drawn
 from coordinator.consensus.signing import Ed25519Signer
+from coordinator.escrow.protocol.types import REGION_BYTES_MAX
 from coordinator.interval.conduct.meter_names import parse_register_name
 from coordinator.market.fixed_point import PRICE_BITS
 from coordinator.market.offers import MICRO
@@ -21,6 +22,8 @@ from coordinator.node.setup.consortium import (
     create_consortium,
 )
 from coordinator.node.setup.contract_file import ContractTerms
+from coordinator.node.setup.errors import ConfigurationError
+from coordinator.node.setup.home import checked_chain_name
 from coordinator.node.setup.interval_genesis import RENEWABLE_KINDS, ExtraResource, IntervalSettings, TieMeters
 from coordinator.node.setup.members import Organization
 from coordinator.node.setup.roles import ChainRole
@@ -113,6 +116,20 @@ def _devices(
         yield DeviceSettings(name=name, owner=owner, account=owner, public_key=key.hex())
 
 
+def _check_region_name(scenario: Scenario, region: str) -> None:
+    place = f"{scenario.shown_case}: area"
+    if region == HUB:
+        raise ConfigurationError(f"{place} {region!r} has the name of the chain between regions; rename the area")
+    if len(region.encode()) > REGION_BYTES_MAX:
+        raise ConfigurationError(
+            f"{place} {region[:60]!r} has over {REGION_BYTES_MAX} bytes in UTF-8; shorten its name"
+        )
+    try:
+        checked_chain_name(region)
+    except ValueError as error:
+        raise ConfigurationError(f"{place} {error}") from None
+
+
 def write_consortium(
     scenario: Scenario,
     region_of_bus: Mapping[str, str],
@@ -127,6 +144,8 @@ def write_consortium(
     `meters` has the names and public keys of the devices by region. Raises ConfigurationError.
     """
     market, regions = scenario.market, list(dict.fromkeys(region_of_bus.values()))
+    for region in regions:
+        _check_region_name(scenario, region)
     owners = {region: owner_of(scenario, regions, region) for region in regions}
     homes = _of_households(scenario, region_of_bus, owners)
     extra = (*(ExtraResource(name=one.resource, bus=one.bus, kind=one.kind) for one in stores), *homes)

@@ -45,7 +45,17 @@ from coordinator.ledger.machine.genesis import FORMAT, Genesis, decode_genesis, 
 from coordinator.ledger.machine.versions import NEWEST_VERSION
 from coordinator.node.setup.certificates import AUTHORITY, AUTHORITY_DAYS, record_issued, write_private
 from coordinator.node.setup.errors import ConfigurationError
-from coordinator.node.setup.home import ChainSettings, File, Key, Name, NodeSettings, Pace, Strict, read_settings
+from coordinator.node.setup.home import (
+    ChainName,
+    ChainSettings,
+    File,
+    Key,
+    Name,
+    NodeSettings,
+    Pace,
+    Strict,
+    read_settings,
+)
 from coordinator.node.setup.identity import (
     certificate_pem,
     key_pem,
@@ -110,7 +120,7 @@ class DeviceSettings(Strict):
 class ConsortiumChain(ChainSettlement):
     """A chain, the organizations that validate it, and its role in settlements."""
 
-    name: Name
+    name: ChainName
     validators: tuple[Name, ...] = ()
     readers: tuple[Name, ...] = ()
     """For a region: other organizations that may read its blocks, such as an auditor."""

@@ -17,12 +17,13 @@ from __future__ import annotations
 
 import re
 import stat
+from codecs import BOM_UTF16_BE, BOM_UTF16_LE
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Annotated, Self, TypeVar
 
 import yaml
-from pydantic import BaseModel, BeforeValidator, ConfigDict, Field, ValidationError, model_validator
+from pydantic import AfterValidator, BaseModel, BeforeValidator, ConfigDict, Field, ValidationError, model_validator
 
 from coordinator.consensus.config import Config
 from coordinator.consensus.errors import DecodeError
@@ -42,6 +43,8 @@ NODE = "node"
 _MS = 1_000_000
 _STALLED_DELAYS = 30
 _VALUES_MAX = 1_000_000
+_DEPTH_MAX = 64
+_CHAIN_NAME_MAX = 41
 _Settings = TypeVar("_Settings", bound=BaseModel)
 
 
@@ -49,6 +52,18 @@ def is_address(text: str) -> bool:
     """Return whether a text has the form HOST:PORT, with a port from 1 to 65535."""
     host, _, port = text.rpartition(":")
     return bool(host) and port.isdecimal() and 0 < int(port) < 2**16
+
+
+def checked_chain_name(name: str) -> str:
+    """Return the name of a chain. It is also a folder's name, and may be in any language. Raises ValueError."""
+    is_plain = name.isprintable() and name == name.strip() and not name.startswith(".") and not {*name} & {*"/\\"}
+    if not (is_plain and 0 < len(name) <= _CHAIN_NAME_MAX):
+        allowed = f"1 to {_CHAIN_NAME_MAX} characters, without slashes, outer spaces or a dot at the start"
+        raise ValueError(f"{name[:60]!r} cannot name the folder of a chain; use {allowed}")
+    return name
+
+
+ChainName = Annotated[str, AfterValidator(checked_chain_name)]
 
 
 class Strict(BaseModel):
@@ -89,7 +104,7 @@ class Pace(Strict):
 class ChainSettings(Strict):
     """A chain that this node validates, or follows."""
 
-    name: Name
+    name: ChainName
     pace: Pace = Pace()
     readers: tuple[Name, ...] = ()
     """Organizations that may read a region's blocks (offers and bills) from this node without being validators."""
@@ -185,6 +200,11 @@ class Home:
 class _Loader(yaml.SafeLoader):
     """Reads 2020-01-27, 0101 and `no` as text, because they can be names of cases, buses and regions."""
 
+    def fetch_more_tokens(self) -> None:
+        if self.flow_level + len(self.indents) > _DEPTH_MAX:
+            raise RecursionError  # Stop early: the scanner's time grows with the square of the depth.
+        super().fetch_more_tokens()  # type: ignore[no-untyped-call]
+
 
 _Loader.yaml_implicit_resolvers = {
     first: [(tag, form) for tag, form in forms if tag.rpartition(":")[2] not in ("timestamp", "int", "bool")]
@@ -210,7 +230,10 @@ def _values(node: yaml.Node, known: dict[int, int]) -> int:
 def read_settings(path: Path, kind: type[_Settings]) -> _Settings:
     """Read and check a YAML file. Raises ConfigurationError with the name of the faulty setting."""
     try:
-        document = yaml.compose(path.read_text(encoding="utf-8"), _Loader)
+        data = path.read_bytes()
+        # Windows PowerShell saves text as UTF-16.
+        text = data.decode("utf-16" if data.startswith((BOM_UTF16_LE, BOM_UTF16_BE)) else "utf-8")
+        document = yaml.compose(text, _Loader)
         if document is not None and _values(document, {}) > _VALUES_MAX:
             raise ConfigurationError(f"{path}: has over {_VALUES_MAX:,} values; use fewer aliases (*name)")
         content = None if document is None else _Loader("").construct_document(document)
@@ -218,6 +241,8 @@ def read_settings(path: Path, kind: type[_Settings]) -> _Settings:
         raise ConfigurationError(f"{path}: {error.strerror}; check the path") from None
     except UnicodeDecodeError:
         raise ConfigurationError(f"{path}: is not UTF-8 text; save it as YAML in UTF-8") from None
+    except RecursionError:
+        raise ConfigurationError(f"{path}: is nested over {_DEPTH_MAX} levels deep; check its brackets") from None
     except yaml.YAMLError as error:
         mark = getattr(error, "problem_mark", None)
         line = f"line {mark.line + 1}: " if mark else ""
