@@ -27,8 +27,8 @@ from gridaccord.scenario.cases import market_intervals
 from gridaccord.study.study import Settings, Study
 from topology.case_files import read_case
 from topology.grid import ELECTRICITY, Case
-from topology.pypsa_export import write_pypsa
-from topology.pypsa_import import pypsa_library
+from topology.pypsa.reading import pypsa_library
+from topology.pypsa.writing import write_pypsa
 
 EXAMPLE = Path(__file__).resolve().parents[1] / "examples" / "five_carriers"
 

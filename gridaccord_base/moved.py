@@ -29,6 +29,8 @@ MODULES = {
     "coordinator.interval.chain.recovery": "coordinator.interval.chain.region.recovery",
     "coordinator.interval.chain.sealing": "coordinator.interval.chain.region.sealing",
     "gridaccord.study.area_price": "actors.fleet.area_price",
+    "topology.pypsa_export": "topology.pypsa.writing",
+    "topology.pypsa_import": "topology.pypsa.reading",
 }
 """Maps old modules to today's. The line of a package covers all its modules that have no line of their own."""
 

@@ -67,7 +67,7 @@ def test_a_package_lists_all_its_modules(package: str) -> None:
 def test_imports_go_up_the_list(package: str) -> None:
     """So there is no import cycle, neither between modules nor between packages."""
     kinds = [is_package for is_package, _ in groupby(entries(package), key=lambda entry: entry.endswith("/"))]
-    assert len(kinds) <= 2, f"{package}/__init__.py: list all packages together, before or after the modules"
+    assert sum(kinds) <= 1, f"{package}/__init__.py: list all packages together"
     below: list[str] = []
     for entry in reversed(entries(package)):
         place = ROOT / package / entry

@@ -5,15 +5,16 @@ Nothing in this package knows about offers, payments or keys.
 arrays        array types
 units         conversion from megawatts to whole watts
 errors        errors that name the place in the input and the remedy
+series        time series, as one array for each quantity
 grid          buses, branches, controllable links and resources, in the units of the input files
 composites    converters with several operating points, and links with losses
+varying       the quantities that may vary in time, and the case of one interval
 validation    checks of a grid before anything is computed from it
 plausibility  checks for values that are probably wrong, such as kW instead of MW
-csv_folder    cases as folders of CSV files
 matpower      cases as MATPOWER files
-pypsa_import  cases from PyPSA networks
 dc            the linear (DC) power flow model in integers
-pypsa_export  cases as PyPSA networks
+csv_folder    cases as folders of CSV files
+pypsa/        cases as PyPSA networks
 regions       cuts a grid into regions, whose networks are private and whose tie-lines are public
 case_files    the files of a case, and the user's choice of regions
 region_files  saves and reads the regions: one shared public file, and a private file for each region

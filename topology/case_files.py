@@ -11,7 +11,7 @@ from topology.errors import GridError
 from topology.grid import Case, Grid
 from topology.matpower import read_matpower
 from topology.plausibility import check_plausibility
-from topology.pypsa_import import is_pypsa, read_pypsa
+from topology.pypsa.reading import is_pypsa, read_pypsa
 from topology.regions import regions_automatic, regions_by_area, regions_from_file
 
 BY_AREA = "area"

@@ -15,6 +15,8 @@ from dataclasses import dataclass, field, replace
 from functools import cached_property
 from typing import TYPE_CHECKING, Literal, NamedTuple
 
+from topology.series import Series
+from topology.series import SeriesRow as SeriesRow
 from topology.units import W_PER_MW
 
 if TYPE_CHECKING:
@@ -275,19 +277,6 @@ class CostRow(NamedTuple):
     points: tuple[tuple[float, float], ...] = ()
 
 
-class SeriesRow(NamedTuple):
-    """One value of a time series in MW.
-
-    If `element` is 'demand', the value is the demand of the bus `id`. If it is 'available', the value is the most that
-    the resource `id` can inject. If it is 'must_take', the value is the least that the resource `id` must inject.
-    """
-
-    time: str
-    element: str
-    id: str
-    value_mw: float
-
-
 class StoreRow(NamedTuple):
     """A store of any carrier. Charging and discharging are measured at the bus; `inflow_mw` enters the store directly.
 
@@ -316,7 +305,7 @@ class Case:
 
     grid: Grid
     costs: tuple[CostRow, ...] = ()
-    series: tuple[SeriesRow, ...] = ()
+    series: Sequence[SeriesRow] = ()
     warnings: tuple[str, ...] = field(default=())
     stores: tuple[StoreRow, ...] = ()
 
@@ -324,8 +313,13 @@ class Case:
         """Return the case with another convention. With None, the case keeps its own."""
         return self if convention is None else replace(self, grid=replace(self.grid, convention=convention))
 
+    @cached_property
+    def table(self) -> Series:
+        """The time series as columns."""
+        return Series.of(self.series)
+
     @property
     def load_buses(self) -> tuple[str, ...]:
         """The buses that have a constant demand, a shunt, or a time series of demand."""
-        in_series = {row.id for row in self.series if row.element == "demand"}
+        in_series = self.table.of_element("demand")
         return tuple(bus.id for bus in self.grid.buses if bus.demand_mw or bus.shunt_mw or bus.id in in_series)

@@ -13,8 +13,9 @@ from dataclasses import replace
 import numpy as np
 
 from topology.errors import GridError
-from topology.grid import INSIDE, LINK_LOSSES, Case, CostRow, SeriesRow
+from topology.grid import INSIDE, LINK_LOSSES, Case, CostRow
 from topology.validation import counted
+from topology.varying import check_series
 
 ROUNDING_PER_H = 0.01
 """The largest deviation from a convex cost curve that is repaired as a rounding error, in money per hour."""
@@ -29,8 +30,9 @@ Point = tuple[float, float]
 def check_plausibility(case: Case, source: str) -> Case:
     """Return the case with repaired costs and with warnings.
 
-    Raise GridError if the demand is too large to be a value in MW.
+    Raise GridError if the demand is too large to be a value in MW, or if a series has an impossible value.
     """
+    check_series(case, source)
     costs, repaired = [], []
     for cost in case.costs:
         points, error_per_h = _repaired(cost)
@@ -98,21 +100,16 @@ def _peak_demand(case: Case) -> tuple[float, str]:
 
     The time is empty for a case without time series.
     """
-    rows = [row for row in case.series if row.element == "demand"]
-    varying = {row.id for row in rows}
-    total_mw = dict.fromkeys((row.time for row in rows), 0.0) or {"": 0.0}
-    for row in rows:
-        total_mw[row.time] += row.value_mw
+    varying, total_mw = case.table.of_element("demand"), {"": 0.0}
+    if varying:
+        total_mw = dict(zip(case.table.times, np.nansum(list(varying.values()), axis=0).tolist(), strict=True))
     constant_mw = math.fsum(bus.shunt_mw + (bus.id not in varying) * bus.demand_mw for bus in case.grid.buses)
     return max((constant_mw + varying_mw, time) for time, varying_mw in total_mw.items())
 
 
 def _available_warnings(case: Case) -> Iterator[str]:
     most_mw = {unit.id: unit.max_mw for unit in case.grid.resources}
-
-    def is_far_above(row: SeriesRow) -> bool:
-        return row.element == "available" and row.value_mw > _FAR * most_mw[row.id] > 0
-
-    units = sorted({row.id for row in filter(is_far_above, case.series)})
+    available = case.table.of_element("available")
+    units = sorted(unit for unit, values in available.items() if np.nanmax(values) > _FAR * most_mw[unit] > 0)
     if units:
         yield counted(f"units whose power in series.csv is over {_FAR} times their max_mw (is it in kW?)", units)

@@ -6,15 +6,22 @@ import hashlib
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
-from itertools import pairwise
+from typing import TypeVar
+
+import numpy as np
 
 from coordinator.market.costs import offer_from_cost
 from coordinator.market.offers import Offer
+from topology.arrays import FloatArray
 from topology.errors import GridError
 from topology.grid import Case, Grid, SeriesRow
+from topology.series import DURATION, WEIGHT
 from topology.units import watts
+from topology.varying import Values, is_off, varied
 
 SECONDS_PER_HOUR = 3600
+_POWERS = ("demand", "available", "must_take")
+_Name = TypeVar("_Name")
 
 
 @dataclass(frozen=True)
@@ -22,6 +29,7 @@ class MarketInterval:
     """One interval of a case: its time, and the values of the case's series in MW.
 
     `time` is empty for a case without series. A bus or unit without a series is missing from the mappings.
+    `changes` has the values of all other series, such as costs and ratings (see `topology.varying`).
     """
 
     time: str = ""
@@ -30,10 +38,13 @@ class MarketInterval:
     demand_mw: Mapping[str, float] = field(default_factory=dict)
     available_mw: Mapping[str, float] = field(default_factory=dict)
     must_take_mw: Mapping[str, float] = field(default_factory=dict)
+    changes: Values = field(default_factory=dict)
+    weight_h: float | None = None
 
     @property
     def hours(self) -> float:
-        return self.duration_s / SECONDS_PER_HOUR
+        """The hours that the interval stands for in totals. Without a weight, this is its length."""
+        return self.duration_s / SECONDS_PER_HOUR if self.weight_h is None else self.weight_h
 
     @property
     def end_s(self) -> int:
@@ -48,34 +59,24 @@ def price_seed(seed: int) -> bytes:
 def market_intervals(case: Case, source: str) -> tuple[MarketInterval, ...]:
     """Return the intervals of a case's series in order of time. A case without series has a single, undated interval.
 
-    All intervals have the same length: the shortest gap between two timestamps. With a single timestamp, the length is
-    an hour. Raises GridError if a series lacks a value for a timestamp. `source` is the case's name in that message.
+    Raises GridError if a series lacks a value for a timestamp. `source` is the case's name in that message.
     """
     if not case.series:
         return (MarketInterval(),)
-    seconds = {row.time: int(datetime.fromisoformat(row.time).timestamp()) for row in case.series}
-    values: dict[int, dict[tuple[str, str], float]] = {start: {} for start in sorted(seconds.values())}
-    for row in case.series:
-        values[seconds[row.time]][row.element, row.id] = row.value_mw
-    time_of = {start: time for time, start in reversed(seconds.items())}
-    names = dict.fromkeys((row.element, row.id) for row in case.series)
-    for start, given in values.items():
-        for element, name in names:
-            if (element, name) not in given:
-                problem = f"{element} of {name} has no value at {time_of[start]}"
-                raise GridError(source, "series.csv", problem, "add the row; a series needs a value at every time")
-    duration_s = min((later - start for start, later in pairwise(values)), default=SECONDS_PER_HOUR)
-    return tuple(
-        MarketInterval(
-            time_of[start],
-            start,
-            duration_s,
-            demand_mw=_of_element("demand", given),
-            available_mw=_of_element("available", given),
-            must_take_mw=_of_element("must_take", given),
-        )
-        for start, given in values.items()
-    )
+    series = case.table.completed(source)
+    count, weights_h = len(series.times), series.columns.get(WEIGHT)
+    demand, available, must_take = (_by_interval(series.of_element(element), count) for element in _POWERS)
+    others = {
+        key: one for key, one in series.columns.items() if key[0] not in _POWERS and key not in (DURATION, WEIGHT)
+    }
+    times = series.times, series.starts_s, series.durations_s
+    weights = [None] * count if weights_h is None else weights_h.tolist()
+    return tuple(map(MarketInterval, *times, demand, available, must_take, _by_interval(others, count), weights))
+
+
+def _by_interval(columns: Mapping[_Name, FloatArray], count: int) -> list[dict[_Name, float]]:
+    rows = np.array(list(columns.values())).reshape(len(columns), count).T
+    return [dict(zip(columns, row.tolist(), strict=True)) for row in rows]
 
 
 def run_intervals(case: Case, source: str, hours: int | None) -> tuple[MarketInterval, ...]:
@@ -103,10 +104,6 @@ def with_load_profile(case: Case, start: datetime, step: timedelta, factors: Seq
         for bus in loads
     )
     return replace(case, series=series)
-
-
-def _of_element(element: str, given: Mapping[tuple[str, str], float]) -> dict[str, float]:
-    return {name: value for (kind, name), value in given.items() if kind == element}
 
 
 def interval_at(intervals: Sequence[MarketInterval], time: str | None, source: str) -> MarketInterval:
@@ -144,20 +141,24 @@ def interval_offers(
 
     The series `available` limits the power that a unit offers. The series `must_take` gives the power that a unit
     injects at any price. If `must_take` is zero or missing, the unit must still inject its minimum power, unless
-    `relax_minimum` is set. Any further power is offered in steps. Raises OfferError, which names the unit.
+    `relax_minimum` is set and it has no series `committed`. Any further power is offered in steps.
+
+    Raises OfferError, which names the unit.
     """
+    case = varied(case, interval.changes)
     cost_of = {cost.resource: cost for cost in case.costs}
     offers = []
     for unit in case.grid.resources:
         if not unit.in_service:
             continue
-        must_take_mw = interval.must_take_mw.get(unit.id)
+        runs = not is_off(unit.id, interval.changes)
+        must_take_mw = interval.must_take_mw.get(unit.id) if runs else None
         offer = offer_from_cost(
             unit if must_take_mw is None else replace(unit, min_mw=must_take_mw or max(unit.min_mw, 0.0)),
             cost_of.get(unit.id),
             segments=segments,
-            relax_minimum=relax_minimum and not must_take_mw,
-            available_mw=interval.available_mw.get(unit.id),
+            relax_minimum=relax_minimum and not must_take_mw and ("committed", unit.id) not in interval.changes,
+            available_mw=interval.available_mw.get(unit.id) if runs else None,
         )
         offers.append(replace(offer, asset=asset))
     return offers

@@ -23,8 +23,8 @@ from gridaccord.study.study import Settings, Study, check_case, relaxes_minimum
 from gridaccord.study.summary import summarize
 from topology.case_files import BY_AREA, input_files, read_case, scenario_folders
 from topology.csv_folder import write_csv_folder
-from topology.pypsa_export import write_pypsa
-from topology.pypsa_import import NETCDF
+from topology.pypsa.reading import NETCDF
+from topology.pypsa.writing import write_pypsa
 
 
 class ConventionName(StrEnum):

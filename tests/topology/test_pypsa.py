@@ -18,7 +18,7 @@ from gridaccord.sweep.market_day import run_day
 from topology.case_files import read_case
 from topology.errors import GridError
 from topology.grid import Case
-from topology.pypsa_export import write_pypsa
+from topology.pypsa.writing import write_pypsa
 
 ROOT = Path(__file__).resolve().parents[2]
 

@@ -17,7 +17,7 @@ import numpy as np
 from topology.dc import UNLIMITED_W, DcNetwork, build_dc_network
 from topology.grid import ELECTRICITY, Branch, Bus, Case, ControllableLink, CostRow, Grid, Resource, StoreRow
 from topology.plausibility import lower_convex_envelope, slope
-from topology.pypsa_import import NETCDF, pypsa_library
+from topology.pypsa.reading import NETCDF, pypsa_library
 from topology.units import W_PER_MW
 from topology.validation import counted
 

@@ -1,0 +1,189 @@
+"""The quantities that may vary in time, and the case that results from their values in one interval.
+
+Readers take the valid names from `series_ids`. The market never sees a series of a cost or a rating: it clears the
+ordinary case that `varied` returns.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterable, Mapping
+from dataclasses import replace
+from typing import Literal, NamedTuple
+
+import numpy as np
+
+from topology.composites import BACK
+from topology.errors import GridError
+from topology.grid import (
+    HIGHEST_EFFICIENCY,
+    LINK_LOSSES,
+    Branch,
+    Case,
+    ControllableLink,
+    Converter,
+    CostRow,
+    Grid,
+    Output,
+    Resource,
+    StoreRow,
+)
+from topology.series import SECONDS_PER_HOUR, WHOLE_CASE, Key
+
+Values = Mapping[Key, float]
+"""The values of series in one interval."""
+
+
+class Quantity(NamedTuple):
+    """The kind of element that has a quantity, and the valid values. A switch is either 0 or 1."""
+
+    owner: Literal["bus", "unit", "branch", "link", "converter", "store", "interval"]
+    lowest: float = -math.inf
+    highest: float = math.inf
+    is_switch: bool = False
+
+    @property
+    def changes_network(self) -> bool:
+        return self.owner in ("branch", "link", "converter")
+
+
+COSTS = ("fixed_cost", "marginal_cost", "quadratic_cost")
+"""The series that replace the coefficients c0, c1 and c2."""
+EFFICIENCIES = ("efficiency", *(f"efficiency_{output}" for output in range(2, 10)))
+"""The series for the outputs of a converter, in their order."""
+QUANTITIES: Mapping[str, Quantity] = {
+    "demand": Quantity("bus"),
+    **dict.fromkeys(("available", "must_take", *COSTS), Quantity("unit")),
+    **dict.fromkeys(("committed", "unit_in_service"), Quantity("unit", is_switch=True)),
+    **dict.fromkeys(("rating", "reverse_rating"), Quantity("branch", 0)),
+    **dict.fromkeys(("reactance", "shift"), Quantity("branch")),
+    "branch_in_service": Quantity("branch", is_switch=True),
+    **dict.fromkeys(("link_min", "link_max"), Quantity("link")),
+    "link_in_service": Quantity("link", is_switch=True),
+    **dict.fromkeys(EFFICIENCIES, Quantity("converter", -HIGHEST_EFFICIENCY, HIGHEST_EFFICIENCY)),
+    **dict.fromkeys(("inflow_mw", "charge_mw", "discharge_mw", "min_mwh", "max_mwh"), Quantity("store", 0)),
+    **dict.fromkeys(("charge_efficiency", "discharge_efficiency", "loss_per_h"), Quantity("store", 0, 1)),
+    "duration": Quantity("interval", 1 / SECONDS_PER_HOUR),
+    "weight": Quantity("interval", 0),
+}
+
+
+def series_ids(grid: Grid, stores: Iterable[StoreRow] = ()) -> dict[str, frozenset[str]]:
+    """Return each quantity that may vary, with the ids of the elements that have it."""
+    ids = {
+        "bus": frozenset(grid.bus_position),
+        "unit": frozenset(unit.id for unit in grid.resources),
+        "branch": frozenset(branch.id for branch in grid.branches),
+        "link": frozenset(link.id for link in grid.links),
+        "store": frozenset(store.id for store in stores),
+        "interval": frozenset({WHOLE_CASE}),
+    }
+    return {name: ids[one.owner] for name, one in QUANTITIES.items() if one.owner in ids} | {
+        name: frozenset(one.id for one in grid.converters if len(one.outputs) > output)
+        for output, name in enumerate(EFFICIENCIES)
+    }
+
+
+def check_series(case: Case, source: str) -> None:
+    """Raise GridError, which names `source`, if a series has an impossible value."""
+    series, piecewise = case.table, {cost.resource for cost in case.costs if cost.points}
+    for (element, name), values in series.columns.items():
+        _, lowest, highest, is_switch = QUANTITIES[element]
+        is_wrong = np.abs(values * (1 - values)) > 0 if is_switch else (values < lowest) | (values > highest)
+        if is_wrong.any():
+            place, upper = int(is_wrong.argmax()), "or more" if math.isinf(highest) else f"to {highest:g}"
+            problem = f"{element} of {name} is {values[place]:g} at {series.times[place]}"
+            raise GridError(source, "", problem, "give 0 or 1" if is_switch else f"give {lowest:g} {upper}")
+        if element in COSTS and name in piecewise:
+            problem = f"{element} of {name} varies, but the unit has a piecewise cost"
+            raise GridError(source, "", problem, "give it a polynomial cost, or declare a unit for each piece")
+    for link in case.grid.links:
+        low, high = (series.columns.get((name, link.id)) for name in ("link_min", "link_max"))
+        if link.in_service and link.to_bus not in case.grid.link_ends:
+            is_wrong = np.greater(link.min_mw if low is None else low, link.max_mw if high is None else high)
+            if is_wrong.any():
+                problem = f"the minimum of link {link.id} is above its maximum at {series.times[is_wrong.argmax()]}"
+                raise GridError(source, "", problem, "correct link_min or link_max")
+    starts_s = np.array(series.starts_s)
+    for late in np.flatnonzero((starts_s + series.durations_s)[:-1] > starts_s[1:]):
+        problem = f"the interval at {series.times[late]} lasts beyond the start of the next one"
+        raise GridError(source, "", problem, "shorten its duration; use `weight` to make it count for more hours")
+
+
+def of_network(values: Values) -> dict[Key, float]:
+    """Return the values that change the network, as opposed to offers and demand."""
+    return {key: value for key, value in values.items() if QUANTITIES[key[0]].changes_network}
+
+
+def varied_grid(grid: Grid, values: Values) -> Grid:
+    """Return the grid with these values for its branches, links and converters."""
+    names = {name for _, name in of_network(values)}
+    if not names:
+        return grid
+    return replace(
+        grid,
+        branches=tuple(_branch(one, values) if one.id in names else one for one in grid.branches),
+        links=tuple(_link(one, values, has_losses=one.to_bus in grid.link_ends) for one in grid.links),
+        converters=tuple(_converter(one, values) if one.id in names else one for one in grid.converters),
+    )
+
+
+def varied(case: Case, values: Values) -> Case:
+    """Return the case with these values for its network, units and costs.
+
+    A unit or link that is out stays in the case with limits of zero, so that all intervals have the same rows.
+    """
+    if not values:
+        return case
+    grid, costs = varied_grid(case.grid, values), {cost.resource: cost for cost in case.costs}
+    for name in dict.fromkeys(name for element, name in values if element in COSTS):
+        usual = (*costs.get(name, CostRow(name)).polynomial, 0.0, 0.0, 0.0)
+        costs[name] = CostRow(name, tuple(values.get((one, name), usual[power]) for power, one in enumerate(COSTS)))
+    sent_mw = {link.to_bus: link.max_mw for link in grid.links}
+    arriving_mw = {one.id: sent_mw.get(one.from_bus, 0.0) for one in grid.converters}
+    units = tuple(_unit(unit, values, arriving_mw.get(unit.bus, 0.0)) for unit in grid.resources)
+    paid = tuple(cost for name, cost in costs.items() if not is_off(name, values))
+    return replace(case, grid=replace(grid, resources=units), costs=paid)
+
+
+def is_off(unit: str, values: Values) -> bool:
+    """Return whether a series takes a unit out of service, or switches it off."""
+    return 0 in (values.get(("unit_in_service", unit)), values.get(("committed", unit)))
+
+
+def _unit(unit: Resource, values: Values, arriving_mw: float) -> Resource:
+    if is_off(unit.id, values):
+        return replace(unit, min_mw=0.0, max_mw=0.0)
+    # The converter that deducts a link's losses must never be the narrower of the two.
+    return replace(unit, max_mw=max(unit.max_mw, 2 * arriving_mw)) if unit.kind == LINK_LOSSES else unit
+
+
+def _branch(branch: Branch, values: Values) -> Branch:
+    ratings = branch.ratings._replace(normal_mw=values.get(("rating", branch.id), branch.ratings.normal_mw))
+    reverse_mw = values.get(("reverse_rating", branch.id))
+    return replace(
+        branch,
+        ratings=ratings,
+        reverse=branch.reverse if reverse_mw is None else (branch.reverse or ratings)._replace(normal_mw=reverse_mw),
+        reactance_pu=values.get(("reactance", branch.id), branch.reactance_pu),
+        shift_deg=values.get(("shift", branch.id), branch.shift_deg),
+        in_service=bool(values.get(("branch_in_service", branch.id), branch.in_service)),
+    )
+
+
+def _link(link: ControllableLink, values: Values, *, has_losses: bool) -> ControllableLink:
+    """Return a link with its limits. The series of a link with losses also apply to its reverse direction."""
+    low, high, whole = link.min_mw, link.max_mw, link.id.removesuffix(BACK) if has_losses else link.id
+    if whole != link.id:
+        low, high = -values.get(("link_max", whole), -low), -values.get(("link_min", whole), -high)
+    low, high = values.get(("link_min", link.id), low), values.get(("link_max", link.id), high)
+    if any(values.get(("link_in_service", name)) == 0 for name in (link.id, whole)):
+        low = high = 0.0
+    least_mw = 0.0 if has_losses else -math.inf
+    return replace(link, min_mw=max(low, least_mw), max_mw=max(high, least_mw))
+
+
+def _converter(converter: Converter, values: Values) -> Converter:
+    pairs = zip(converter.outputs, EFFICIENCIES, strict=False)
+    outputs = tuple(Output(end.bus, values.get((element, converter.id), end.efficiency)) for end, element in pairs)
+    return replace(converter, outputs=outputs + converter.outputs[len(outputs) :])
