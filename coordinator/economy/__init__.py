@@ -11,5 +11,5 @@ pseudonyms   lets a participant switch to a new pseudonym
 matching     the share of an owner's consumption that certificates of origin cover
 sites        the carriers at the buses and converters of a region
 origin       the ledger module for certificates of origin
-contracts    the ledger module that begins, pays and ends contracts
+contracts/   the ledger module that begins, pays and ends contracts
 """

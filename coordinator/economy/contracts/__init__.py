@@ -1,0 +1,49 @@
+"""The ledger module for contracts: payments between participants, computed from a region's bills.
+
+books      the entries and their keys
+beginning  checks and stores new contracts
+debts      moves money, and keeps what cannot be paid
+ending     ends contracts, and deletes what is final
+pricing    stores the prices of each schedule
+payments   pays the contracts of billed intervals
+module     lists all transactions and events; genesis and invariants
+"""
+
+from coordinator.economy.contracts.beginning import RESOURCE_CONTRACTS_MAX
+from coordinator.economy.contracts.books import (
+    END,
+    NAME,
+    PAID_EVENT,
+    PAY_DEBT,
+    Contract,
+    ContractsPaid,
+    Cover,
+    Debt,
+    Due,
+    End,
+    RegionContracts,
+    Rules,
+    id_of,
+    signer_for,
+)
+from coordinator.economy.contracts.module import CONTRACTS, blocks_to_pay
+
+__all__ = [
+    "CONTRACTS",
+    "END",
+    "NAME",
+    "PAID_EVENT",
+    "PAY_DEBT",
+    "RESOURCE_CONTRACTS_MAX",
+    "Contract",
+    "ContractsPaid",
+    "Cover",
+    "Debt",
+    "Due",
+    "End",
+    "RegionContracts",
+    "Rules",
+    "blocks_to_pay",
+    "id_of",
+    "signer_for",
+]

@@ -1,0 +1,108 @@
+"""Checks the contracts that all parties have accepted, and lets them begin."""
+
+from __future__ import annotations
+
+from coordinator.economy.contracts.books import (
+    CONTRACT,
+    RIGHT,
+    Contract,
+    RegionContracts,
+    collateral_id,
+    covered_ppm,
+    final_at_s,
+    id_of,
+    index_keys,
+    put_contract,
+    signer_for,
+)
+from coordinator.economy.terms import PPM, RENT, Contracts, Terms
+from coordinator.interval.chain.region import (
+    RegionIntervals,
+)
+from coordinator.ledger.errors import Rejected
+from coordinator.ledger.machine import accounts
+from coordinator.ledger.machine.registry import participant_of, present_name
+from coordinator.ledger.machine.view import Context
+
+_RIGHTS_MAX = 256
+"""Maximum number of transmission rights in a region.
+
+The number is limited because the block that stores a new schedule must evaluate every right.
+"""
+RESOURCE_CONTRACTS_MAX = 64
+"""Maximum number of contracts with the same first resource.
+
+A contract that has ended still counts towards this limit until its payments are final.
+"""
+
+
+def begin(context: Context, content: bytes) -> None:
+    books = RegionIntervals(context)
+    for terms in Contracts.decode(content).contracts:
+        _check_parties(context, books, terms)
+        if terms.from_s < books.first_open_s:
+            raise Rejected("too_late", f"{terms.name}: the gate of the first interval has closed; choose a later start")
+        if terms.noticed_s > books.first_open_s:
+            raise Rejected("too_late", f"{terms.name}: `noticed_s` is in the future; give the time of the announcement")
+        add_contract(context, books, terms)
+
+
+def add_contract(context: Context, books: RegionIntervals, terms: Terms) -> None:
+    """Store a contract, and lock the collateral of both sides."""
+    _check_cover(context, terms)
+    _check_place(context, books, terms)
+    contract = id_of(terms)
+    if context.records.get(CONTRACT + contract) is not None:
+        raise Rejected("exists", f"{terms.name}: there is a contract with the same terms; change its name")
+    for party, amount in ((terms.payer, terms.payer_collateral), (terms.payee, terms.payee_collateral)):
+        if amount:
+            accounts.lock(
+                context.view,
+                collateral_id(contract, party),
+                books.parameters.asset,
+                present_name(context.view, party),
+                amount,
+            )
+    put_contract(context, contract, Contract(terms, terms.until_s, final_at_s(context, terms.until_s)))
+    for key in index_keys(contract, terms):
+        context.records.put(key, b"\x01")
+
+
+def _check_place(context: Context, books: RegionIntervals, terms: Terms) -> None:
+    """Raise Rejected unless the terms fit this region."""
+    asset = books.parameters.asset
+    if terms.currency not in ("", asset):
+        raise Rejected("other_currency", f"{terms.name}: this region pays in {asset}; convert the contract to {asset}")
+    regions = {terms.payer_region, terms.payee_region} - {""}
+    if regions and books.escrow.region in regions:
+        remedy = "give payer_region and payee_region only for other regions"
+        raise Rejected("same_region", f"{terms.name}: the meter is in {books.escrow.region}; {remedy}")
+    if terms.payer == RENT and len(list(context.records.items(RIGHT))) >= _RIGHTS_MAX:
+        problem = f"the region already has the maximum of {_RIGHTS_MAX} transmission rights"
+        raise Rejected("too_many", f"{terms.name}: {problem}; wait until one has ended and its payments are final")
+
+
+def _check_parties(context: Context, books: RegionIntervals, terms: Terms) -> None:
+    """Check that both sides have agreed. Resource owners must agree too, because the contract reveals their energy."""
+    needed = {terms.payer: "its payer", terms.payee: "its payee"}
+    for name in terms.resources:
+        resource = books.resource(name)
+        if resource is None:
+            raise Rejected("no_resource", f"{terms.name}: there is no resource {name[:60]!r} in this region")
+        needed.setdefault(resource.owner, f"the owner of {name}")
+    for party, part in needed.items():
+        signer = signer_for(books, party)
+        if signer not in context.parties or participant_of(context.view, signer) is None:
+            raise Rejected("not_party", f"{terms.name}: {signer[:60]!r}, {part}, must be a party to the agreement")
+
+
+def _check_cover(context: Context, terms: Terms) -> None:
+    """Raise Rejected if contracts would together set the price for more than 100 % of a meter's energy."""
+    others = RegionContracts(context.records).covering(terms.resources[0]).values()
+    if len(others) >= RESOURCE_CONTRACTS_MAX:
+        raise Rejected("too_many", f"{terms.name}: {terms.resources[0]} has {len(others)} contracts, the maximum")
+    beside = [one for one in others if one.from_s < terms.until_s and terms.from_s < one.until_s]
+    covered = covered_ppm(beside)
+    if covered + terms.covers_ppm > PPM:
+        left = f"only {PPM - covered} ppm of the energy of {terms.resources[0]} are free for this contract"
+        raise Rejected("covered", f"{terms.name}: other contracts cover the meter; {left}")

@@ -1,0 +1,177 @@
+"""Pays the contracts of billed intervals.
+
+To "pay a contract" is to compute its amount for an interval and move that money between its two sides. When a bill is
+corrected, only the difference is paid. The balances end up as if the readings had been right from the start. Each block
+pays a limited number of contracts, which bounds the block's execution time. The clock for contracts advances at each
+gate closure; the timestamps of blocks play no part.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import replace
+from itertools import islice
+
+from coordinator.economy import baseline, volumes
+from coordinator.economy.contracts.books import (
+    CONTRACT,
+    DUE,
+    ID_BYTES,
+    PAID,
+    PAID_EVENT,
+    Contract,
+    ContractsPaid,
+    Due,
+    RegionContracts,
+    Rules,
+    due_key,
+    ended,
+    gate_s,
+    put_contract,
+)
+from coordinator.economy.contracts.debts import defaulted, move
+from coordinator.economy.formula import FormulaError
+from coordinator.economy.terms import MissingPrice, Terms, payment
+from coordinator.interval.chain.region import (
+    Billed,
+    RegionIntervals,
+)
+from coordinator.interval.chain.region_records import Position
+from coordinator.interval.statements.topics import Interval
+from coordinator.ledger.machine.view import Context
+
+_INTERVALS_PER_BLOCK = 64
+_METERS_PER_PAYMENT, _PAYMENTS_WITH_HISTORY = 16, 4
+"""Weights for estimating the work of a block. Paying a simple contract is one unit of work.
+
+A contract whose formula depends on earlier intervals costs 4 units. Every 16 resources in a contract add one unit.
+"""
+
+
+def on_billed(context: Context, payload: bytes) -> None:
+    """Mark the contracts of a billed interval as due.
+
+    A later demand response event may use this interval for its baseline. If the bill changes that baseline, the event's
+    payment is computed again.
+    """
+    billed, books = Billed.decode(payload), RegionIntervals(context)
+    if not any(context.records.items(CONTRACT)):
+        return
+    _put_due(context, billed.interval, is_late=billed.version > 1)
+
+    def terms_of(contract: bytes) -> Terms | None:
+        found = context.records.find(CONTRACT + contract, Contract)
+        return None if found is None else found.terms
+
+    for start_s in sorted(baseline.correct_samples(context.records, billed.interval, books, terms_of)):
+        _put_due(context, replace(billed.interval, start_s=start_s), is_late=True)
+
+
+def _put_due(context: Context, interval: Interval, *, is_late: bool) -> None:
+    context.records.put(due_key(interval, is_late=is_late), Due().encode())
+
+
+def pay_due(context: Context, rules: Rules) -> int | None:
+    """Pay the contracts that are due.
+
+    Return how many more payments fit into this block, or None if some contracts must wait for the next block.
+    """
+    left, books = rules.payments_per_block, RegionIntervals(context)
+    for key, value in islice(context.records.items(DUE), _INTERVALS_PER_BLOCK):
+        interval, due = Interval.decode(key[len(DUE) + 1 :]), Due.decode(value)
+        for contract, found in () if books.is_settled(interval) else _after(context, due.last):
+            if left <= 0:
+                context.records.put(key, due.encode())
+                return None
+            paid, left = 0, left - 1
+            if found.is_in_force(interval):
+                paid = _pay(context, interval, contract, found, rules)
+                left -= effort(found.terms) - 1
+            due = replace(due, last=contract, count=due.count + bool(paid), moved=due.moved + abs(paid))
+        context.records.delete(key)
+        context.emit(PAID_EVENT, ContractsPaid(interval, due.count, due.moved).encode())
+    return left
+
+
+def repeat(context: Context, left: int, rules: Rules) -> None:
+    """Recompute later payments of the month after a bill was corrected.
+
+    Some formulas use the month's energy so far. For them, a correction on 3 May can change every later payment in May.
+    Such contracts take turns, within a budget of `left` units of work.
+    """
+    while left > 0 and (wanted := volumes.next_repeated(context.records)) is not None:
+        key, interval, volume = wanted
+        contract = key[-ID_BYTES:]
+        found = context.records.find(CONTRACT + contract, Contract)
+        if found is None:
+            context.records.delete(key)
+        elif RegionIntervals(context).is_settled(interval):
+            volumes.count(context.records, contract, found.terms, interval, volume.energy_wh)
+        else:
+            _pay(context, interval, contract, found, rules)
+        left -= 1 if found is None else effort(found.terms)
+
+
+def effort(terms: Terms) -> int:
+    """Estimate how much work it takes to pay this contract. A simple contract counts as 1."""
+    reads_others = terms.baseline_days or terms.needs_volumes
+    return (_PAYMENTS_WITH_HISTORY if reads_others else 1) + len(terms.resources) // _METERS_PER_PAYMENT
+
+
+def _after(context: Context, last: bytes) -> Iterator[tuple[bytes, Contract]]:
+    """Yield the contracts whose id is greater than `last`, sorted by id."""
+    for key, value in context.records.items(CONTRACT, CONTRACT + last):
+        yield key[len(CONTRACT) :], Contract.decode(value)
+
+
+def _pay(context: Context, interval: Interval, contract: bytes, found: Contract, rules: Rules) -> int:
+    """Pay a contract for an interval. Return the amount. If the interval was paid before, return only the change.
+
+    If the formula fails, the contract pays nothing for this interval and ends.
+    """
+    books, paid_key = RegionIntervals(context), PAID + interval.encode() + contract
+    rows = {name: books.position(interval, name) for name in found.terms.resources}
+    positions: dict[str, Position] = {name: row for name, row in rows.items() if row is not None}
+    baseline_wh = _baseline_wh(context, interval, contract, found.terms)
+    month_wh = _month_wh(context, interval, contract, found.terms, rows[found.terms.resources[0]])
+    known = RegionContracts(context.records)
+    prices, at_buses = known.prices(interval), known.bus_prices(interval, found.terms)
+    if prices is None:
+        return 0  # Nobody has a schedule in this interval.
+    try:
+        amount, changed = payment(found.terms, interval, positions, prices, at_buses, baseline_wh, month_wh), found
+    except FormulaError as error:
+        problem = "price" if isinstance(error, MissingPrice) else "formula"
+        amount, changed = 0, ended(context, found, books.first_open_s, problem)
+    difference = amount - known.payment(interval, contract)
+    if difference or found.owed:
+        changed = move(context, contract, changed, difference)
+        if changed.owed and gate_s(context) - changed.since_s > rules.grace_s:
+            changed = defaulted(context, ended(context, changed, books.first_open_s, changed.problem))
+    if changed != found:
+        put_contract(context, contract, changed)
+    if amount and difference:
+        context.records.put(paid_key, amount.to_bytes(8, "big", signed=True))
+    elif difference:
+        context.records.delete(paid_key)
+    return difference
+
+
+def _month_wh(
+    context: Context, interval: Interval, contract: bytes, terms: Terms, own: Position | None
+) -> tuple[int, int]:
+    """Return the energy injected and withdrawn earlier in the month, and add this interval to the monthly totals.
+
+    If the formula does not use these totals, return zeros and store nothing.
+    """
+    if not terms.needs_volumes:
+        return 0, 0
+    energy_wh = 0 if own is None else own.metered_wh
+    return volumes.count(context.records, contract, terms, interval, energy_wh)
+
+
+def _baseline_wh(context: Context, interval: Interval, contract: bytes, terms: Terms) -> int:
+    if not terms.baseline_days:
+        return 0
+    events = RegionContracts(context.records).events(terms)
+    return baseline.stored_baseline_wh(context.records, contract, terms, interval, RegionIntervals(context), events)

@@ -1,0 +1,56 @@
+"""Stores the prices that formulas use, when an interval gets its schedule."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from contextlib import suppress
+
+from coordinator.economy.contracts.books import (
+    BUS,
+    CONTRACT,
+    MARK,
+    PRICES,
+    RIGHT,
+    Contract,
+)
+from coordinator.economy.formula import FormulaError
+from coordinator.economy.origin import Certificates
+from coordinator.economy.prices import Mark, Prices, bus_prices, congestion_rent, mean_price
+from coordinator.economy.sites import Site, has_sites
+from coordinator.economy.terms import payment
+from coordinator.escrow.protocol.types import NEUTRAL
+from coordinator.interval.chain.region import (
+    RegionIntervals,
+)
+from coordinator.interval.chain.region_records import Position
+from coordinator.interval.statements.schedules import Dispatch
+from coordinator.ledger.machine.view import Context
+
+
+def on_dispatch(context: Context, payload: bytes) -> None:
+    """Store the prices of a new schedule, and its congestion rent."""
+    interval, books, records = Dispatch.decode(payload).interval, RegionIntervals(context), context.records
+    positions, key, earlier = books.positions(interval), PRICES + interval.encode(), records.find(MARK, Mark)
+    at_buses = bus_prices(books, positions) if any(records.items(BUS)) else {}
+    for bus, price in at_buses.items():
+        if any(records.items(BUS + bus.encode() + b"\0")):
+            records.put(key + bus.encode(), price.to_bytes(8, "big", signed=True))
+    mean, wanted = mean_price(_electric(context, positions) or positions.values()), 0
+    for right, _ in records.items(RIGHT):
+        found = records.find(CONTRACT + right[len(RIGHT) :], Contract)
+        if found is not None and found.is_in_force(interval):
+            with suppress(FormulaError):  # Billing will hit the same error and end the contract.
+                wanted += max(0, payment(found.terms, interval, {}, Prices(mean), at_buses))
+    transfer = books.escrow.expected_amount(books.nonce(interval), NEUTRAL, books.parameters.asset) or 0
+    mark = (earlier or Mark()).following(interval.start_s, mean)
+    rent = congestion_rent(interval, positions.values(), transfer)
+    records.put(MARK, mark.encode())
+    records.put(key, Prices(mean, mark.price, earlier, rent, wanted).encode())
+
+
+def _electric(context: Context, positions: Mapping[str, Position]) -> list[Position]:
+    """Return the positions at electricity buses. It makes no sense to average the prices of different carriers."""
+    books, sites = RegionIntervals(context), Certificates.of(context.view)
+    if not has_sites(sites.records):
+        return list(positions.values())
+    return [row for name, row in positions.items() if (one := books.resource(name)) and sites.site(one.bus) == Site()]
