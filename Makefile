@@ -13,7 +13,7 @@ READY := $(VENV)/.ready
 # Runs and tests start many processes. Python compiles each module once for all of them.
 unexport PYTHONDONTWRITEBYTECODE
 
-# WITH="pypsa matplotlib" adds packages that are not in the lock. An environment that uv has made contains no pip.
+# WITH="jupyterlab duckdb" adds packages that are not in the lock. An environment that uv has made contains no pip.
 install: $(READY)
 ifneq ($(WITH),)
 	$(if $(UV),$(UV) pip install --python $(BIN)/python,$(BIN)/python -m pip install) --quiet $(WITH:%='%')
@@ -23,9 +23,9 @@ run: $(READY)
 	$(BIN)/gridaccord run examples/rts_gmlc/day.yaml
 
 # ALL=1 adds what takes longer: seeds of the simulator, mutants, attacks, killed nodes, runs on Ray, long pages.
-# PART=2/5 adds one of five parts of these tests.
+# PART=2/5 adds one of five parts of these tests, and all that check earlier releases. NO_SKIPS=1 makes a skip fail.
 test: $(READY)
-	$(BIN)/python -m pytest -n auto --dist loadfile --no-loadscope-reorder --durations 30 $(if $(ALL),,$(or $(PART:%=--part %),-m "not slow"))
+	$(BIN)/python -m pytest -n auto --dist loadfile --no-loadscope-reorder --durations 30 $(if $(ALL),,$(or $(PART:%=--part %),-m "not slow")) $(if $(NO_SKIPS),--no-skips)
 
 lint: $(READY)
 	$(BIN)/ruff check

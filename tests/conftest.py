@@ -1,7 +1,8 @@
 """Settings of all tests. Property tests draw the same examples on every machine, and print the failing one.
 
 Files run in parallel on all cores, and the tests of a file one after another. Tests with the mark `slow` run with
-`make test ALL=1` only, and first. The option `--part 2/5` runs one of five parts of them, besides all quick tests.
+`make test ALL=1` only, and first. The option `--part 2/5` runs one of five parts of them, besides all quick tests and
+all checks of earlier releases.
 """
 
 from __future__ import annotations
@@ -47,6 +48,7 @@ _SLOW = (
     "coordinator/node/test_different_seats.py",
     "benchmarks/test_whole_run.py",
     "examples/test_notebooks.py",
+    "test_wheel.py",
     "coordinator/escrow/test_escrow_model.py",
     "coordinator/simulation/test_mutants.py",
     "coordinator/simulation/test_seeds.py",
@@ -63,6 +65,7 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
             item.add_marker(pytest.mark.slow)
     part, parts = map(int, config.getoption("--part").split("/"))
     other = {item for item, place in places.items() if place < len(_SLOW) and crc32(_unit(item)) % parts != part}
+    other = {item for item in other if not item.path.is_relative_to(_ROOT / "releases")}
     config.hook.pytest_deselected(items=list(other))
     items[:] = sorted((item for item in items if item not in other), key=places.__getitem__)
 
@@ -80,7 +83,19 @@ def _unit(item: pytest.Item) -> bytes:
     return (item.path.name if is_shared else item.name).encode()
 
 
+def pytest_sessionfinish(session: pytest.Session) -> None:
+    """With `--no-skips`, fail if a test was skipped. Only the public test vectors may be absent."""
+    reporter = session.config.pluginmanager.get_plugin("terminalreporter")
+    if reporter is None or not session.config.getoption("--no-skips"):
+        return
+    for report in reporter.stats.get("skipped", ()):
+        if "test vectors are not beside the repository" not in report.longrepr[2]:
+            reporter.write_line(f"\nunexpected skip: {report.nodeid}", red=True)
+            session.exitstatus = pytest.ExitCode.TESTS_FAILED
+
+
 def pytest_addoption(parser: pytest.Parser) -> None:
     """Add the options of this project. If `--rewrite` has changed golden files, read the difference before a commit."""
     parser.addoption("--part", default="0/1", metavar="K/N", help="of the slow tests, run only part K of N parts")
     parser.addoption("--rewrite", action="store_true", help="write golden files and shown outputs anew")
+    parser.addoption("--no-skips", action="store_true", help="fail if a test lacks a library or a program")

@@ -5,7 +5,6 @@
 | `sh` | runs, in the order of the page, in a folder with `examples/` |
 | first line is a comment with a file name | the block is written to that file first |
 | `text` after `sh`, without a heading between | its lines are in the output, but for what is measured |
-| `sh needs LIBRARY` | runs only if this library is installed; the lock does not contain it |
 | `sh form` | does not run; `test_pages.py` lists each such block with the reason |
 """
 
@@ -22,7 +21,6 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from difflib import SequenceMatcher
-from importlib.util import find_spec
 from pathlib import Path
 
 from benchmarks.processes import environment
@@ -91,11 +89,6 @@ class Block:
         """True for commands that a test runs."""
         return self.language == "sh" and self.mark != "form"
 
-    @property
-    def lacks_library(self) -> bool:
-        """True if the block needs a library that is not installed."""
-        return self.mark.startswith("needs ") and find_spec(self.mark.removeprefix("needs ")) is None
-
 
 def blocks(page: str) -> list[Block]:
     """Return the blocks of a page in their order; outputs are with their commands."""
@@ -121,9 +114,7 @@ def walk(pages: Sequence[str], folder: Path, *, rewrite: bool = False) -> None:
 
     With `rewrite`, replace each line that differs by the most similar line of the real output.
     """
-    steps = [
-        block for page in pages for block in blocks(page) if block.file or (block.runs and not block.lacks_library)
-    ]
+    steps = [block for page in pages for block in blocks(page) if block.file or block.runs]
     if any("mosquitto" in step.text for step in steps):
         mosquitto()
     shutil.copytree(ROOT / "examples", folder / "examples", ignore=shutil.ignore_patterns("notebooks"))

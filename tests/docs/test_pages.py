@@ -30,9 +30,6 @@ EXCEPTIONS = (
     ("explanation/measurements", "form", "the whole benchmarks take hours"),
     ("explanation/measurements", "form", "installs PyPSA for a long benchmark"),
     ("examples/carriers/README", "form", "is a long run; the guide runs five carriers instead"),
-    ("guides/carriers", "needs pypsa", "the library is not in the lock"),
-    ("guides/compare-variants", "needs matplotlib", "the library is not in the lock"),
-    ("guides/openadr", "needs openadr3", "the library is not in the lock"),
 )
 """The page, the mark and the reason of each block that does not run in every environment."""
 READERS: tuple[tuple[type[BaseModel], dict[str, str]], ...] = (

@@ -10,7 +10,7 @@ from tests.gridaccord.support import gridaccord
 
 
 def with_areas(folder, north, south="south"):
-    scenario = scenario_file(folder, intervals=1, batteries=[])
+    scenario = scenario_file(folder, intervals=1, batteries=[], devices={"meters": 4, "flexible_share": 0})
     buses = folder / "case" / "buses.csv"
     buses.write_text(buses.read_text("utf-8").replace("north", north).replace("south", south), "utf-8")
     return scenario
