@@ -4,40 +4,41 @@
 
 A formula has numbers, names, `+ - * / %`, comparisons, `&& || !`, and `a ? b : c`. Division drops the remainder, as in
 CEL: -7 / 2 is -3. There are no loops, no calls and no fractions. So a formula gives the same result on every machine,
-and a short formula cannot run for long. CEL fails if an intermediate result exceeds 64 bits; here only the final
-result must fit.
+and a short formula cannot run for long. As in CEL, either side can decide `&&` and `||`, even if the
+other side divides by zero. Under protocol version 1, a failure on the left side always counts.
 
-The text is checked once and becomes a Python function, because a chain evaluates thousands of formulas per interval.
+Two things that CEL refuses are allowed: intermediate results beyond 64 bits, and `a ? b ? c : d : e` without
+parentheses.
+
+The text is checked once and becomes nested functions, because a chain evaluates thousands of formulas per interval.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Mapping
+from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass
 from functools import lru_cache
-from itertools import accumulate
-from types import CodeType
+from operator import add, eq, ge, gt, itemgetter, le, lt, mul, ne, neg, not_, sub
 from typing import NoReturn
 
 from coordinator.ledger.formats.codec import INT64_MAX, INT64_MIN
+from coordinator.ledger.machine.versions import NEWEST_VERSION, VERSION_2
 from gridaccord_base.errors import GridAccordError
 
 LENGTH_MAX = 1_000
 _DEPTH_MAX = 32
 _OPERATIONS_MAX = 100
-"""Maximum nesting depth of operations. For example, `1 + 2 + 3` becomes `((1 + 2) + 3)`, which has depth 2.
-
-The limit is needed because Python cannot compile more than 200 nested parentheses.
-"""
+"""Maximum nesting depth of operations. For example, `1 + 2 + 3` becomes `((1 + 2) + 3)`, which has depth 2."""
 _TOKEN = re.compile(r"\s*(?:(\d+)|([A-Za-z_]\w*)|(\|\||&&|[<>=!]=|[-+*/%<>!?:()]))", re.ASCII)
 _NAME = re.compile(r"[a-z][a-z0-9_]{0,31}", re.ASCII)
-_COMPARED = ("<", "<=", ">", ">=", "==", "!=")
+_COMPARED = {"<": lt, "<=": le, ">": gt, ">=": ge, "==": eq, "!=": ne}
 _RESERVED = (
     "as", "break", "const", "continue", "else", "false", "for", "function", "if", "import", "in", "let", "loop",
     "namespace", "null", "package", "return", "true", "var", "void", "while",
 )  # fmt: skip
 """Words that CEL reserves. The list must not depend on the version of Python."""
+_Compute = Callable[[Mapping[str, int]], int]
 
 
 class FormulaError(GridAccordError, ValueError):
@@ -49,10 +50,10 @@ def is_name(text: str) -> bool:
     return bool(_NAME.fullmatch(text)) and text not in _RESERVED
 
 
-def evaluate(formula: str, values: Mapping[str, int]) -> int:
-    """Return the result of a formula. Raises FormulaError."""
+def evaluate(formula: str, values: Mapping[str, int], version: int = NEWEST_VERSION) -> int:
+    """Return the result of a formula under a protocol version. Raises FormulaError."""
     try:
-        result = eval(_compiled(formula, frozenset(values)), _FUNCTIONS, {"values": values})
+        result = _compiled(formula, frozenset(values), version)(values)
     except ZeroDivisionError:
         raise FormulaError("division by zero; make the formula check that the divisor is not 0") from None
     if not INT64_MIN <= result <= INT64_MAX:
@@ -62,14 +63,14 @@ def evaluate(formula: str, values: Mapping[str, int]) -> int:
 
 def check_formula(formula: str, names: Collection[str]) -> None:
     """Raise FormulaError unless the text is a formula that uses only these names, and whose result is a number."""
-    _compiled(formula, frozenset(names))
+    _compiled(formula, frozenset(names), NEWEST_VERSION)
 
 
 @lru_cache(maxsize=4096)
-def _compiled(formula: str, names: frozenset[str]) -> CodeType:
+def _compiled(formula: str, names: frozenset[str], version: int) -> _Compute:
     if len(formula) > LENGTH_MAX:
         raise FormulaError(f"the formula has {len(formula):,} characters; use at most {LENGTH_MAX:,}")
-    return compile(_Parser(formula, names).python(), "formula", "eval")
+    return _Parser(formula, names, version).whole()
 
 
 def _divide(left: int, right: int) -> int:
@@ -81,38 +82,77 @@ def _remainder(left: int, right: int) -> int:
     return left - right * _divide(left, right)
 
 
-_FUNCTIONS = {"__builtins__": {}, "_divide": _divide, "_remainder": _remainder}
-_CALLS = {"/": "_divide", "%": "_remainder"}
+_OPERATIONS: Mapping[str, Callable[[int, int], int]] = {
+    **_COMPARED,
+    "+": add,
+    "-": sub,
+    "*": mul,
+    "/": _divide,
+    "%": _remainder,
+}
 
 
 @dataclass(frozen=True, slots=True)
 class _Part:
-    """A part of a formula as a Python expression. It is a condition or a number."""
+    """A part of a formula: a condition or a number, with `depth` levels of operations."""
 
-    python: str
+    compute: _Compute
     is_condition: bool = False
+    depth: int = 0
+
+
+def _constant(value: int) -> _Part:
+    return _Part(lambda _: value, isinstance(value, bool))
+
+
+def _unary(operation: Callable[[int], int], part: _Part) -> _Part:
+    return _Part(lambda values: operation(part.compute(values)), part.is_condition, part.depth + 1)
+
+
+def _binary(operator: str, left: _Part, right: _Part) -> _Part:
+    operation, first, second = _OPERATIONS[operator], left.compute, right.compute
+    depth = 1 + max(left.depth, right.depth)
+    return _Part(lambda values: operation(first(values), second(values)), operator in _COMPARED, depth)
+
+
+def _logical(operator: str, left: _Part, right: _Part, version: int) -> _Part:
+    decisive = operator == "||"
+
+    def compute(values: Mapping[str, int]) -> int:
+        try:
+            first = left.compute(values)
+        except ZeroDivisionError:
+            if version >= VERSION_2 and right.compute(values) == decisive:
+                return decisive
+            raise
+        return decisive if first == decisive else right.compute(values)
+
+    return _Part(compute, is_condition=True, depth=1 + max(left.depth, right.depth))
+
+
+def _chosen(condition: _Part, yes: _Part, no: _Part) -> _Part:
+    depth = 1 + max(condition.depth, yes.depth, no.depth)
+    return _Part(lambda values: (yes if condition.compute(values) else no).compute(values), yes.is_condition, depth)
 
 
 class _Parser:
-    """Translates a formula to a Python expression.
+    """Translates a formula to a function of its values."""
 
-    The expression contains only numbers, known names, operators and calls of `_divide` and `_remainder`.
-    """
-
-    def __init__(self, formula: str, names: frozenset[str]) -> None:
+    def __init__(self, formula: str, names: frozenset[str], version: int) -> None:
         self._names = names
+        self._version = version
         self._tokens = self._read(formula)
         self._place = 0
         self._depth = 0
 
-    def python(self) -> str:
-        """Return the Python expression. Raises FormulaError."""
+    def whole(self) -> _Compute:
+        """Return the function. Raises FormulaError."""
         whole = self._number(self._choice())
         if self._next:
             self._fail(f"{self._next!r} is not expected here")
-        if max(accumulate((character == "(") - (character == ")") for character in whole)) > _OPERATIONS_MAX:
+        if whole.depth > _OPERATIONS_MAX:
             self._fail(f"more than {_OPERATIONS_MAX} levels of operations; simplify the formula")
-        return whole
+        return whole.compute
 
     def _read(self, formula: str) -> list[str]:
         tokens, place = [], 0
@@ -147,15 +187,15 @@ class _Parser:
         before = " ".join(self._tokens[max(0, self._place - 4) : self._place])
         raise FormulaError(f"{problem}, after {before!r}" if before else problem)
 
-    def _number(self, part: _Part) -> str:
+    def _number(self, part: _Part) -> _Part:
         if part.is_condition:
             self._fail("found a condition where a number is needed; write `condition ? 1 : 0`")
-        return part.python
+        return part
 
-    def _condition(self, part: _Part) -> str:
+    def _condition(self, part: _Part) -> _Part:
         if not part.is_condition:
             self._fail("found a number where a condition is needed; compare it, as in `number > 0`")
-        return part.python
+        return part
 
     def _choice(self) -> _Part:
         self._depth += 1
@@ -168,20 +208,20 @@ class _Parser:
             no = self._choice()
             if yes.is_condition != no.is_condition:
                 self._fail("one side of `:` is a condition and the other a number")
-            part = _Part(f"({yes.python} if {condition} else {no.python})", yes.is_condition)
+            part = _chosen(condition, yes, no)
         self._depth -= 1
         return part
 
     def _either(self) -> _Part:
         part = self._both()
         while self._take("||"):
-            part = _Part(f"({self._condition(part)} or {self._condition(self._both())})", is_condition=True)
+            part = _logical("||", self._condition(part), self._condition(self._both()), self._version)
         return part
 
     def _both(self) -> _Part:
         part = self._comparison()
         while self._take("&&"):
-            part = _Part(f"({self._condition(part)} and {self._condition(self._comparison())})", is_condition=True)
+            part = _logical("&&", self._condition(part), self._condition(self._comparison()), self._version)
         return part
 
     def _comparison(self) -> _Part:
@@ -189,19 +229,18 @@ class _Parser:
         operator = self._take(*_COMPARED)
         if not operator:
             return part
-        return _Part(f"({self._number(part)} {operator} {self._number(self._sum())})", is_condition=True)
+        return _binary(operator, self._number(part), self._number(self._sum()))
 
     def _sum(self) -> _Part:
         part = self._product()
         while operator := self._take("+", "-"):
-            part = _Part(f"({self._number(part)} {operator} {self._number(self._product())})")
+            part = _binary(operator, self._number(part), self._number(self._product()))
         return part
 
     def _product(self) -> _Part:
         part = self._signed()
         while operator := self._take("*", "/", "%"):
-            left, right = self._number(part), self._number(self._signed())
-            part = _Part(f"({left} * {right})" if operator == "*" else f"{_CALLS[operator]}({left}, {right})")
+            part = _binary(operator, self._number(part), self._number(self._signed()))
         return part
 
     def _signed(self) -> _Part:
@@ -210,11 +249,7 @@ class _Parser:
             signs.append(sign)
         part = self._value()
         for sign in reversed(signs):
-            part = (
-                _Part(f"(-{self._number(part)})")
-                if sign == "-"
-                else _Part(f"(not {self._condition(part)})", is_condition=True)
-            )
+            part = _unary(neg, self._number(part)) if sign == "-" else _unary(not_, self._condition(part))
         return part
 
     def _value(self) -> _Part:
@@ -222,15 +257,15 @@ class _Parser:
             part = self._choice()
             self._expect(")")
             return part
-        if self._take("true", "false"):
-            return _Part("True" if self._tokens[self._place - 1] == "true" else "False", is_condition=True)
+        if truth := self._take("true", "false"):
+            return _constant(truth == "true")
         token = self._next
         self._place += 1
         if token.isdigit():
             if int(token) > INT64_MAX:
                 self._fail(f"{token} does not fit 64 bits")
-            return _Part(str(int(token)))
+            return _constant(int(token))
         if token not in self._names:
             self._place -= 1
             self._fail(f"there is no value {token!r}" if token else "the formula ends too early")
-        return _Part(f"values[{token!r}]")
+        return _Part(itemgetter(token))

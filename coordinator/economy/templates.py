@@ -29,13 +29,18 @@ class Template:
     keys: Mapping[str, str] = field(default_factory=dict)
 
 
+def _daily(charge: str) -> str:
+    """Return an interval's part of a daily charge. The parts add up to exactly the charge, on a day of any length."""
+    return f"{charge} * (day_elapsed_s + duration_s) / day_s - {charge} * day_elapsed_s / day_s"
+
+
 TEMPLATES: Mapping[str, Template] = {
     "tariff": Template(
         "A customer pays fixed time-of-day energy prices plus a standing charge, instead of the market's prices.",
         "the customer",
         "the supplier",
         "billed + withdrawn_wh * (hour >= day_begins && hour < day_ends ? day_price : night_price) / 1000000"
-        " - injected_wh * feed_in_price / 1000000 + standing_charge_per_day * duration_s / 86400",
+        f" - injected_wh * feed_in_price / 1000000 + {_daily('standing_charge_per_day')}",
         {
             "day_begins": 7,
             "day_ends": 22,
@@ -111,17 +116,18 @@ TEMPLATES: Mapping[str, Template] = {
     ),
     "difference": Template(
         "A two-way contract for difference. It pays for available energy, not for produced energy, and pays nothing at"
-        " negative prices. The producer thus has no reason to distort its offers.",
+        " negative prices. The meter corrects the offer: energy beyond it counts, and undelivered energy does not.",
         "the public fund",
         "the producer",
-        "mean_price < 0 ? 0 : available_wh * (strike - mean_price) / 1000000",
+        "mean_price < 0 ? 0 : (injected_wh < scheduled_wh ? available_wh - scheduled_wh + injected_wh"
+        " : injected_wh > available_wh ? injected_wh : available_wh) * (strike - mean_price) / 1000000",
         {"strike": 50_000_000},
     ),
     "capacity": Template(
         "A payment for being available, with a penalty for any shortfall when the price is high.",
         "the buyer of capacity",
         "the provider",
-        "capacity_w * fee_per_mw_day / 1000000 * duration_s / 86400 - (mean_price >= scarcity_price"
+        f"{_daily('capacity_w * fee_per_mw_day / 1000000')} - (mean_price >= scarcity_price"
         " && injected_wh < capacity_w * duration_s / 3600"
         " ? (capacity_w * duration_s / 3600 - injected_wh) * penalty / 1000000 : 0)",
         {"capacity_w": 1_000_000, "fee_per_mw_day": 150_000_000, "penalty": 500_000_000, "scarcity_price": 200_000_000},

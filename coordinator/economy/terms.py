@@ -22,6 +22,7 @@ group_injected_wh, group_withdrawn_wh     injection and withdrawal, summed over 
 month_injected_wh, month_withdrawn_wh     the resource's totals for the month, before this interval
 baseline_wh                   the resource's mean withdrawal at this time on earlier days (see below)
 duration_s                    the length of the interval
+day_s, day_elapsed_s          the length of the local day, and the part of it that passed before this interval
 year, month, day, weekday, hour, minute   local time at the start of the interval; Monday is 1
 
 A contract can set the price for a share of the resource's energy. `covers_ppm` is that share, in parts per million.
@@ -54,6 +55,7 @@ from coordinator.interval.chain.region_records import Position
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.formats.codec import Height, Int64, Record, Size, Uint32, check_ascending
 from coordinator.ledger.formats.transaction import NAME_MAX
+from coordinator.ledger.machine.versions import NEWEST_VERSION
 from coordinator.market.fixed_point import PRICE_BITS
 
 PPM = 1_000_000
@@ -69,6 +71,8 @@ FACTS = (
     "year", "month", "day", "weekday", "hour", "minute", "bus_price", "from_bus_price",
     "mark_price", "remaining_s", "earlier_mark_price", "earlier_remaining_s",
 )  # fmt: skip
+DAY_FACTS = ("day_s", "day_elapsed_s")
+"""The facts that protocol version 2 added. Older contracts may have values with these names, so values come first."""
 RENT = NEUTRAL.decode()
 """The account with the region's congestion rent. It is the payer of transmission rights."""
 RIGHT = "power_w * duration_s / 3600 * (bus_price - from_bus_price) / 1000000"
@@ -131,7 +135,11 @@ class Terms(Record):
     @property
     def needs_volumes(self) -> bool:
         """True if the formula depends on month-to-date energy."""
-        return not _words(self.formula).isdisjoint(("month_injected_wh", "month_withdrawn_wh"))
+        return self.uses("month_injected_wh", "month_withdrawn_wh")
+
+    def uses(self, *facts: str) -> bool:
+        """Return whether the formula uses one of these facts."""
+        return any(fact in _words(self.formula) and fact not in dict(self.values) for fact in facts)
 
     def check(self) -> None:
         """Raise DecodeError if the terms are invalid."""
@@ -192,7 +200,7 @@ def _check_formula(formula: str, names: tuple[str, ...]) -> None:
         reason = "the name of a fact" if wrong in FACTS else "not a lower-case name of at most 32 characters"
         raise DecodeError(f"values: {wrong[:40]!r} is {reason}; choose another name")
     try:
-        check_formula(formula, (*FACTS, *names))
+        check_formula(formula, (*FACTS, *DAY_FACTS, *names))
     except FormulaError as error:
         raise DecodeError(f"formula: {error}") from None
 
@@ -212,14 +220,16 @@ def payment(
     at_buses: Mapping[str, int],
     baseline_wh: int = 0,
     month_wh: tuple[int, int] = (0, 0),
+    version: int = NEWEST_VERSION,
 ) -> int:
     """Return what the payer owes the payee for an interval, in micro-units. Raises FormulaError.
 
     `positions` are the schedules and bills of the contract's resources. `at_buses` has prices by bus.
-    `month_wh` is what the first resource injected and withdrew earlier in the month.
+    `month_wh` is what the first resource injected and withdrew earlier in the month. `version` is the protocol version
+    under which the interval got its schedule.
     """
     known = facts(terms, interval, positions, prices, at_buses, baseline_wh, month_wh)
-    amount = evaluate(terms.formula, {**dict(terms.values), **known})
+    amount = evaluate(terms.formula, {**known, **dict(terms.values)}, version)
     return prices.funded(amount) if terms.payer == RENT else amount
 
 
@@ -261,7 +271,24 @@ def facts(
         "baseline_wh": 0 if own.substituted else baseline_wh * part // PPM,
         "duration_s": interval.duration_s,
         **_calendar(interval.start_s + offset_at(terms.offsets, interval.start_s)),
+        **(_local_day(terms.offsets, terms.from_s, interval.start_s) if terms.uses(*DAY_FACTS) else {}),
     }
+
+
+def _local_day(offsets: Sequence[Offset], begins_s: int, at_s: int) -> dict[str, int]:
+    """Return the length of the local day at a time, and how much of it has passed.
+
+    A day has one piece for each offset that applies on it. The offset at `begins_s` also stands for all earlier times.
+    """
+    midnight_s = (at_s + offset_at(offsets, at_s)) // _DAY_S * _DAY_S
+    changes = (one.from_s for one in offsets if one.from_s > begins_s and abs(one.from_s - at_s) < 2 * _DAY_S)
+    length_s = elapsed_s = 0
+    for from_s, until_s in pairwise((at_s - 2 * _DAY_S, *changes, at_s + 2 * _DAY_S)):
+        day_from_s = midnight_s - offset_at(offsets, max(from_s, begins_s))
+        first_s, last_s = max(from_s, day_from_s), min(until_s, day_from_s + _DAY_S)
+        length_s += max(0, last_s - first_s)
+        elapsed_s += max(0, min(last_s, at_s) - first_s)
+    return {"day_s": length_s, "day_elapsed_s": elapsed_s}
 
 
 def _share(amount: int, part: int) -> int:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from coordinator.consensus.errors import DecodeError
 from coordinator.economy.contracts.books import (
     CONTRACT,
     RIGHT,
@@ -15,13 +16,15 @@ from coordinator.economy.contracts.books import (
     put_contract,
     signer_for,
 )
-from coordinator.economy.terms import PPM, RENT, Contracts, Terms
+from coordinator.economy.terms import DAY_FACTS, PPM, RENT, Contracts, Terms
 from coordinator.interval.chain.region import (
     RegionIntervals,
 )
+from coordinator.interval.statements.schedules import RESOURCE_MAX_W
 from coordinator.ledger.errors import Rejected
 from coordinator.ledger.machine import accounts
 from coordinator.ledger.machine.registry import participant_of, present_name
+from coordinator.ledger.machine.versions import VERSION_2, in_force
 from coordinator.ledger.machine.view import Context
 
 _RIGHTS_MAX = 256
@@ -37,9 +40,12 @@ A contract that has ended still counts towards this limit until its payments are
 
 
 def begin(context: Context, content: bytes) -> None:
-    books = RegionIntervals(context)
-    for terms in Contracts.decode(content).contracts:
+    books, contracts = RegionIntervals(context), Contracts.decode(content).contracts
+    if not in_force(context.view, VERSION_2) and any(terms.uses(*DAY_FACTS) for terms in contracts):
+        raise DecodeError(f"formula: for {' and '.join(DAY_FACTS)}, the validators must first signal version 2")
+    for terms in contracts:
         _check_parties(context, books, terms)
+        _check_capacity(books, terms)
         if terms.from_s < books.first_open_s:
             raise Rejected("too_late", f"{terms.name}: the gate of the first interval has closed; choose a later start")
         if terms.noticed_s > books.first_open_s:
@@ -94,6 +100,15 @@ def _check_parties(context: Context, books: RegionIntervals, terms: Terms) -> No
         signer = signer_for(books, party)
         if signer not in context.parties or participant_of(context.view, signer) is None:
             raise Rejected("not_party", f"{terms.name}: {signer[:60]!r}, {part}, must be a party to the agreement")
+
+
+def _check_capacity(books: RegionIntervals, terms: Terms) -> None:
+    """Raise Rejected if the contract pays for offered energy, and no connection limits the offers."""
+    resource = books.resource(terms.resources[0])
+    is_unlimited = resource is not None and resource.highest_w == RESOURCE_MAX_W
+    if is_unlimited and terms.uses("available_wh") and in_force(books.context.view, VERSION_2):
+        remedy = "first state its connection with `gridaccord contract connect --injects-mw`"
+        raise Rejected("no_capacity", f"{terms.name}: nothing limits available_wh of {terms.resources[0]}; {remedy}")
 
 
 def _check_cover(context: Context, terms: Terms) -> None:

@@ -9,6 +9,7 @@ due/<late><interval>      Due: progress in paying an interval. `late` is 1 for c
 closing/<time_s><id>      an index of the contracts by `Contract.closes_s`, the time when their payments become final
 prices/<interval>         Prices
 prices/<interval><bus>    the price at a bus, in 8 bytes
+version_2                 the first interval that got its schedule under protocol version 2
 mark                      Mark: the price that is currently used to value forward contracts
 bus/<bus> 0x00 <id>       an index of the contracts by the buses whose prices they use
 right/<id>                an index of the contracts that are transmission rights
@@ -34,6 +35,7 @@ from coordinator.ledger.errors import Rejected
 from coordinator.ledger.formats.codec import Hash, Height, Int128, Record, Uint32
 from coordinator.ledger.machine.readings import reading_rules
 from coordinator.ledger.machine.registry import present_name
+from coordinator.ledger.machine.versions import VERSION_1, VERSION_2
 from coordinator.ledger.machine.view import Context, Records, View
 
 NAME = "contracts"
@@ -41,6 +43,7 @@ PREFIX = NAME.encode() + b"/"
 END, PAY_DEBT, PAID_EVENT = "end_contract", "pay_debt", "contracts_paid"
 RULES, CONTRACT, _OF, PAID, DUE, CLOSING = b"rules", b"contract/", b"of/", b"paid/", b"due/", b"closing/"
 PRICES, MARK, BUS, RIGHT = b"prices/", b"mark", b"bus/", b"right/"
+FIRST_OF_VERSION_2 = b"version_2"
 ID_BYTES = 32
 
 
@@ -162,6 +165,11 @@ class RegionContracts:
     def prices(self, interval: Interval) -> Prices | None:
         """Return the prices of an interval, or None if the interval has no schedule or is too old."""
         return self.records.find(PRICES + interval.encode(), Prices)
+
+    def version_of(self, interval: Interval) -> int:
+        """Return the protocol version for the formulas of an interval. It also applies to all later corrections."""
+        first = self.records.find(FIRST_OF_VERSION_2, Interval)
+        return VERSION_1 if first is None or interval < first else VERSION_2
 
     def bus_prices(self, interval: Interval, terms: Terms) -> dict[str, int]:
         """Return the known prices at the buses that a contract names, in micro-units per MWh."""

@@ -138,8 +138,9 @@ def _pay(context: Context, interval: Interval, contract: bytes, found: Contract,
     prices, at_buses = known.prices(interval), known.bus_prices(interval, found.terms)
     if prices is None:
         return 0  # Nobody has a schedule in this interval.
+    changed, version = found, known.version_of(interval)
     try:
-        amount, changed = payment(found.terms, interval, positions, prices, at_buses, baseline_wh, month_wh), found
+        amount = payment(found.terms, interval, positions, prices, at_buses, baseline_wh, month_wh, version)
     except FormulaError as error:
         problem = "price" if isinstance(error, MissingPrice) else "formula"
         amount, changed = 0, ended(context, found, books.first_open_s, problem)

@@ -8,6 +8,7 @@ from contextlib import suppress
 from coordinator.economy.contracts.books import (
     BUS,
     CONTRACT,
+    FIRST_OF_VERSION_2,
     MARK,
     PRICES,
     RIGHT,
@@ -24,12 +25,15 @@ from coordinator.interval.chain.region import (
 )
 from coordinator.interval.chain.region_records import Position
 from coordinator.interval.statements.schedules import Dispatch
+from coordinator.ledger.machine.versions import VERSION_2, in_force
 from coordinator.ledger.machine.view import Context
 
 
 def on_dispatch(context: Context, payload: bytes) -> None:
     """Store the prices of a new schedule, and its congestion rent."""
     interval, books, records = Dispatch.decode(payload).interval, RegionIntervals(context), context.records
+    if in_force(context.view, VERSION_2) and records.get(FIRST_OF_VERSION_2) is None:
+        records.put(FIRST_OF_VERSION_2, interval.encode())
     positions, key, earlier = books.positions(interval), PRICES + interval.encode(), records.find(MARK, Mark)
     at_buses = bus_prices(books, positions) if any(records.items(BUS)) else {}
     for bus, price in at_buses.items():

@@ -12,13 +12,16 @@ from collections import deque
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
+from itertools import pairwise
 from operator import add, and_, eq, ge, gt, le, lt, mul, ne, or_, sub
 
+from coordinator.economy.contracts import RegionContracts
 from coordinator.economy.origin import Certificates
 from coordinator.economy.sites import Site
 from coordinator.economy.terms import Terms
 from coordinator.interval.statements.schedules import Metered, Scheduled
 from coordinator.interval.statements.topics import Interval
+from coordinator.ledger.machine.versions import NEWEST_VERSION, VERSION_2
 from gridaccord.results.checks.bill_rules import PRICES_PER_MICRO, credit_micro
 from gridaccord.results.region_history import RegionHistory
 
@@ -47,9 +50,9 @@ _SEARCHED_DAYS = 45
 _Tree = str | tuple["_Tree", ...]
 
 
-def result(formula: str, values: Mapping[str, int]) -> int:
+def result(formula: str, values: Mapping[str, int], version: int = NEWEST_VERSION) -> int:
     """Return the result of a formula. Raises ZeroDivisionError."""
-    return _walk(_choice(deque(_TOKEN.findall(formula))), values)
+    return _walk(_choice(deque(_TOKEN.findall(formula))), values, version)
 
 
 def _choice(tokens: deque[str]) -> _Tree:
@@ -82,20 +85,36 @@ def _signed(tokens: deque[str]) -> _Tree:
     return inner
 
 
-def _walk(tree: _Tree, values: Mapping[str, int]) -> int:
+def _walk(tree: _Tree, values: Mapping[str, int], version: int) -> int:
     if isinstance(tree, str):
         known = {**values, "true": 1, "false": 0}
         return int(tree) if tree.isdigit() else known[tree]
     operator, *parts = tree
     if operator == "?":
-        return _walk(parts[1] if _walk(parts[0], values) else parts[2], values)
-    if operator in ("&&", "||") and bool(_walk(parts[0], values)) == (operator == "||"):
-        return int(operator == "||")
-    numbers = [_walk(part, values) for part in parts]
+        return _walk(parts[1] if _walk(parts[0], values, version) else parts[2], values, version)
+    if operator in ("&&", "||"):
+        return _decide(int(operator == "||"), parts, values, version)
+    numbers = [_walk(part, values, version) for part in parts]
     if len(numbers) == 1:
         return -numbers[0] if operator == "-" else int(not numbers[0])
     (function,) = (level[str(operator)] for level in _LEVELS if operator in level)
     return int(function(*numbers))
+
+
+def _decide(decisive: int, sides: Sequence[_Tree], values: Mapping[str, int], version: int) -> int:
+    """Return `decisive` if a side has this value. Under version 1, a failure hides the sides after it."""
+    failure = None
+    for side in sides:
+        try:
+            if _walk(side, values, version) == decisive:
+                return decisive
+        except ZeroDivisionError as error:
+            failure = error
+            if version < VERSION_2:
+                break
+    if failure is not None:
+        raise failure
+    return 1 - decisive
 
 
 @dataclass(frozen=True)
@@ -160,6 +179,7 @@ def due_micro(
     part, local = terms.covers_ppm or _PPM, _local(terms, interval.start_s)
     values = {
         **{name: _quotient(amount * part, _PPM) for name, amount in whole.items()},
+        **_day(terms, interval.start_s),
         **dict(terms.values),
         "price": price // PRICES_PER_MICRO,
         "mean_price": now.mean_price,
@@ -173,7 +193,7 @@ def due_micro(
         **{name: getattr(local, name) for name in ("year", "month", "day", "hour", "minute")},
     }
     try:
-        amount = result(terms.formula, values)
+        amount = result(terms.formula, values, RegionContracts.of(region.view).version_of(interval))
     except ZeroDivisionError:
         return 0
     return amount if -(2**63) <= amount < 2**63 else 0
@@ -211,6 +231,26 @@ def _local(terms: Terms, at_s: int) -> datetime:
     """Convert a time to the contract's local time."""
     offset_s = max(((one.from_s, one.offset_s) for one in terms.offsets if one.from_s <= at_s), default=(0, 0))[1]
     return datetime(1970, 1, 1, tzinfo=UTC) + timedelta(seconds=at_s + offset_s)
+
+
+def _day(terms: Terms, at_s: int) -> dict[str, int]:
+    """Return the length of the local day and the part that has passed, if the formula uses them.
+
+    The date can change only at a change of clocks, or at midnight by one of the clocks.
+    """
+    if "day_s" not in terms.formula and "day_elapsed_s" not in terms.formula:
+        return {}
+    today = _local(terms, at_s).date()
+    midnight_s = int(datetime(today.year, today.month, today.day, tzinfo=UTC).timestamp())
+    clocks_s = {0, *(one.offset_s for one in terms.offsets)}
+    cuts_s = {midnight_s + days * 86_400 - offset_s for days in (0, 1) for offset_s in clocks_s}
+    cuts_s |= {one.from_s for one in terms.offsets if min(cuts_s) < one.from_s < max(cuts_s)}
+    pieces_s = {
+        from_s: until_s - from_s
+        for from_s, until_s in pairwise(sorted({at_s, *cuts_s}))
+        if (_local(terms, max(from_s, terms.from_s)) - timedelta(seconds=max(0, terms.from_s - from_s))).date() == today
+    }
+    return {"day_s": sum(pieces_s.values()), "day_elapsed_s": sum(pieces_s[one] for one in pieces_s if one < at_s)}
 
 
 def _month_wh(terms: Terms, history: Mapping[Interval, Settled], interval: Interval) -> dict[str, int]:

@@ -21,6 +21,7 @@ from coordinator.ledger.machine import accounts
 from coordinator.ledger.machine.agreements import Accepted, Agreement
 from coordinator.ledger.machine.handlers import CORE
 from coordinator.ledger.machine.state import ACCEPT, PROPOSE, SIGNAL, Change
+from coordinator.ledger.machine.versions import NEWEST_VERSION
 from coordinator.market.offers import Step as OfferStep
 from gridaccord.results.checks.contract_rules import settled_intervals
 from gridaccord.results.checks.economy import check_certificates, check_contracts, check_deliveries
@@ -51,6 +52,8 @@ class Region:
     grace_s: int = 2 * HOUR_S
     late_limit_s: int = 45 * 86_400
     sites: dict[str, str] = field(default_factory=dict)
+    version: int = NEWEST_VERSION
+    epoch_length: int = 1000
     chain: IntervalChain = field(init=False)
 
     def __post_init__(self) -> None:
@@ -59,7 +62,14 @@ class Region:
         sections = {**region(operator="carol", horizon=1000).sections, "contracts": rules, "origin": origin}
         sections["recovery"] = {"threshold": 2**62}
         limits = {"late_limit_s": str(self.late_limit_s)}
-        self.chain = IntervalChain(modules=MODULES, name="A", sections=sections, parameters=limits)
+        self.chain = IntervalChain(
+            modules=MODULES,
+            name="A",
+            sections=sections,
+            parameters=limits,
+            version=self.version,
+            epoch_length=self.epoch_length,
+        )
 
     def agree(self, *terms: Terms, parties: Sequence[str] = PARTIES) -> list[str]:
         """Let all parties accept contracts. Return the codes of their transactions."""

@@ -2,15 +2,20 @@
 
 from __future__ import annotations
 
+from itertools import product
+
+import cel
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
 from coordinator.economy.formula import LENGTH_MAX, FormulaError, check_formula, evaluate
+from gridaccord.results.checks import contract_rules
 
 VALUES = {"hour": 8, "energy_wh": -1500, "price": 30_000_000}
 
-_numbers = st.integers(0, 50).map(str) | st.sampled_from(sorted(VALUES))
+_numbers = st.sampled_from(["0", "1", "2", "7", "30", "hour", "(1 / 0)"])
+"""No product of twelve of these exceeds 64 bits, where CEL would stop."""
 
 
 def _combined(inner: st.SearchStrategy[str]) -> st.SearchStrategy[str]:
@@ -21,14 +26,33 @@ def _combined(inner: st.SearchStrategy[str]) -> st.SearchStrategy[str]:
     return pairs.map(lambda text: f"({text})") | choices | inner.map(lambda text: f"-({text})") | pairs
 
 
+def outcome(compute, formula, *version):
+    """Return the result, or None after a division by zero. Any other error fails the test."""
+    try:
+        return compute(formula, VALUES, *version)
+    except Exception as error:
+        if "by zero" not in str(error):
+            raise
+        return None
+
+
 @given(st.recursive(_numbers, _combined, max_leaves=12))
 def test_results_are_those_of_cel(formula: str) -> None:
-    cel = pytest.importorskip("cel")
-    try:
-        expected = cel.evaluate(formula, VALUES)
-    except Exception:
-        return
-    assert evaluate(formula, VALUES) == expected
+    assert outcome(evaluate, formula) == outcome(contract_rules.result, formula) == outcome(cel.evaluate, formula)
+
+
+@pytest.mark.parametrize("form", ["{} || {} && {}", "{} && {} || {}", "!({} || {}) || {}", "({} ? {} : {})"])
+def test_failures_in_conditions_count_as_in_cel(form):
+    for sides in product(("hour == 8", "hour == 9", "1 / 0 == 1"), repeat=3):
+        formula = form.format(*sides) + " ? 1 : 2"
+        expected = outcome(cel.evaluate, formula)
+        assert outcome(evaluate, formula) == outcome(contract_rules.result, formula) == expected, formula
+
+
+@pytest.mark.parametrize("compute", [evaluate, contract_rules.result])
+def test_version_1_stops_at_the_first_failure(compute):
+    assert [outcome(compute, "1 / 0 > 0 || true ? 7 : 8", version) for version in (1, 2)] == [None, 7]
+    assert outcome(compute, "true || 1 / 0 > 0 ? 7 : 8", 1) == 7
 
 
 @pytest.mark.parametrize(

@@ -19,7 +19,7 @@ from tests.coordinator.ledger.support import MILLION
 )
 def test_both_readers_of_formulas_agree(name: str, numbers: list[int]) -> None:
     template = TEMPLATES[name]
-    values = {**dict(zip(FACTS, numbers, strict=True)), **template.values}
+    values = {"day_s": 90_000, "day_elapsed_s": 7_200, **dict(zip(FACTS, numbers, strict=True)), **template.values}
     try:
         expected = evaluate(template.formula, values)
     except FormulaError:
