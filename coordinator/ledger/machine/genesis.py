@@ -25,7 +25,7 @@ from coordinator.consensus.header import Header, payload_digest
 from coordinator.consensus.signing import Scheme
 from coordinator.consensus.validators import MAX_VALIDATORS, ValidatorSet
 from coordinator.ledger.errors import BooksBroken, GenesisError, Rejected
-from coordinator.ledger.formats.codec import INT64_MAX, Hash, Height, Record
+from coordinator.ledger.formats.codec import INT64_MAX, Hash, Height, Record, Rest
 from coordinator.ledger.formats.history import EMPTY_ROOT, Frontier
 from coordinator.ledger.formats.messages import parse_json
 from coordinator.ledger.formats.records import (
@@ -38,7 +38,7 @@ from coordinator.ledger.formats.records import (
     checked_asset,
     checked_name,
 )
-from coordinator.ledger.formats.state_tree import StateTree
+from coordinator.ledger.formats.state_tree import UNSALTED, StateTree
 from coordinator.ledger.machine import accounts, registry
 from coordinator.ledger.machine.invariants import check_books
 from coordinator.ledger.machine.readings import reading_rules
@@ -121,6 +121,37 @@ class Genesis:
     def has_module(self, name: str) -> bool:
         """Return whether the document has a section for this ledger module."""
         return name in _section(self.content, "modules")
+
+
+@dataclass(frozen=True, slots=True)
+class Format2Identity(ChainIdentity):
+    """A chain of ledger format 2. Its id is the hash of its genesis document, so a proof must show all of that."""
+
+    genesis: Rest
+
+    @property
+    def chain_id(self) -> bytes:
+        return self.document
+
+
+@dataclass(frozen=True, slots=True)
+class Format2Genesis(Genesis):
+    """The genesis document of a chain of ledger format 2. Only the ledger file says that it is one."""
+
+    def __post_init__(self) -> None:
+        known = Genesis(self.encoded, self.content).identity
+        identity = Format2Identity(known.name, known.epoch_length, known.validators, known.document, self.encoded)
+        object.__setattr__(self, "identity", identity)
+        object.__setattr__(self, "chain_id", identity.chain_id)
+
+    @staticmethod
+    def decode(data: bytes) -> Format2Genesis:
+        """Decode a genesis document. Raises DecodeError."""
+        return Format2Genesis(data, decode_genesis(data).content)
+
+    @property
+    def secret(self) -> bytes:
+        return UNSALTED
 
 
 def encode_genesis(content: Section) -> bytes:

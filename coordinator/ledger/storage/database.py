@@ -16,6 +16,7 @@ from pathlib import Path
 from coordinator.ledger.errors import StoreCorrupt, StoreError, StoreFull
 
 FORMAT = b"gridaccord-ledger-3"
+_FORMAT_2 = b"gridaccord-ledger-2"
 TABLES = {
     "meta": "name TEXT PRIMARY KEY, value BLOB NOT NULL",
     "blocks": "height INTEGER PRIMARY KEY, digest BLOB NOT NULL UNIQUE, payload_digest BLOB NOT NULL,"
@@ -43,6 +44,10 @@ _CORRUPT = (sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB)
 _CACHE_KIB = 2_048
 """The page cache of one connection. A node has five connections per ledger, and the operating system caches too."""
 REMEDY = "move the ledger away and start the node; it will fetch all blocks again"
+MIGRATE = (
+    "this ledger has format 2, which can be read but not continued;"
+    " keep it, and carry its books over to a new chain with `gridaccord migrate FOLDER -o NEW`"
+)
 
 
 def create_database(path: Path) -> sqlite3.Connection:
@@ -74,6 +79,8 @@ def open_database(path: Path, *, read_only: bool = False) -> sqlite3.Connection:
     try:
         with translate_errors(path):
             _check_tables(connection, path)
+            if not read_only and is_format_2(connection):
+                raise StoreError(f"{path}: {MIGRATE}")
     except StoreError:
         connection.close()
         raise
@@ -82,17 +89,29 @@ def open_database(path: Path, *, read_only: bool = False) -> sqlite3.Connection:
 
 def _check_tables(connection: sqlite3.Connection, path: Path) -> None:
     found = dict(connection.execute("SELECT name, type FROM sqlite_schema"))
+    if found.get("meta") == "table":
+        _check_format(_format(connection), path)
     for kind, names in (("table", TABLES), ("index", _INDICES)):
         missing = [name for name in names if found.get(name) != kind]
         if missing:
             raise StoreCorrupt(f"{path}: {kind} {missing[0]} is missing; the file is damaged or not a ledger; {REMEDY}")
+
+
+def _check_format(stored: object, path: Path) -> None:
+    if stored not in (FORMAT, _FORMAT_2):
+        name = ascii(stored).strip("b'")
+        problem = f"table meta: the format is {name}, but this release reads up to {FORMAT.decode()}"
+        raise StoreCorrupt(f"{path}: {problem}; keep the file, and upgrade GridAccord")
+
+
+def _format(connection: sqlite3.Connection) -> object:
     row = connection.execute("SELECT value FROM meta WHERE name = 'format'").fetchone()
-    if row is None or row[0] != FORMAT:
-        stored = "none" if row is None else ascii(row[0]).strip("b'")
-        raise StoreCorrupt(
-            f"{path}: table meta: the format is {stored}, but this version reads only {FORMAT.decode()};"
-            f" use the version that wrote the file, or {REMEDY}"
-        )
+    return row and row[0]
+
+
+def is_format_2(connection: sqlite3.Connection) -> bool:
+    """Return whether the first release wrote this ledger. It can be read, but not continued."""
+    return _format(connection) == _FORMAT_2
 
 
 def _connect(path: Path, mode: str) -> sqlite3.Connection:
@@ -201,6 +220,8 @@ def integrity_problems(connection: sqlite3.Connection) -> list[str]:
     """
     try:
         found = dict(connection.execute("SELECT name, sql FROM sqlite_schema WHERE sql IS NOT NULL"))
+        if is_format_2(connection):
+            found.pop("base_state", None)
         if found != _schema():
             return ["the definition of a table or an index is wrong"]
         rows = [str(row[0]) for row in connection.execute("PRAGMA integrity_check(3)")]

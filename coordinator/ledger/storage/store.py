@@ -24,11 +24,18 @@ from coordinator.ledger.formats.history import Frontier, HistoryTree, peak_place
 from coordinator.ledger.formats.receipt import Receipt
 from coordinator.ledger.formats.state_tree import tree_of
 from coordinator.ledger.machine.boundary import Boundary, decode_boundary
-from coordinator.ledger.machine.genesis import Genesis, decode_genesis, start
+from coordinator.ledger.machine.genesis import Format2Genesis, Genesis, decode_genesis, start
 from coordinator.ledger.machine.readings import MeterBatch
 from coordinator.ledger.machine.registry import CURRENT, committee
 from coordinator.ledger.machine.state import Applied, LedgerState, Machine
-from coordinator.ledger.storage.database import REMEDY, create_database, open_database, transaction, translate_errors
+from coordinator.ledger.storage.database import (
+    REMEDY,
+    create_database,
+    is_format_2,
+    open_database,
+    transaction,
+    translate_errors,
+)
 from coordinator.ledger.storage.files import ClosableFile, sync_folder
 from coordinator.ledger.storage.reading_store import StoredReadings
 
@@ -264,7 +271,7 @@ def read_genesis(connection: sqlite3.Connection) -> Genesis:
     row = connection.execute("SELECT value FROM meta WHERE name = 'genesis'").fetchone()
     if row is None:
         raise StoreCorrupt(f"table meta, genesis: missing; {REMEDY}")
-    return decode_genesis(row[0])
+    return Format2Genesis.decode(row[0]) if is_format_2(connection) else decode_genesis(row[0])
 
 
 def _load_state(connection: sqlite3.Connection, secret: bytes) -> LedgerState:

@@ -33,14 +33,15 @@ from coordinator.ledger.formats.history import prove_leaf
 from coordinator.ledger.formats.merkle import leaf_hash, node_hash
 from coordinator.ledger.formats.messages import parse_json
 from coordinator.ledger.formats.receipt import Receipt
-from coordinator.ledger.formats.state_tree import StateProof, StateTree, value_hash, verify_state
+from coordinator.ledger.formats.state_tree import NO_SALT, StateProof, StateTree, value_hash, verify_state
 from coordinator.ledger.formats.transaction import SignedTransaction, Transaction, decode_signed_part, digest_of
-from coordinator.ledger.machine.genesis import ChainIdentity
+from coordinator.ledger.machine.genesis import ChainIdentity, Format2Genesis, Format2Identity
 from coordinator.ledger.machine.view import View
 from coordinator.ledger.storage.store import Store
 from coordinator.ledger.verification.proofs import prove_finality, verify_history
 
 FORMAT = "gridaccord-proof-1"
+_OF_FORMAT_2 = "gridaccord-ledger-2-proof-1"
 FILE_MAX = 4 * 2**20
 LEFT, RIGHT = "left", "right"
 
@@ -112,13 +113,19 @@ class ProofFile(Record):
         return json.dumps(asdict(self), default=bytes.hex, ensure_ascii=False, indent=1) + "\n"
 
 
+@dataclass(frozen=True, slots=True)
+class _Format2Proof(ProofFile):
+    chain: Format2Identity
+
+
 def decode_proof_file(data: bytes) -> ProofFile:
     """Read the text of a file. Raises DecodeError."""
     content = parse_json("the proof", data, FILE_MAX)
-    if not isinstance(content, dict) or content.get("format") != FORMAT:
+    if not isinstance(content, dict) or content.get("format") not in (FORMAT, _OF_FORMAT_2):
         raise DecodeError(f"the file is not a proof of the format {FORMAT}")
+    kind = ProofFile if content["format"] == FORMAT else _Format2Proof
     try:
-        return TypeAdapter(ProofFile).validate_json(json.dumps(content))
+        return TypeAdapter(kind).validate_json(json.dumps(content))
     except ValidationError as error:
         first = error.errors()[0]
         raise DecodeError(f"{'.'.join(map(str, first['loc']))}: {first['msg']}") from None
@@ -189,6 +196,12 @@ Say = Callable[[Shown], str]
 
 def verified(proof: ProofFile, say: Say, scheme: Scheme) -> str:
     """Verify a proof, and return its statement. Raises InvalidProof with the name of the check that failed."""
+    salt_size = len(NO_SALT)
+    if isinstance(proof.chain, Format2Identity):
+        salt_size = 0
+        with _named("chain"):
+            if Format2Genesis.decode(proof.chain.genesis).identity != proof.chain:
+                raise InvalidProof("chain: its id and validators do not follow from its genesis document")
     with _named("finality"):
         header = _final_header(proof.chain, proof.finality, scheme)
     known = {entry.key: entry.value for entry in proof.entries}
@@ -197,7 +210,7 @@ def verified(proof: ProofFile, say: Say, scheme: Scheme) -> str:
             hashed = value_hash(entry.salt, entry.value)
             path = StateProof(entry.bits, entry.siblings, entry.key, hashed, entry.salt)
             path.check()
-            verify_state(header.state_root, entry.key, entry.value, path)
+            verify_state(header.state_root, entry.key, entry.value, path, salt_size)
     if proof.outcome is not None:
         with _named("receipt"):
             _check_receipt(header, proof.outcome)
@@ -313,7 +326,8 @@ def prove(
         header, outcome = _block_of(store, found.receipt).header, _outcome(store, found)
     statement = say(Shown(chain, header, View(tree), outcome))
     entries = tuple(_entry(store.state.tree, key, value) for key, value in tree.read.items())
-    proof = ProofFile(FORMAT, statement, kind, subject, chain, _finality(store, header), entries, outcome)
+    stamp = _OF_FORMAT_2 if isinstance(chain, Format2Identity) else FORMAT
+    proof = ProofFile(stamp, statement, kind, subject, chain, _finality(store, header), entries, outcome)
     verified(proof, say, scheme)
     return proof
 
