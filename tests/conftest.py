@@ -45,6 +45,7 @@ _SLOW = (
     "gridaccord/sweep/test_sweeping.py",
     "coordinator/node/between/test_following_hub.py",
     "coordinator/node/test_versions.py",
+    "coordinator/node/network/test_failover.py",
     "coordinator/node/test_different_seats.py",
     "benchmarks/test_whole_run.py",
     "examples/test_notebooks.py",

@@ -32,6 +32,7 @@ from coordinator.node.between.own_transactions import OwnTransactions
 from coordinator.node.chain.host import ChainHost
 from coordinator.node.network.access import Gate, Trust
 from coordinator.node.network.frames import STREAM_MESSAGE_BYTES
+from coordinator.node.network.keepalive import KEEPALIVE
 from coordinator.node.network.transport import Transport
 from coordinator.node.setup.errors import ConfigurationError, PeerRefused, ServiceError
 from coordinator.node.setup.home import Home
@@ -61,8 +62,7 @@ _SERVER_OPTIONS = (
     ("grpc.max_allowed_incoming_connections", _CONNECTIONS_MAX),
     ("grpc.max_metadata_size", 16_384),
     ("grpc.server_handshake_timeout_ms", 5_000),
-    ("grpc.keepalive_time_ms", 10_000),
-    ("grpc.keepalive_timeout_ms", 5_000),
+    *KEEPALIVE,
     ("grpc.keepalive_permit_without_calls", 1),
     ("grpc.http2.min_ping_interval_without_data_ms", 2_000),
     ("grpc.http2.max_ping_strikes", 3),
@@ -126,7 +126,7 @@ class Node:
             self._intakes[genesis.chain_id] = BatchIntake(settings.organization, host.batches, commitments)
             self._readers[genesis.chain_id] = Queries(host.writer, settings.name, self._signer)
         self._interregional = Interregional(
-            home, self._hosts, self._followed, self._signer, self._transport.post, self._log
+            home, self._hosts, self._followed, self._signer, self._transport.post, self._log, self._absent
         )
         self._health = health.aio.HealthServicer()
         self._page: WSGIServer | None = None
@@ -141,6 +141,15 @@ class Node:
     def seats(self) -> Mapping[str, RegionSeat]:
         """The regions whose intervals this node validates, by name."""
         return self._interregional.seats
+
+    def impair(self, delays_s: Mapping[str, float]) -> None:
+        """Simulate a poor network, as `Transport.impair` describes."""
+        self._transport.impair(delays_s)
+
+    def _absent(self) -> frozenset[str]:
+        """Return the validators to which this node has no stream. Any thread may call this."""
+        links = tuple(self._transport.links.values())
+        return frozenset(validator_of(link.peer.organization) for link in links if link.session is None)
 
     def _followed_chains(self, home: Home) -> dict[bytes, FollowedChain]:
         found = {}

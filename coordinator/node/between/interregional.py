@@ -19,6 +19,7 @@ from coordinator.node.between.interval_engine import SIGNATURE_CHANNEL, Interval
 from coordinator.node.between.own_transactions import ForwardedTransactions, OwnTransactions
 from coordinator.node.between.registering import regions_of, register
 from coordinator.node.between.relay import Relay, Side
+from coordinator.node.between.turns import Absent
 from coordinator.node.chain.final_chain import Ledger
 from coordinator.node.chain.host import ChainHost
 from coordinator.node.network.transport import Chain
@@ -41,6 +42,7 @@ class Interregional:
         signer: Signer,
         post: Post,
         log: Log,
+        absent: Absent = frozenset,
     ) -> None:
         """The node validates the chains in `hosts`. It only follows the chains in `followed`.
 
@@ -50,6 +52,7 @@ class Interregional:
         self._followed = followed
         self._signer = signer
         self._post = post
+        self._absent = absent
         self._log = log
         self._name = me = validator_of(home.settings.organization)
         self._forwarded = {chain_id: ForwardedTransactions(chain, signer, me) for chain_id, chain in followed.items()}
@@ -88,7 +91,9 @@ class Interregional:
                 seats.append(RegionSeat(self._side(region.chain_id), RegionDuty(known, transcript), witness))
         is_seated = hub.host.genesis.chain_id in self._hosts
         duty = HubDuty(hub_knowledge(view, public), transcript) if is_seated else None
-        return IntervalEngine(self._name, self._signer, hub, transcript, duty, seats, self._post, self._log)
+        return IntervalEngine(
+            self._name, self._signer, hub, transcript, duty, seats, self._post, self._log, self._absent
+        )
 
     @property
     def seats(self) -> dict[str, RegionSeat]:
@@ -116,7 +121,7 @@ class Interregional:
                     tasks.create_task(register(hub.host, hub.own, self._name, self._regions, self._log))
                 for region in self._regions:
                     if region.chain_id in self._hosts:
-                        relay = Relay(hub, self._side(region.chain_id), self._name, self._log)
+                        relay = Relay(hub, self._side(region.chain_id), self._name, self._log, self._absent)
                         tasks.create_task(relay.run())
             if self._engine is not None:
                 tasks.create_task(self._engine.run())

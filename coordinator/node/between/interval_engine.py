@@ -36,7 +36,7 @@ from coordinator.ledger.storage.store import Finalized
 from coordinator.node.between.relay import Side
 from coordinator.node.between.signature_exchange import SignatureExchange, SignatureMessage, decode_signature_message
 from coordinator.node.between.statement_signer import Agenda, Output, StatementSigner
-from coordinator.node.between.turns import Moment
+from coordinator.node.between.turns import Absent, Moment
 from coordinator.node.network.transport import Chain
 from coordinator.node.network.waiting import first_of
 from coordinator.node.setup.errors import ServiceError
@@ -122,6 +122,7 @@ class IntervalEngine:
         seats: Sequence[RegionSeat],
         post: Post,
         log: Log,
+        absent: Absent = frozenset,
     ) -> None:
         """`duty` computes the hub's statements; it is None if this node does not validate the hub.
 
@@ -135,6 +136,7 @@ class IntervalEngine:
         self._duty = duty
         self.seats = tuple(seats)
         self._post = post
+        self._absent = absent
         self._log = log.bind(part="intervals")
         self._hub_id = hub_id = hub.host.genesis.chain_id
         self._hub_blocks: deque[tuple[Sequence[FinalBlock], LedgerState]] = deque()
@@ -226,7 +228,7 @@ class IntervalEngine:
 
     def _now(self, chain_id: bytes) -> Moment:
         region = self._targets[chain_id, chain_id].host.durable_state.header.height
-        return Moment(time.monotonic(), self._hub_state.header.height, region)
+        return Moment(time.monotonic(), self._hub_state.header.height, region, self._absent())
 
     def _follow(self, source: bytes, target: bytes, agenda: Agenda) -> None:
         self._signers[source, target].follow(agenda, self._now(source))

@@ -22,7 +22,7 @@ from coordinator.ledger.machine.registry import CURRENT, committee, participant_
 from coordinator.ledger.machine.state import LedgerState, Module
 from coordinator.node.between.escrow_reader import EscrowReader
 from coordinator.node.between.own_transactions import Transactions
-from coordinator.node.between.turns import Moment, Turns
+from coordinator.node.between.turns import Absent, Moment, Turns
 from coordinator.node.chain.final_chain import FinalChain
 from coordinator.node.network.waiting import first_of
 from coordinator.node.setup.errors import ServiceError
@@ -52,7 +52,8 @@ class Side:
 class Relay:
     """The relay between the hub and one region."""
 
-    def __init__(self, hub: Side, region: Side, own_name: str, log: Log) -> None:
+    def __init__(self, hub: Side, region: Side, own_name: str, log: Log, absent: Absent = frozenset) -> None:
+        self._absent = absent
         self._hub = hub
         self._region = region
         self._own_name = own_name
@@ -98,7 +99,7 @@ class Relay:
 
     def _now(self) -> Moment:
         hub, region = self._hub.host.durable_state.header, self._region.host.durable_state.header
-        return Moment(time.monotonic(), hub.height, region.height)
+        return Moment(time.monotonic(), hub.height, region.height, self._absent())
 
     async def _carry_and_forget(self, item: Item, target: Side) -> None:
         try:

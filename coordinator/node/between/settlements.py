@@ -9,6 +9,7 @@ from coordinator.escrow.ledger.registration import is_hub, region_section
 from coordinator.escrow.protocol.records import HubRecord
 from coordinator.escrow.protocol.region_record import in_doubt
 from coordinator.escrow.protocol.types import Outcome
+from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.ledger.machine.state import LedgerState
 from coordinator.ledger.storage.store import Store
 from protos.gridaccord.v1 import service_pb2 as pb
@@ -24,6 +25,8 @@ def add_settlements(status: pb.ChainStatus, store: Store) -> None:
         _add_counts(status, HUB_STATES, _of_hub(store.state))
         entries = registered(hub_books(store.state))
         status.regions.extend(entry.name for entry in entries if entry.active and not entry.frozen)
+        if last := HubIntervals.of(store.state.view).last:
+            status.ended_until_s = last.end_s
     elif region_section(store.genesis) is not None:
         _add_counts(status, REGION_STATES, _of_region(store.state))
         waiting = in_doubt(region_books(store.state))

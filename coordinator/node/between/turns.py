@@ -4,16 +4,20 @@ The nodes take turns in a fixed circular order. The item's hash determines which
 the item at once. Each further node submits the item only if it is still missing after a delay. The delay ends only when
 enough seconds have passed and the target chain has made enough blocks. Counting blocks keeps nodes from submitting
 duplicates just because the chain is slow. Waiting times are only in memory; after a restart a node waits again.
+
+A node does not wait for the turns of nodes to which it has no connection.
 """
 
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from dataclasses import dataclass, replace
 from typing import Generic, Protocol, TypeVar
 
 PATIENCE_BLOCKS = 4
+Absent = Callable[[], frozenset[str]]
+"""Returns the names of the nodes that are not connected now."""
 
 
 class Delivery(Protocol):
@@ -38,6 +42,8 @@ class Moment:
     at_s: float
     hub_height: int
     region_height: int
+    absent: frozenset[str] = frozenset()
+    """The nodes that are not connected."""
 
     def height(self, item: Delivery) -> int:
         """Return the last final height of the chain that an item goes to."""
@@ -48,6 +54,8 @@ class Moment:
 class _Turn:
     at_s: float
     height: int
+    ahead: frozenset[str] = frozenset()
+    """The nodes whose turns come first."""
 
 
 class Turns(Generic[_D]):
@@ -71,20 +79,26 @@ class Turns(Generic[_D]):
         self._turns = {}
         for item in items:
             rings = (ring, others) if item.to_hub else (sorted((*ring, *others)),)
-            self._turns[item] = known.get(item) or self._after(item, self._rank(item, rings), now)
+            self._turns[item] = known.get(item) or self._first_turn(item, rings, now)
 
-    def _rank(self, item: _D, rings: Iterable[Sequence[str]]) -> int:
-        before = 0
-        for ring in rings:
-            if self._own in ring:
-                return before + (ring.index(self._own) - _first_index(item.subject, len(ring))) % len(ring)
-            before += len(ring)
-        return max(1, before)
+    def _first_turn(self, item: _D, rings: Iterable[Sequence[str]], now: Moment) -> _Turn:
+        order: list[str] = []
+        for ring in filter(None, rings):
+            first = _first_index(item.subject, len(ring))
+            order += [*ring[first:], *ring[:first]]
+        rank = order.index(self._own) if self._own in order else max(1, len(order))
+        return replace(self._after(item, rank, now), ahead=frozenset(order[:rank]))
+
+    def _times_s(self, now: Moment) -> Iterator[tuple[_D, float]]:
+        """Yield the items that wait for no further block, each with the time at which it is due."""
+        for item, turn in self._turns.items():
+            skipped = len(turn.ahead & now.absent)
+            if turn.height - skipped * PATIENCE_BLOCKS <= now.height(item):
+                yield item, turn.at_s - skipped * self._patience_s
 
     def due(self, now: Moment) -> list[_D]:
         """Return the items that this node must submit now, in order."""
-        found = self._turns.items()
-        return [item for item, turn in found if turn.at_s <= now.at_s and turn.height <= now.height(item)]
+        return [item for item, at_s in self._times_s(now) if at_s <= now.at_s]
 
     def __contains__(self, item: _D) -> bool:
         return item in self._turns
@@ -101,7 +115,7 @@ class Turns(Generic[_D]):
 
     def next_s(self, now: Moment) -> float | None:
         """Return the earliest time at which an item is due, or None. Items that wait for a block do not count."""
-        return min((turn.at_s for item, turn in self._turns.items() if turn.height <= now.height(item)), default=None)
+        return min((at_s for _, at_s in self._times_s(now)), default=None)
 
     def _after(self, item: _D, turns: int, now: Moment) -> _Turn:
         return _Turn(now.at_s + turns * self._patience_s, now.height(item) + turns * PATIENCE_BLOCKS)

@@ -15,6 +15,7 @@ from coordinator.ledger.formats.receipt import Receipt
 from coordinator.ledger.machine.readings import MeterBatch
 from coordinator.node.network import access
 from coordinator.node.network.frames import CHUNK_BYTES
+from coordinator.node.network.keepalive import KEEPALIVE
 from coordinator.node.setup.errors import CallFailed
 from coordinator.node.setup.identity import ANY_NODE, Credentials
 from protos.gridaccord.v1 import service_pb2 as pb
@@ -42,6 +43,7 @@ class Client:
             ("grpc.max_receive_message_length", _MESSAGE_BYTES),
             ("grpc.max_send_message_length", _MESSAGE_BYTES),
             ("grpc.max_reconnect_backoff_ms", _RECONNECT_MS),
+            *KEEPALIVE,
         )
         self.address = address
         self._channel = grpc.aio.secure_channel(address, mine, options=options)

@@ -1,11 +1,13 @@
 """The client through which a region's gateway calls the nodes of its consortium.
 
 The gateway calls the node of its own organization first. If that node does not answer, it tries the others in turn.
+It also leaves a node that answers pings but makes no progress, such as one that is cut off from its peers.
 """
 
 from __future__ import annotations
 
 import asyncio
+import math
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable
 from pathlib import Path
@@ -19,11 +21,12 @@ from coordinator.ledger.formats.block import decode_block, decode_payload
 from coordinator.ledger.formats.receipt import DONE, Receipt
 from coordinator.ledger.formats.transaction import Transaction, sign_transaction
 from coordinator.ledger.machine.genesis import Genesis
+from coordinator.ledger.machine.handlers import READINGS
 from coordinator.ledger.machine.readings import MeterBatch
 from coordinator.ledger.storage.keys import load_key
 from coordinator.node.network.client import Client
 from coordinator.node.setup.errors import CallFailed
-from coordinator.node.setup.home import Home
+from coordinator.node.setup.home import Home, Pace
 from protos.gridaccord.v1 import ledger_pb2 as ledger_pb
 from protos.gridaccord.v1 import service_pb2 as pb
 
@@ -34,6 +37,10 @@ The gateway has to wait while the validators check a batch. On two cores, a batc
 """
 _VALID_BLOCKS = 10_000
 _PAUSE_S = 0.2
+_COLUMN_S = 0.02
+"""The extra time that a node gets for each column of a batch."""
+_PENDING_BLOCKS = 3
+"""Number of blocks within which a block that was already proposed normally becomes final."""
 _PATIENCE_S = 180.0
 """How long a failed call is retried, so that killed nodes have time to restart."""
 _GATHER_S = 20.0
@@ -44,39 +51,61 @@ _T = TypeVar("_T")
 class NodeCalls:
     """Makes calls to the nodes of one chain, using the TLS certificate of an organization's gateway."""
 
-    def __init__(self, home: Path, chain: str) -> None:
-        """Raises ConfigurationError if the organization's folder `home` is not usable."""
+    def __init__(self, home: Path, chain: str, standstill_s: float = math.inf) -> None:
+        """`blocks` gives up if no node sends a block for `standstill_s` seconds longer than the chain's pace allows.
+
+        Raises ConfigurationError if the organization's folder `home` is not usable.
+        """
         opened = Home(home)
         self.genesis: Genesis = opened.genesis(chain)
         self.organization = opened.settings.organization
         self._signer = load_key(home / "keys" / "participant.key")
         self._credentials = opened.credentials("gateway")
         self._addresses = (opened.settings.listen, *(peer.address for peer in opened.settings.peers))
+        paces = {one.name: one.pace for one in (*opened.settings.chains, *opened.settings.follows)}
+        self._stalled_s = paces.get(chain, Pace()).stalled_after_s
+        self._standstill_s = standstill_s
         self._client: Client | None = None
         self._turn = 0
         self._sending = asyncio.Lock()
 
     async def close(self) -> None:
         """Close the connection."""
-        if self._client is not None:
-            await self._client.__aexit__(None, None, None)
-            self._client = None
+        client, self._client = self._client, None
+        if client is not None:
+            await client.__aexit__(None, None, None)
 
-    async def again(self, call: Callable[[Client], Awaitable[_T]]) -> _T:
+    async def again(self, call: Callable[[Client], Awaitable[_T]], work_s: float = 0.0) -> _T:
         """Repeat a call until a node answers, and return the reply.
 
-        A node may execute the call more than once. Raises CallFailed after `_PATIENCE_S` seconds, or at once if a retry
-        cannot help.
+        A node gets the time after which the chain counts as stalled, plus `work_s`. Each timeout gives the next node
+        more time, because all nodes may be slow. A node may execute the call more than once. Raises CallFailed after
+        `_PATIENCE_S` seconds of retries, or at once if a retry cannot help.
         """
-        deadline = time.monotonic() + _PATIENCE_S
+        attempt_s = self._stalled_s + work_s
+        deadline = time.monotonic() + attempt_s + _PATIENCE_S
         while True:
             client = self._connected()
             try:
-                return await call(client)
+                async with asyncio.timeout(attempt_s):
+                    return await call(client)
+            except TimeoutError:
+                if time.monotonic() > deadline:
+                    raise self._standstill() from None
+                attempt_s += self._stalled_s
             except CallFailed as error:
                 if not error.is_transient or time.monotonic() > deadline:
                     raise
-                await self._next_node(client)
+            await self._next_node(client)
+
+    def _standstill(self) -> CallFailed:
+        remedy = "check that over two thirds of its validators run and reach each other"
+        return CallFailed(f"chain {self.genesis.name} makes no progress; {remedy}", is_transient=True)
+
+    async def status(self) -> pb.StatusReply:
+        """Return the status of a node that answers. Raises CallFailed."""
+        reply: pb.StatusReply = await self.again(lambda client: client.call("GetStatus", pb.StatusRequest(), 5.0))
+        return reply
 
     async def ready(self) -> tuple[str, ...]:
         """Wait until the chain finalizes blocks and all nodes are connected.
@@ -84,18 +113,15 @@ class NodeCalls:
         After `_GATHER_S` seconds, stop waiting for nodes to connect. Return the names of the nodes that are not
         connected.
         """
-
-        async def status(client: Client) -> pb.StatusReply:
-            reply: pb.StatusReply = await client.call("GetStatus", pb.StatusRequest(), 5.0)
-            return reply
-
         deadline = time.monotonic() + _GATHER_S
         while True:
-            reply = await self.again(status)
+            reply = await self.status()
             height = next(chain.height for chain in reply.chains if chain.name == self.genesis.name)
             absent = tuple(peer.name for peer in reply.peers if not peer.connected)
             if height >= 1 and (not absent or time.monotonic() > deadline):
                 return absent
+            if time.monotonic() > deadline + self._stalled_s + self._standstill_s:
+                raise self._standstill()
             await asyncio.sleep(_PAUSE_S)
 
     def with_salt(self, offers: Offers) -> OpenedOffers:
@@ -133,9 +159,40 @@ class NodeCalls:
     async def deliver(self, batch: MeterBatch) -> pb.SubmitReply:
         """Deliver readings, and return the outcome once they are final. Raises CallFailed.
 
-        If an earlier attempt has already delivered the readings, the node refuses them.
+        If an earlier call has already delivered the readings, the node refuses them.
         """
-        return await self.again(lambda client: client.submit_readings(self.genesis.chain_id, batch))
+        chain_id, since, attempts = self.genesis.chain_id, None, 0
+
+        async def attempt(client: Client) -> pb.SubmitReply:
+            nonlocal since, attempts
+            if since is None:
+                request = pb.ParticipantRequest(chain_id=chain_id, participant=self.organization)
+                since = (await client.call("GetParticipant", request)).height
+            attempts += 1
+            return await client.submit_readings(chain_id, batch)
+
+        try:
+            return await self.again(attempt, _COLUMN_S * len(batch.columns))
+        except CallFailed as error:
+            # A node may have put the batch on the chain just before it went silent. The next node then refuses it.
+            if error.is_invalid and attempts > 1 and (found := await self._find(batch, since or 1)):
+                return found
+            raise
+
+    async def _find(self, batch: MeterBatch, from_height: int) -> pb.SubmitReply | None:
+        """Return the outcome of the transaction that has recorded a batch, or None if there is none."""
+        wanted = READINGS, batch.commitment.SerializeToString()
+        until_height = await self.last_height() + _PENDING_BLOCKS
+        async for encoded in self.blocks(from_height):
+            block = decode_block(encoded)
+            for signed in decode_payload(block.payload):
+                if (signed.transaction.kind, signed.transaction.content) == wanted:
+                    digest = signed.digest(self.genesis.chain_id)
+                    receipt = Receipt.decode((await self.receipt(digest)).receipt)
+                    return pb.SubmitReply(digest=digest, height=receipt.height, code=receipt.code)
+            if block.header.height >= until_height:
+                break
+        return None
 
     async def receipt(self, transaction: bytes) -> pb.ReceiptProof:
         """Return the receipt of a final transaction, with its proof. Raises CallFailed."""
@@ -143,17 +200,20 @@ class NodeCalls:
         return await self.again(lambda client: _call(client, "GetTransaction", request))
 
     async def blocks(self, from_height: int) -> AsyncIterator[bytes]:
-        """Yield final blocks as they arrive. If a node fails, continue with the next node."""
-        height = from_height
-        while True:
+        """Yield final blocks as they arrive. If a node fails or sends nothing, continue with the next node."""
+        height, waiting_since = max(1, from_height), time.monotonic()
+        while time.monotonic() - waiting_since < self._stalled_s + self._standstill_s:
             client = self._connected()
+            replies = client.stream(pb.StreamRequest(chain_id=self.genesis.chain_id, from_height=height))
             try:
-                request = pb.StreamRequest(chain_id=self.genesis.chain_id, from_height=height)
-                async for reply in client.stream(request):
-                    height += 1
+                while True:
+                    async with asyncio.timeout(self._stalled_s):
+                        reply = await anext(replies)
                     yield reply.block
-            except CallFailed:
+                    height, waiting_since = height + 1, time.monotonic()
+            except (CallFailed, TimeoutError, StopAsyncIteration):
                 await self._next_node(client)
+        raise self._standstill()
 
     async def statements(
         self, is_wanted: Callable[[Topic], bool], from_height: int, until_height: int | None = None
@@ -177,7 +237,7 @@ class NodeCalls:
 
     async def last_height(self) -> int:
         """Return the height of the chain's last block. Raises CallFailed."""
-        reply: pb.StatusReply = await self.again(lambda client: client.call("GetStatus", pb.StatusRequest()))
+        reply = await self.status()
         return next(chain.height for chain in reply.chains if chain.name == self.genesis.name)
 
     def _connected(self) -> Client:

@@ -10,9 +10,11 @@ signature over the challenge.
 from __future__ import annotations
 
 import asyncio
+import math
 import random
 import secrets
 import time
+from collections import deque
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Any, Protocol
 
@@ -21,6 +23,8 @@ import grpc
 from coordinator.consensus.errors import DecodeError
 from coordinator.node.network.access import CONNECT, Bucket, Gate, Malformed, Trust, tolerant
 from coordinator.node.network.frames import STREAM_MESSAGE_BYTES, Assembly, Outbox, messages_of
+from coordinator.node.network.keepalive import KEEPALIVE
+from coordinator.node.network.waiting import first_of
 from coordinator.node.setup.errors import PeerRefused
 from coordinator.node.setup.home import PeerSettings
 from coordinator.node.setup.identity import Identity, Role, answer_challenge, check_answer, server_name
@@ -35,12 +39,12 @@ _FIRST_PAUSE_S, _LAST_PAUSE_S, _FORGIVEN_S = 1.0, 60.0, 600.0
 _BYTES_PER_S, _BYTES_BURST = 64.0 * 2**20, 128.0 * 2**20
 _MESSAGES_PER_S, _MESSAGES_BURST = 10_000.0, 20_000.0
 _NONCE_SIZE = 32
+_DELAYED_FRAMES_MAX = 4_096
+_CUT = "the scenario has cut this link"
 CHANNEL_OPTIONS = (
     ("grpc.max_receive_message_length", STREAM_MESSAGE_BYTES),
     ("grpc.max_send_message_length", STREAM_MESSAGE_BYTES),
-    ("grpc.keepalive_time_ms", 5_000),
-    ("grpc.keepalive_timeout_ms", 5_000),
-    ("grpc.http2.max_pings_without_data", 0),
+    *KEEPALIVE,
     ("grpc.enable_retries", 0),
 )
 
@@ -129,6 +133,7 @@ class Transport:
         self.links = {link.key: link for link in map(Link, peers)}
         self.chains: Mapping[bytes, Chain] = {}
         self._dialing: dict[bytes, asyncio.Task[None]] = {}
+        self._delays_s: Mapping[str, float] = {}
 
     def start(self, chains: Mapping[bytes, Chain]) -> None:
         """Start to dial the peers whose public keys sort after this node's key."""
@@ -153,6 +158,16 @@ class Transport:
             if key not in self.links:
                 self.links[key] = link
                 self._start_dialing(link)
+
+    def impair(self, delays_s: Mapping[str, float]) -> None:
+        """Delay all frames to these organizations, for a simulation. An infinite delay cuts the link."""
+        self._delays_s = delays_s
+        for link in self.links.values():
+            if self._delay_s(link) == math.inf:
+                link.end(_CUT)
+
+    def _delay_s(self, link: Link) -> float:
+        return self._delays_s.get(link.peer.organization, 0.0)
 
     async def stop(self) -> None:
         """Close all streams."""
@@ -300,6 +315,8 @@ class Transport:
 
     async def _converse(self, link: Link, identity: Identity, read: Read, write: Write) -> None:
         """Send and receive messages until the stream ends. A new stream replaces an old one."""
+        if self._delay_s(link) == math.inf:
+            raise ConnectionError(_CUT)
         before = link.session
         link.session = session = asyncio.current_task()
         if before is not None:
@@ -333,14 +350,21 @@ class Transport:
             self._log.info("disconnected", peer=link.peer.name, reason=link.reason)
 
     async def _write(self, link: Link, write: Write) -> None:
-        outbox = link.outbox
+        outbox, clock = link.outbox, asyncio.get_running_loop().time
+        on_the_way = deque[tuple[float, pb.Frame]]()
         while True:
-            frame = outbox.next_frame()
-            if frame is None:
-                link.wake.clear()
+            # Without a simulated delay, frames stay in the outbox until they are written, so that votes can overtake.
+            delay_s = self._delay_s(link)
+            room = _DELAYED_FRAMES_MAX if delay_s else 1
+            while len(on_the_way) < room and (frame := outbox.next_frame()) is not None:
+                on_the_way.append((clock() + delay_s, frame))
+            link.wake.clear()
+            if not on_the_way:
                 await link.wake.wait()
+            elif (early_s := on_the_way[0][0] - clock()) > 0:
+                await first_of([link.wake], early_s)
             else:
-                await write(frame)
+                await write(on_the_way.popleft()[1])
 
     async def _read(self, link: Link, read: Read) -> None:
         assembly = Assembly()

@@ -98,3 +98,10 @@ def test_nodes_without_a_seat_on_the_hub_submit_to_it_last() -> None:
 def test_one_node_first_submits_all_boundaries_of_a_chain_in_order() -> None:
     items = [Item("north", True, Kind.BOUNDARY, epoch=epoch) for epoch in range(16)]
     assert [turns.due(after(0)) for turns in turns_of(items).values() if turns.due(after(0))] == [items]
+
+
+def test_exactly_one_node_takes_over_at_once_from_a_node_that_is_not_connected() -> None:
+    items = [opened(number) for number in range(200)]
+    nodes, now = turns_of(items), Moment(START.at_s, START.hub_height, START.region_height, frozenset("b"))
+    assert nodes.pop("b").due(START)
+    assert sorted((item for turns in nodes.values() for item in turns.due(now)), key=str) == sorted(items, key=str)
