@@ -2,6 +2,11 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+from dataclasses import dataclass
+from enum import StrEnum
+from urllib.parse import quote, unquote
+
 from coordinator.consensus.errors import DecodeError
 from gridaccord_base.errors import GridAccordError
 
@@ -50,8 +55,57 @@ class GenesisError(DecodeError):
     """No chain can start from the genesis document."""
 
 
+class Flaw(StrEnum):
+    """The codes with which a node refuses readings."""
+
+    UNKNOWN_DEVICE = "unknown_device"
+    BAD_SIGNATURE = "bad_signature"
+    BAD_INTERVAL = "bad_interval"
+    BAD_VERSION = "bad_version"
+    BAD_CLOCK = "bad_clock"
+    BAD_REGISTER = "bad_register"
+    TOO_LATE = "too_late"
+    TOO_EARLY = "too_early"
+    DELIVERED_BEFORE = "delivered_before"
+    BACKWARDS = "backwards"
+    BEYOND_CAPACITY = "beyond_capacity"
+    OUT_OF_SERVICE = "out_of_service"
+    TRY_AGAIN = "try_again"
+    BAD_BATCH = "bad_batch"
+
+
+HELD = (Flaw.BACKWARDS, Flaw.BEYOND_CAPACITY, Flaw.OUT_OF_SERVICE)
+"""Readings with these flaws may be true. They can pass once the meter's log or its connection is up to date."""
+
+
+@dataclass(frozen=True, slots=True)
+class Refusal:
+    """A `Flaw`, with the device and the start of the reading's interval if it concerns only one."""
+
+    code: str
+    device: str = ""
+    start_s: int | None = None
+
+    @property
+    def metadata(self) -> tuple[tuple[str, str], ...]:
+        """The fields as a node sends them, in the trailing metadata of the failed call."""
+        start = () if self.start_s is None else (("refusal-start-s", str(self.start_s)),)
+        return (("refusal-code", str(self.code)), ("refusal-device", quote(self.device, safe=":")), *start)
+
+    @staticmethod
+    def of_metadata(metadata: Iterable[tuple[str, str | bytes]] | None) -> Refusal | None:
+        """Return the refusal in the metadata of a failed call, or None if there is none."""
+        fields = {key: str(value) for key, value in metadata or ()}
+        code, device, start = (fields.get(f"refusal-{name}", "") for name in ("code", "device", "start-s"))
+        return Refusal(code, unquote(device), int(start) if start.isdecimal() else None) if code else None
+
+
 class InvalidReadings(GridAccordError, ValueError):
-    """A batch of meter readings is not valid. The message names the device and the problem."""
+    """A batch of meter readings is not valid. The message is for people, and `refusal` for programs."""
+
+    def __init__(self, message: str = "", refusal: Refusal | None = None) -> None:
+        super().__init__(message)
+        self.refusal = refusal or Refusal(Flaw.BAD_BATCH)
 
 
 class StoreError(GridAccordError, RuntimeError):

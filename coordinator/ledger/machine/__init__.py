@@ -9,6 +9,7 @@ versions         the protocol version whose rules are in force
 agreements       actions that need the consent of several participants
 invariants       checks after each block that all money adds up
 state            applies blocks
+meter_log        installations, exchanges, rollovers, corrections and removals of meters
 readings         signed meter readings, and the checks that they must pass
 misconduct       evidence against validators, and the penalty
 handlers         the transactions that every chain has

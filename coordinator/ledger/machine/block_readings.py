@@ -14,6 +14,7 @@ from coordinator.ledger.formats.block import Block, decode_payload
 from coordinator.ledger.formats.messages import parse
 from coordinator.ledger.formats.receipt import DONE
 from coordinator.ledger.machine.handlers import READINGS
+from coordinator.ledger.machine.meter_log import MeterFacts
 from coordinator.ledger.machine.readings import MeterBatch, PendingReadings, check_batch, reading_rules
 from coordinator.ledger.machine.registry import device_of
 from coordinator.ledger.machine.state import Applied, LedgerState
@@ -71,4 +72,5 @@ def check_block_readings(
             now_s=block.header.time_ms // 1000,
             chain_id=block.header.chain_id,
             scheme=scheme,
+            facts=MeterFacts(before.view),
         )

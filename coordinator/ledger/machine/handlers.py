@@ -25,9 +25,10 @@ from coordinator.ledger.formats.codec import Height, Record, Uint32
 from coordinator.ledger.formats.envelope import ANY_CHAIN, PAYLOAD_MAX, Holder, KeyClaim
 from coordinator.ledger.formats.messages import parse
 from coordinator.ledger.formats.records import PARAMETER
-from coordinator.ledger.machine import accounts, misconduct, registry
+from coordinator.ledger.machine import accounts, meter_log, misconduct, registry
 from coordinator.ledger.machine.readings import BATCH_COLUMNS_MAX, BATCH_READINGS_MAX, READING_LIMITS, reading_rules
 from coordinator.ledger.machine.state import Module
+from coordinator.ledger.machine.versions import VERSION_2, in_force
 from coordinator.ledger.machine.view import Context
 from protos.gridaccord.v1 import ledger_pb2 as pb
 
@@ -129,6 +130,14 @@ def _register_device(context: Context, content: bytes) -> None:
     claim = KeyClaim(Holder.DEVICE, message.device, context.signer, account)
     _check_possession(context, message.public_key, claim, message.possession)
     registry.add_device(context.view, message.device, context.signer, account, message.public_key)
+    if in_force(context.view, VERSION_2):
+        meter_log.open_log(context, message.device)
+
+
+def _meter_events(context: Context, content: bytes) -> None:
+    events = meter_log.MeterEvents.decode(content)
+    rules, now_s = reading_rules(context.view), context.block.time_ms // 1000
+    meter_log.add_events(context, events, now_s - rules.late_limit_s, now_s + rules.early_limit_s)
 
 
 def _rotate_key(context: Context, content: bytes) -> None:
@@ -205,7 +214,9 @@ CORE = Module(
         "rotate_device_key": _rotate_device_key,
         misconduct.EVIDENCE: misconduct.convict,
         READINGS: _readings,
+        meter_log.METER_EVENTS: _meter_events,
     },
+    since={meter_log.METER_EVENTS: VERSION_2},
     changes={
         registry.VALIDATORS: _change_validators,
         VERSION: _change_version,

@@ -8,7 +8,9 @@ reading can therefore be shown without the others, and nobody can guess readings
 Readings are never changed. A correction is another reading of the same interval, with the next version number. A
 reading is refused if
   * the device did not sign it
-  * the register decreases, or has a value that broken meters send
+  * the register has a value that broken meters send
+  * the register decreases or rises faster than its connection allows, and the meter's log does not explain why
+  * the meter is out of service
   * the clock does not advance, or is wrong
   * the interval already has a reading, overlaps another interval, or is too old
 """
@@ -24,11 +26,12 @@ from typing import Annotated, Protocol
 
 from coordinator.consensus.errors import DecodeError
 from coordinator.consensus.signing import Scheme, Signer
-from coordinator.ledger.errors import GenesisError, InvalidReadings
+from coordinator.ledger.errors import Flaw, GenesisError, InvalidReadings, Refusal
 from coordinator.ledger.formats.codec import INT64_MAX, Int64, Record, Size, Uint32
 from coordinator.ledger.formats.envelope import Envelope, SignedType, checked_envelope, seal
 from coordinator.ledger.formats.merkle import SALT_SIZE, MerkleTree, SaltTree, leaf_hash
 from coordinator.ledger.formats.messages import parse, refuse_unknown
+from coordinator.ledger.machine.meter_log import UNEVENTFUL, MeterFacts
 from coordinator.ledger.machine.registry import parameter
 from coordinator.ledger.machine.view import View
 from protos.gridaccord.v1 import ledger_pb2 as pb
@@ -226,33 +229,39 @@ def decode_batch(data: bytes) -> MeterBatch:
     return batch
 
 
+def flawed(code: Flaw, about: Column | Reading, problem: str) -> InvalidReadings:
+    """Return the error for a reading, or for the first reading of a column."""
+    message = f"{about.device}, interval at {about.start_s} s: {problem}"
+    return InvalidReadings(message, Refusal(code, about.device, about.start_s))
+
+
 def check_signature(signed: SignedColumn, public_key: bytes | None, chain_id: bytes, scheme: Scheme) -> None:
     """Raise InvalidReadings unless the registered device signed the column."""
+    device = signed.column.device[:60]
     if public_key is None:
-        raise InvalidReadings(f"{signed.column.device[:60]!r}: not a registered device")
+        raise InvalidReadings(f"{device!r}: not a registered device", Refusal(Flaw.UNKNOWN_DEVICE, device))
     if not signed.envelope.is_signed_by(public_key, chain_id, scheme):
-        raise InvalidReadings(f"{signed.column.device}: the signature was not made by this device for this chain")
+        problem = f"{device}: the signature was not made by this device for this chain"
+        raise InvalidReadings(problem, Refusal(Flaw.BAD_SIGNATURE, device, signed.column.start_s))
 
 
 def check_times(column: Column, rules: ReadingRules, now_s: int) -> None:
     """Raise InvalidReadings if the times of a column are not acceptable in a block with the time `now_s`."""
-    where = f"{column.device}, interval at {column.start_s} s"
     if not 0 < column.duration_s <= _DURATION_MAX_S or column.start_s % column.duration_s:
-        raise InvalidReadings(
-            f"{where}: the interval is {column.duration_s} s long; "
-            "it must last at most a day and start at a multiple of its length"
-        )
+        rule = "it must last at most a day and start at a multiple of its length"
+        raise flawed(Flaw.BAD_INTERVAL, column, f"the interval is {column.duration_s} s long; {rule}")
     if column.start_s < now_s - rules.late_limit_s:
-        raise InvalidReadings(f"{where}: the reading comes too late; it may be at most {rules.late_limit_s} s old")
+        raise flawed(Flaw.TOO_LATE, column, f"the reading comes too late; it may be at most {rules.late_limit_s} s old")
     if column.end_s > now_s + rules.early_limit_s:
-        raise InvalidReadings(f"{where}: the interval has not ended by the time of this block")
+        raise flawed(Flaw.TOO_EARLY, column, "the interval has not ended by the time of this block")
 
 
-def check_column(column: Column, index: ReadingIndex, rules: ReadingRules, now_s: int) -> None:
+def check_column(
+    column: Column, index: ReadingIndex, rules: ReadingRules, now_s: int, facts: MeterFacts | None = None
+) -> None:
     """Raise InvalidReadings if a column violates a rule. `now_s` is the time in the block's header."""
     check_times(column, rules, now_s)
-    where = f"{column.device}, interval at {column.start_s} s"
-    _check_versions(column, index.between(column.device, column.start_s, column.end_s), where)
+    _check_versions(column, index.between(column.device, column.start_s, column.end_s))
     before, after = index.before(column.device, column.start_s), index.after(column.device, column.end_s)
     if before is not None and before.end_s < now_s - rules.late_limit_s:
         before = None  # Some nodes may have deleted this reading, so all must ignore it to reach the same verdict.
@@ -260,47 +269,75 @@ def check_column(column: Column, index: ReadingIndex, rules: ReadingRules, now_s
     for reading in readings:
         check_reading(reading, rules)
     for earlier, later in pairwise(reading for reading in (before, *readings, after) if reading):
-        check_order(earlier, later)
+        check_succession(earlier, later, earlier if later is after else later)
+    _check_registers(readings, [reading for reading in (before, after) if reading], facts)
 
 
-def _check_versions(column: Column, known: Sequence[Reading], where: str) -> None:
+def _check_versions(column: Column, known: Sequence[Reading]) -> None:
     if column.version == 0:
         if known:
-            raise InvalidReadings(
-                f"{where}: a reading was delivered before; to correct it, use the next version number"
-            )
+            problem = "a reading was delivered before; to correct it, use the next version number"
+            raise flawed(Flaw.DELIVERED_BEFORE, column, problem)
         return
     starts = [reading.start_s for reading in known]
     same = starts == [reading.start_s for reading in column.readings()]
     if not same or any(reading.duration_s != column.duration_s for reading in known):
-        raise InvalidReadings(f"{where}: a correction must have exactly the intervals that were delivered before")
+        raise flawed(
+            Flaw.BAD_VERSION, column, "a correction must have exactly the intervals that were delivered before"
+        )
     for reading in known:
         if reading.version != column.version - 1:
-            raise InvalidReadings(f"{where}: the version is {column.version}, but it must be {reading.version + 1}")
+            problem = f"the version is {column.version}, but it must be {reading.version + 1}"
+            raise flawed(Flaw.BAD_VERSION, column, problem)
 
 
 def check_reading(reading: Reading, rules: ReadingRules) -> None:
     """Raise InvalidReadings for an impossible register value or device time."""
-    where = f"{reading.device}, interval at {reading.start_s} s"
     if reading.register_wh < 0 or reading.register_wh in SENTINELS_WH:
-        raise InvalidReadings(f"{where}: the register shows {reading.register_wh} Wh, which no working meter sends")
+        problem = f"the register shows {reading.register_wh} Wh, which no working meter sends"
+        raise flawed(Flaw.BAD_REGISTER, reading, problem)
     if abs(reading.clock_ms - reading.end_s * 1000) > rules.clock_limit_ms:
-        raise InvalidReadings(f"{where}: the clock is off by more than {rules.clock_limit_ms} ms")
+        raise flawed(Flaw.BAD_CLOCK, reading, f"the clock is off by more than {rules.clock_limit_ms} ms")
 
 
 def check_order(earlier: Reading, later: Reading) -> None:
-    """Raise InvalidReadings if two consecutive readings of a device contradict each other."""
-    where = f"{later.device}, interval at {later.start_s} s"
-    if later.start_s < earlier.end_s:
-        raise InvalidReadings(f"{where}: overlaps the interval at {earlier.start_s} s")
+    """Raise InvalidReadings if two consecutive readings contradict each other. No event may lie between them."""
+    check_succession(earlier, later, later)
     if later.register_wh < earlier.register_wh:
-        raise InvalidReadings(
-            f"{where}: the register runs backwards, from {earlier.register_wh} to {later.register_wh} Wh"
-        )
+        raise _backwards(later, earlier.register_wh, later.register_wh)
+
+
+def check_succession(earlier: Reading, later: Reading, new: Reading) -> None:
+    """Raise InvalidReadings about `new`, one of two consecutive readings, if their times contradict each other."""
+    if later.start_s < earlier.end_s:
+        other = earlier if new is later else later
+        raise flawed(Flaw.BAD_INTERVAL, new, f"overlaps the interval at {other.start_s} s")
     if later.clock_ms <= earlier.clock_ms:
-        raise InvalidReadings(
-            f"{where}: the clock does not advance: it shows {earlier.clock_ms} ms, then {later.clock_ms} ms"
-        )
+        problem = f"the clock does not advance: it shows {earlier.clock_ms} ms, then {later.clock_ms} ms"
+        raise flawed(Flaw.BAD_CLOCK, new, problem)
+
+
+def _check_registers(readings: Sequence[Reading], neighbours: Sequence[Reading], facts: MeterFacts | None) -> None:
+    """Check the energy between each new reading and the readings or events next to it."""
+    device = readings[0].device
+    life = UNEVENTFUL if facts is None else facts.life(device)
+    new = {at_s: reading for reading in readings if (at_s := reading.end_s) not in life.by_time}
+    for at_s in new if life.events else ():
+        if not life.serves(at_s):
+            raise flawed(Flaw.OUT_OF_SERVICE, new[at_s], "the meter is not in service at that time")
+    for earlier, later in pairwise(life.marks({one.end_s: one.register_wh for one in (*readings, *neighbours)})):
+        reading, increase_wh = new.get(later.at_s) or new.get(earlier.at_s), life.increase_wh(earlier, later)
+        if reading is None or increase_wh is None:
+            continue
+        if increase_wh < 0:
+            raise _backwards(reading, earlier.after_wh, later.before_wh)
+        if facts is not None and increase_wh > facts.most_wh(device, earlier.at_s, later.at_s):
+            rise = f"the register rises by {increase_wh} Wh in {later.at_s - earlier.at_s} s"
+            raise flawed(Flaw.BEYOND_CAPACITY, reading, f"{rise}, which is more than the connection can carry")
+
+
+def _backwards(reading: Reading, from_wh: int | None, to_wh: int | None) -> InvalidReadings:
+    return flawed(Flaw.BACKWARDS, reading, f"the register runs backwards, from {from_wh} to {to_wh} Wh")
 
 
 class PendingReadings:
@@ -357,6 +394,7 @@ def check_batch(
     now_s: int,
     chain_id: bytes,
     scheme: Scheme,
+    facts: MeterFacts | None = None,
 ) -> None:
     """Raise InvalidReadings unless a batch matches its commitment and all its columns are valid.
 
@@ -365,7 +403,7 @@ def check_batch(
     """
     if batch.commitment != commitment:
         raise InvalidReadings("the batch does not match the hash and summary in its transaction")
-    check_columns(batch, pending, device_key, rules=rules, now_s=now_s, chain_id=chain_id, scheme=scheme)
+    check_columns(batch, pending, device_key, rules=rules, now_s=now_s, chain_id=chain_id, scheme=scheme, facts=facts)
 
 
 def check_columns(
@@ -377,15 +415,18 @@ def check_columns(
     now_s: int,
     chain_id: bytes,
     scheme: Scheme,
+    facts: MeterFacts | None = None,
 ) -> None:
     """Check a batch like `check_batch`, but skip the commitment, because computing the root is slow."""
     for signed in batch.columns:
         check_signature(signed, device_key(signed.column.device), chain_id, scheme)
-    check_places(batch, pending, rules, now_s)
+    check_places(batch, pending, rules, now_s, facts)
 
 
-def check_places(batch: MeterBatch, pending: PendingReadings, rules: ReadingRules, now_s: int) -> None:
+def check_places(
+    batch: MeterBatch, pending: PendingReadings, rules: ReadingRules, now_s: int, facts: MeterFacts | None = None
+) -> None:
     """Check a batch like `check_columns`, but skip the signatures."""
     for signed in batch.columns:
-        check_column(signed.column, pending, rules, now_s)
+        check_column(signed.column, pending, rules, now_s, facts)
         pending.add(signed.column)

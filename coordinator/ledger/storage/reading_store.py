@@ -8,6 +8,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from itertools import islice
 
 from coordinator.ledger.errors import InvalidReadings, StoreCorrupt
+from coordinator.ledger.formats.codec import INT64_MAX
 from coordinator.ledger.formats.merkle import SALT_SIZE
 from coordinator.ledger.formats.transaction import NAME_MAX
 from coordinator.ledger.machine.readings import COLUMN_READINGS_MAX, Column, MeterBatch, Reading, SignedColumn
@@ -20,11 +21,22 @@ _BETWEEN = (
     f"SELECT {_READING} FROM readings WHERE device = ? AND start_s >= ? AND start_s < ? ORDER BY start_s, version"
 )
 _FIRST_AFTER = "SELECT start_s FROM readings WHERE device = ? AND start_s >= ? ORDER BY start_s LIMIT 1"
-_ENDING = (
-    "SELECT r.device, r.register_wh FROM json_each(?1) AS asked JOIN readings AS r ON r.device = asked.value"
-    " AND r.start_s = (SELECT max(start_s) FROM readings WHERE device = asked.value AND start_s < ?2)"
-    " WHERE r.start_s + r.duration_s = ?2 ORDER BY r.version"
+_NEAREST = (
+    "SELECT r.device, {columns} FROM json_each(?1) AS asked CROSS JOIN readings AS r ON r.device = asked.value"
+    " AND r.start_s = (SELECT start_s FROM readings WHERE device = asked.value AND +height <= ?3 AND {choice} LIMIT 1)"
+    " WHERE +r.height <= ?3 {condition} ORDER BY r.version"
 )
+_ENDING = _NEAREST.format(
+    columns="r.register_wh", choice="start_s < ?2 ORDER BY start_s DESC", condition="AND r.start_s + r.duration_s = ?2"
+)
+_AROUND = [
+    _NEAREST.format(columns="r.start_s + r.duration_s, r.register_wh", choice=choice, condition="")
+    for choice in (
+        "start_s < ?2 AND start_s + duration_s <= ?2 ORDER BY start_s DESC",
+        "start_s >= coalesce((SELECT max(start_s) FROM readings WHERE device = asked.value AND start_s < ?2), 0)"
+        " AND start_s + duration_s >= ?2 ORDER BY start_s",
+    )
+]
 _LATEST = f"SELECT {_READING} FROM readings WHERE device = ? AND start_s = ? ORDER BY version DESC LIMIT 1"
 
 
@@ -51,9 +63,23 @@ class StoredReadings:
             return None
         return Reading(*self._connection.execute(_LATEST, (device, found[0])).fetchone())
 
-    def registers_wh(self, devices: Iterable[str], at_s: int) -> dict[str, int]:
-        """Return the register of each device at `at_s`. Devices without a reading that ends at `at_s` are left out."""
-        return dict(self._connection.execute(_ENDING, (json.dumps(list(devices)), at_s)))
+    def registers_wh(self, devices: Iterable[str], at_s: int, height: int = INT64_MAX) -> dict[str, int]:
+        """Return the register of each device that has a reading at `at_s` in the blocks up to `height`."""
+        return dict(self._connection.execute(_ENDING, (json.dumps(list(devices)), at_s, height)))
+
+    def around_wh(self, devices: Iterable[str], at_s: int, height: int = INT64_MAX) -> dict[str, dict[int, int]]:
+        """Return each device's last register up to `at_s` and its first one from `at_s` on, keyed by their times."""
+        found: dict[str, dict[int, int]] = {}
+        asked = (json.dumps(list(devices)), at_s, height)
+        for query in _AROUND:
+            for device, end_s, register_wh in self._connection.execute(query, asked):
+                found.setdefault(device, {})[end_s] = register_wh
+        return found
+
+    def versions(self, device: str, start_s: int, end_s: int) -> list[tuple[int, Reading]]:
+        """Return all versions of the readings that start in [start_s, end_s), each with the height of its block."""
+        rows = self._connection.execute(_BETWEEN.replace("SELECT", "SELECT height,"), (device, start_s, end_s))
+        return [(row[0], Reading(*row[1:])) for row in rows]
 
     def add(self, height: int, place: int, batch: MeterBatch) -> None:
         """Store a transaction's batch, given the block's height and the transaction's index in the block.

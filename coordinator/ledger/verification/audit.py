@@ -36,6 +36,7 @@ from coordinator.ledger.formats.history import Frontier
 from coordinator.ledger.machine.boundary import Boundary, decode_boundary
 from coordinator.ledger.machine.genesis import Genesis, machine_of, start
 from coordinator.ledger.machine.invariants import check_books
+from coordinator.ledger.machine.meter_log import logs
 from coordinator.ledger.machine.registry import CURRENT, committee
 from coordinator.ledger.machine.state import Applied, LedgerState, Module
 from coordinator.ledger.storage.database import integrity_problems, open_database, translate_errors
@@ -302,7 +303,7 @@ class _Auditor:
         with _named("state", height, "invariants"):
             check_books(state.tree)
         with _named("readings", None, "device"):
-            check_devices(self._connection, self._batches.oldest_s, pruned=self.report.readings_pruned > 0)
+            check_devices(self._connection, self._batches.oldest_s, self.report.readings_pruned > 0, logs(state.view))
 
     def _compare_table(self, table: str, height: int | None, expected: Iterator[tuple[bytes, bytes]]) -> None:
         for key, value in self._rows(f"SELECT key, value FROM {table} ORDER BY key"):

@@ -9,12 +9,14 @@ from coordinator.consensus.signing import Scheme
 from coordinator.ledger.errors import InvalidReadings
 from coordinator.ledger.formats.block import Block
 from coordinator.ledger.machine.block_readings import committed_batches, device_keys
+from coordinator.ledger.machine.meter_log import MeterLog
 from coordinator.ledger.machine.readings import (
     MeterBatch,
     Reading,
     check_order,
     check_reading,
     check_signature,
+    check_succession,
     check_times,
     reading_rules,
 )
@@ -85,11 +87,17 @@ class BatchAuditor:
             raise InvalidReadings(f"a batch of block {self._last_pruned[0]} was pruned before late_limit_s had passed")
 
 
-def check_devices(connection: sqlite3.Connection, oldest_s: Mapping[int, int], pruned: bool) -> None:
+def check_devices(
+    connection: sqlite3.Connection,
+    oldest_s: Mapping[int, int],
+    pruned: bool,
+    logs: Mapping[str, MeterLog] | None = None,
+) -> None:
     """Raise InvalidReadings if a device's readings contradict each other, or if a version of a reading is missing.
 
     Each correction of a reading adds a version. Only the last version is compared with the device's previous and next
     readings. If `pruned` is true, some batches were deleted, so the first versions of a reading may be missing.
+    Registers are not compared across an entry of the device's log.
     """
     before: Reading | None = None
     current: Reading | None = None
@@ -97,7 +105,7 @@ def check_devices(connection: sqlite3.Connection, oldest_s: Mapping[int, int], p
         if current is not None and (current.device, current.start_s) == (reading.device, reading.start_s):
             expected = current.version + 1
         else:
-            _check_pair(before, current)
+            _check_pair(before, current, logs or {})
             before, expected = current, reading.version if pruned else 0
         if reading.version != expected:
             place = f"{reading.device} at {reading.start_s}"
@@ -105,9 +113,14 @@ def check_devices(connection: sqlite3.Connection, oldest_s: Mapping[int, int], p
         if before is not None and before.end_s < oldest_s[height]:
             before = None  # The validators also ignored this reading as too old (see `check_column`).
         current = reading
-    _check_pair(before, current)
+    _check_pair(before, current, logs or {})
 
 
-def _check_pair(earlier: Reading | None, later: Reading | None) -> None:
-    if earlier is not None and later is not None and earlier.device == later.device:
+def _check_pair(earlier: Reading | None, later: Reading | None, logs: Mapping[str, MeterLog]) -> None:
+    if earlier is None or later is None or earlier.device != later.device:
+        return
+    log = logs.get(later.device)
+    if log is not None and any(earlier.end_s <= entry.event.at_s <= later.end_s for entry in log.entries):
+        check_succession(earlier, later, later)
+    else:
         check_order(earlier, later)

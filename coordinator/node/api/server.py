@@ -156,7 +156,8 @@ class LedgerService:
         except ServiceError as error:
             refusal, code = error, grpc.StatusCode.ABORTED
         host.metrics.refused_transactions.inc()
-        await context.abort(code, str(refusal))
+        metadata = refusal.refusal.metadata if isinstance(refusal, InvalidReadings) else ()
+        await context.abort(code, str(refusal), metadata)
         raise refusal
 
     async def status(self, request: pb.StatusRequest, context: Any) -> pb.StatusReply:

@@ -21,6 +21,7 @@ from coordinator.ledger.machine.readings import (
     check_column,
     check_signature,
 )
+from coordinator.node.setup.errors import CallFailed
 
 
 class _Latest:
@@ -92,10 +93,10 @@ class ReadingIntake:
             *_, last = signed.column.readings()
             self._latest.add(last)
 
-    def blamed(self, columns: Sequence[SignedColumn], refusal: str) -> list[RefusedReading]:
+    def blamed(self, columns: Sequence[SignedColumn], refusal: CallFailed | str) -> list[RefusedReading]:
         """Return the devices to leave out after a node has refused a batch.
 
-        `refusal` is the node's error message. If it mentions no device, the result is empty.
+        `refusal` is the node's error. If it is about no device, the result is empty.
 
         The node reports only one device, even if several are faulty. If that device's signature is wrong, this method
         checks all other signatures too. This saves the gateway from resending the batch once for each wrong signature.
@@ -105,7 +106,7 @@ class ReadingIntake:
         if named is None:
             return []
         forged = self._wrong_signatures(columns) if self._wrong_signatures([named]) else []
-        found = forged or [RefusedReading(named.column.device, refusal)]
+        found = forged or [RefusedReading(named.column.device, str(refusal))]
         self._suspects.update(one.device for one in found)
         return found
 
@@ -122,5 +123,8 @@ class ReadingIntake:
         check_signature(signed, self._device_key(signed.column.device), self._chain_id, self._scheme)
 
 
-def _names(refusal: str, device: str) -> bool:
-    return f" {device}:" in f" {refusal}" or f" {device}," in f" {refusal}"
+def _names(error: CallFailed | str, device: str) -> bool:
+    if isinstance(error, CallFailed) and error.refusal is not None:
+        return error.refusal.device == device
+    # Nodes of earlier releases send no fields, and programs of that time pass only the message.
+    return f" {device}:" in f" {error}" or f" {device}," in f" {error}"

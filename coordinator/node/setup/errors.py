@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from coordinator.ledger.errors import Refusal
 from gridaccord_base.errors import GridAccordError
 
 
@@ -21,16 +22,24 @@ class CallFailed(ServiceError):
     """A node refused a call or did not reply.
 
     `is_transient` means that the call may succeed later or on another node. `is_missing` means that the node does not
-    have the requested object. `is_invalid` means that the node rejected the request as invalid.
+    have the requested object. `is_invalid` means that the node rejected the request as invalid. `refusal` says
+    why the node refused readings.
     """
 
     def __init__(
-        self, message: str, *, is_transient: bool = False, is_missing: bool = False, is_invalid: bool = False
+        self,
+        message: str,
+        *,
+        is_transient: bool = False,
+        is_missing: bool = False,
+        is_invalid: bool = False,
+        refusal: Refusal | None = None,
     ) -> None:
         super().__init__(message)
         self.is_transient = is_transient
         self.is_missing = is_missing
         self.is_invalid = is_invalid
+        self.refusal = refusal
 
 
 class Busy(ServiceError):

@@ -33,6 +33,7 @@ from coordinator.ledger.formats.codec import Hash, Record, Signature
 from coordinator.ledger.formats.history import leaves_root
 from coordinator.ledger.formats.receipt import Event, Receipt
 from coordinator.ledger.machine.agreements import Accepted, Agreement
+from coordinator.ledger.machine.meter_log import MeterEvents
 from coordinator.ledger.machine.state import Change
 from coordinator.ledger.verification.proofs import EventProof
 from coordinator.market.offers import Step as OfferStep
@@ -104,6 +105,7 @@ RECORDS: dict[str, type[Record]] = {
     "escrow_fork": Fork,
     "accept": Accepted,
     "mandate": Mandate,
+    "meter_events": MeterEvents,
 }
 STATEMENTS: dict[Step, type[Record]] = {
     Step.COMMIT: Committed,
