@@ -39,7 +39,7 @@ from benchmarks.cases import (
 from coordinator.market.central import CentralSolution, solve_central
 from coordinator.market.costs import offer_from_cost
 from coordinator.market.errors import OfferError, SolverError
-from coordinator.market.offers import MICRO, Offer, StepKind, StepTable
+from coordinator.market.offers import MICRO, MarketRules, Offer, StepKind, StepTable
 from topology.errors import GridError
 from topology.grid import Case, CostRow, Resource
 
@@ -47,14 +47,16 @@ LIMIT = 1e-4
 SEGMENT_ERROR = 4e-6
 _SIMPLEX_BUSES = 1000
 _NOISE_MW = 1e-3
+_NO_SHEDDING = MarketRules(value_of_lost_load_micro_per_mwh=10**6 * MICRO, line_violation_micro_per_mwh=10**6 * MICRO)
+"""PGLib serves all demand at any price. Prices in `1803_snem__api` exceed the usual value of lost load."""
 
 
 @dataclass(frozen=True)
 class PglibRow:
     """One case. Money is per hour.
 
-    `segments` is the largest number of steps of a quadratic unit, or 0 if there is none. `refused` is the reason why
-    the reader rejects the file, `skipped` the reason why there is nothing to compare with.
+    `segments` is the largest number of steps of a quadratic unit, or 0 if there is none. `skipped` is the reason why
+    there is nothing to compare with.
     """
 
     case: str
@@ -68,7 +70,6 @@ class PglibRow:
     curtailed_mw: float = 0.0
     violation_mw: float = 0.0
     seconds: float | None = None
-    refused: str | None = None
     skipped: str | None = None
     error: str | None = None
 
@@ -79,18 +80,14 @@ def compare(baseline: Baseline) -> PglibRow:
     if published is None:
         return PglibRow(name, baseline.buses, baseline.published, skipped="no DC optimum is published")
     try:
-        case = read_case(name)
-    except GridError as error:
-        return PglibRow(name, baseline.buses, baseline.published, refused=f"{error.where}: {error.problem}")
-    try:
-        return _cleared(baseline, published, case)
+        return _cleared(baseline, published, read_case(name))
     except (GridError, OfferError, SolverError, ArithmeticError) as error:
         return PglibRow(name, baseline.buses, baseline.published, error=f"{type(error).__name__}: {error}")
 
 
 def _cleared(baseline: Baseline, published: float, case: Case) -> PglibRow:
     offers, counts = quadratic_offers(case, SEGMENT_ERROR * abs(published))
-    problem = market_case(baseline.name, case, offers).problem
+    problem = market_case(baseline.name, case, offers, rules=_NO_SHEDDING).problem
     solution = solve_central(problem, "simplex" if baseline.buses < _SIMPLEX_BUSES else "ipm")
     objective = solution.objective_micro_per_h / MICRO
     shed, curtailed = unserved_mw(problem.steps, solution)
@@ -149,7 +146,7 @@ def table(cases: Iterable[Baseline], log: RowFile) -> list[Row]:
 
 
 def _outcome(row: PglibRow) -> str:
-    reason = row.error or row.refused or row.skipped
+    reason = row.error or row.skipped
     return reason or f"{row.objective_per_h:.6g} per h, published {row.published}, difference {row.difference:.1e}"
 
 
@@ -159,8 +156,8 @@ def verdicts(rows: Sequence[Row]) -> list[Criterion]:
     worst = max(compared, key=lambda row: next(values([row], "difference")), default=None)
     within = [row for row in compared if next(values([row], "difference")) <= LIMIT]
     congested = sum(str(row["case"]).endswith(CONGESTED) for row in within)
-    beyond = [str(row["case"]) for row in rows if row not in within and not row["refused"] and not row["skipped"]]
-    aside = [f"{row['case']} ({row['refused'] or row['skipped']})" for row in rows if row["refused"] or row["skipped"]]
+    beyond = [str(row["case"]) for row in rows if row not in within and not row["skipped"]]
+    aside = [f"{row['case']} ({row['skipped']})" for row in rows if row["skipped"]]
     detail = f"{len(within) - congested} base and {congested} api cases within {LIMIT:g}"
     if worst:
         detail += f", worst {worst['case']} {worst['difference']:.1e}"

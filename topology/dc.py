@@ -7,15 +7,16 @@ assumes that all voltages are 1 per unit (Stott, Jardim, Alsac, "DC power flow r
 * `pglib`: b = x / (r^2 + x^2). Taps and phase shifts are ignored. This gives the DC costs that PGLib-OPF publishes.
 * `matpower`: b = 1 / (x * tap). Phase shifts change the flow by -b * shift (MATPOWER manual, section 3.7).
 
-In both conventions, a branch's flow is limited by its normal rating and by its limits on the angle difference.
+In both conventions, a branch's flow is limited by its normal rating and by its limits on the angle difference. A branch
+without reactance is a bus coupler: it keeps its two buses at the same angle.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
-from math import radians
+from math import inf, radians
 
 import numpy as np
 import scipy.sparse as sp
@@ -25,7 +26,8 @@ from topology.arrays import FloatArray, IntArray
 from topology.errors import GridError
 from topology.grid import INSIDE, Branch, Grid, Measure
 from topology.grid import Convention as Convention
-from topology.units import RATIO_BITS, watts
+from topology.susceptances import Fitted, Line, fit_susceptances
+from topology.units import RATIO_BITS, W_PER_MW, watts
 
 UNLIMITED_W = 1 << 50
 """A flow limit of this size means no limit."""
@@ -34,6 +36,8 @@ SUSCEPTANCE_LIMIT_W_PER_RAD = 1 << 46
 
 On a base of 100 MVA, the limit corresponds to a reactance of about 1e-6 per unit.
 """
+_REAL_LINE_MW_PER_RAD, _REAL_LINE_RAD = 100.0, 1.0
+"""Unless a line's impedance is unrealistically high, its angle stays below 1 rad, whatever its rating says."""
 
 
 @dataclass(frozen=True)
@@ -99,6 +103,11 @@ class DcNetwork:
     carriers: tuple[str, ...]
     conversions: Conversions = NO_CONVERSIONS
     measures: tuple[Measure, ...] = ()
+    angle_scales: tuple[float, ...] = ()
+
+    def angle_scale(self, bus: int) -> float:
+        """Return the factor that turns the susceptances at a bus into real ones (see `topology.susceptances`)."""
+        return self.angle_scales[bus] if self.angle_scales else 1.0
 
     def measure(self, carrier: str) -> Measure:
         """Return the customary unit of a carrier, such as m3 for water."""
@@ -169,6 +178,7 @@ class DcNetwork:
             link_max_w=_NONE,
             carriers=tuple(self.carriers[i] for i in buses),
             measures=self.measures,
+            angle_scales=tuple(self.angle_scales[i] for i in buses) if self.angle_scales else (),
         )
 
     def without_branches(self, branches: IntArray) -> DcNetwork:
@@ -201,23 +211,43 @@ def component_labels(from_bus: IntArray, to_bus: IntArray, bus_count: int) -> In
     return np.asarray(rank[inverse], dtype=np.int64)
 
 
-def _pglib_susceptance(branch: Branch) -> tuple[float, float]:
-    impedance_squared = branch.resistance_pu**2 + branch.reactance_pu**2
-    return branch.reactance_pu / impedance_squared, 0.0
+def _matpower_physics(branches: Sequence[Branch]) -> list[tuple[float, float]]:
+    """Return the susceptance per unit and the phase shift in rad of each branch."""
+    return [(1 / (one.reactance_pu * one.tap) if one.reactance_pu else inf, radians(one.shift_deg)) for one in branches]
 
 
-def _matpower_susceptance(branch: Branch) -> tuple[float, float]:
-    susceptance = 1.0 / (branch.reactance_pu * branch.tap)
-    return susceptance, -susceptance * radians(branch.shift_deg)
+def _pglib_physics(branches: Sequence[Branch]) -> list[tuple[float, float]]:
+    """Like `_matpower_physics`, for the model of PowerModels.jl, which computes the results that PGLib publishes.
+
+    That program gives parallel branches one direction. To reverse a transformer, it multiplies the impedance by the
+    square of the tap. The published results follow if the branch that starts at the higher bus number is reversed.
+    """
+    directions, found = {(one.from_bus, one.to_bus) for one in branches}, []
+    for one in branches:
+        susceptance = one.reactance_pu / (one.resistance_pu**2 + one.reactance_pu**2) if one.reactance_pu**2 else inf
+        descends = (len(one.from_bus), one.from_bus) > (len(one.to_bus), one.to_bus)
+        is_reversed = descends and (one.to_bus, one.from_bus) in directions
+        found.append((susceptance / one.tap**2 if is_reversed else susceptance, 0.0))
+    return found
 
 
-_CONVENTIONS: Mapping[str, Callable[[Branch], tuple[float, float]]] = {
-    "pglib": _pglib_susceptance,
-    "matpower": _matpower_susceptance,
-}
+_PHYSICS = {"pglib": _pglib_physics, "matpower": _matpower_physics}
 
 
-def _angle_window_w(branch: Branch, susceptance_w: int, shift_w: int) -> tuple[int, int]:
+def _fitted(grid: Grid, branches: Sequence[Branch], physics: Sequence[tuple[float, float]]) -> Fitted:
+    position, lines = grid.bus_position, []
+    supply_mw = sum(max(unit.max_mw, 0.0) for unit in grid.resources) + sum(abs(bus.demand_mw) for bus in grid.buses)
+    for branch, (per_unit, shift_rad) in zip(branches, physics, strict=True):
+        mw_per_rad, rating_mw = per_unit * grid.base_mva, branch.ratings.normal_mw
+        span_rad = min(supply_mw or inf, rating_mw or inf, UNLIMITED_W / W_PER_MW) / abs(mw_per_rad)
+        if abs(mw_per_rad) > _REAL_LINE_MW_PER_RAD:
+            span_rad = min(span_rad, _REAL_LINE_RAD)
+        ends = position[branch.from_bus], position[branch.to_bus]
+        lines.append(Line(*ends, mw_per_rad * W_PER_MW, span_rad + abs(shift_rad)))
+    return fit_susceptances(lines, len(position))
+
+
+def _angle_window_w(branch: Branch, susceptance_w: float, shift_w: int) -> tuple[int, int]:
     """Return the flow limits in W that follow from the angle-difference limits."""
     ends = []
     for angle_deg, unlimited in ((branch.angle_min_deg, -UNLIMITED_W), (branch.angle_max_deg, UNLIMITED_W)):
@@ -228,7 +258,7 @@ def _angle_window_w(branch: Branch, susceptance_w: int, shift_w: int) -> tuple[i
     return min(ends), max(ends)
 
 
-def _flow_limits_w(branch: Branch, susceptance_w: int, shift_w: int) -> tuple[int, int]:
+def _flow_limits_w(branch: Branch, susceptance_w: float, shift_w: int) -> tuple[int, int]:
     forward = branch.ratings.normal_mw
     backward = forward if branch.reverse is None else branch.reverse.normal_mw
     low, high = _angle_window_w(branch, susceptance_w, shift_w)
@@ -242,27 +272,18 @@ def _flow_limits_w(branch: Branch, susceptance_w: int, shift_w: int) -> tuple[in
 def build_dc_network(grid: Grid, convention: Convention | None = None) -> DcNetwork:
     """Return the integer DC model of the in-service part of a grid.
 
-    Raise GridError if a reactance is zero or outside the range of the integer model, or if the limits of a branch
-    contradict each other.
+    Without `convention`, the grid's own applies. Raise GridError if the limits of a branch contradict each other.
     """
     position = grid.bus_position
-    susceptance_of = _CONVENTIONS[convention or grid.convention]
     branches = [branch for branch in grid.branches if branch.in_service]
+    physics = _PHYSICS[convention or grid.convention](branches)
+    fitted, scales = _fitted(grid, branches, physics)
     susceptances, shifts, lows, highs = [], [], [], []
-    for branch in branches:
-        if branch.reactance_pu == 0.0:
-            raise GridError(grid.name, branch.label, "zero reactance", "give its reactance, or merge its two buses")
-        per_unit, shift_per_unit = susceptance_of(branch)
-        susceptance_w = watts(per_unit * grid.base_mva)
-        shift_w = watts(shift_per_unit * grid.base_mva)
-        if not 0 < abs(susceptance_w) < SUSCEPTANCE_LIMIT_W_PER_RAD:
-            raise GridError(
-                grid.name,
-                branch.label,
-                f"reactance {branch.reactance_pu} per unit is too small or too large for the integer model",
-                "merge its two buses, or correct the reactance",
-            )
-        low, high = _flow_limits_w(branch, susceptance_w, shift_w)
+    for branch, w_per_rad, (_, shift_rad) in zip(branches, fitted, physics, strict=True):
+        scale = scales[position[branch.from_bus]]
+        susceptance_w = round(w_per_rad) or 1
+        shift_w = round(-w_per_rad * scale * shift_rad)
+        low, high = _flow_limits_w(branch, susceptance_w * scale, shift_w)
         if low > high:
             raise GridError(
                 grid.name,
@@ -295,6 +316,7 @@ def build_dc_network(grid: Grid, convention: Convention | None = None) -> DcNetw
         conversions=_conversions(grid),
         carriers=tuple(bus.carrier for bus in grid.buses),
         measures=grid.measures,
+        angle_scales=tuple(scales) if set(scales) != {1.0} else (),
     )
 
 

@@ -41,7 +41,9 @@ class KronReduction:
         to_boundary = inner_rows[:, self.boundary].toarray()
         self._transfer = self._solve(to_boundary)
         outer = laplacian[self.boundary][:, self.boundary].toarray()
-        self.laplacian: FloatArray = outer - to_boundary.T @ self._transfer
+        # Strong branches leave large rounding errors on the diagonal, so it is derived from the other entries.
+        upper = np.triu(outer - to_boundary.T @ self._transfer, 1)
+        self.laplacian: FloatArray = upper + upper.T - np.diag(upper.sum(axis=0) + upper.sum(axis=1))
 
     def boundary_injection(self, injection: FloatArray) -> FloatArray:
         """Return the injections at the boundary that are equivalent to these bus injections."""
@@ -108,6 +110,7 @@ class BoundaryImpedance:
         for region, laplacian in enumerate(laplacians):
             block = public.boundary_of(region)
             total[block, block] += laplacian
+        self._laplacian = sp.csr_matrix(total)
         self.component = _boundary_components(public, internal)
         self.matrix: FloatArray = np.zeros((size, size))
         for component in range(self.component_count):
@@ -122,6 +125,16 @@ class BoundaryImpedance:
                     "the boundary susceptance matrix is singular (negative reactances cancel positive ones)",
                     "correct the reactances of the tie-lines or of the regions between them",
                 ) from error
+
+    def solve(self, buses: slice | IntArray, injection: FloatArray) -> FloatArray:
+        """Return the angles of all boundary buses for these injections at some of them.
+
+        Near a bus coupler, the product with Z loses many digits. One step of iterative refinement restores them.
+        """
+        angles = self.matrix[:, buses] @ injection
+        missing = -(self._laplacian @ angles)
+        missing[buses] += injection
+        return np.asarray(angles + self.matrix @ missing)
 
     @property
     def component_count(self) -> int:

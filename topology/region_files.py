@@ -153,6 +153,8 @@ def encode_region(region: RegionGrid) -> bytes:
     conversions = network.conversions
     if set(network.carriers) != {ELECTRICITY}:
         columns["carriers"] = list(network.carriers)
+    if network.angle_scales:
+        columns["angle_exponents"] = np.log2(network.angle_scales).round().astype(np.int64).tolist()
     if network.measures:
         columns |= {
             "measured_carriers": [one.carrier for one in network.measures],
@@ -225,9 +227,16 @@ def _network(fields: _Fields) -> DcNetwork:
         conversions=_conversions(fields, len(buses)),
         carriers=fields.texts("carriers", len(buses)) if fields.has("carriers") else (ELECTRICITY,) * len(buses),
         measures=_measures(fields),
+        angle_scales=_angle_scales(fields, len(buses)),
     )
     fields.expect_range("flow_max_w", network.flow_min_w, network.flow_max_w)
     return network
+
+
+def _angle_scales(fields: _Fields, buses: int) -> tuple[float, ...]:
+    if not fields.has("angle_exponents"):
+        return ()
+    return tuple(2.0**exponent for exponent in fields.integers("angle_exponents", buses, -1000, 1000).tolist())
 
 
 def _measures(fields: _Fields) -> tuple[Measure, ...]:

@@ -246,8 +246,6 @@ def _converter_problems(converter: Converter, grid: Grid) -> Iterator[_Problem]:
 def _branch_problems(branch: Branch) -> Iterator[_Problem]:
     if branch.from_bus == branch.to_bus:
         yield _Problem(branch.label, "it connects a bus to itself", "correct one of its buses or remove the branch")
-    if branch.in_service and branch.reactance_pu == 0:
-        yield _Problem(branch.label, "reactance is zero", "give its reactance, or merge its two buses into one")
     if branch.tap <= 0:
         yield _Problem(branch.label, f"tap {branch.tap:g} is not positive", "give the turns ratio, 1 if nominal")
     for field, value in _ratings(branch):
@@ -268,6 +266,9 @@ def _ratings(branch: Branch) -> list[tuple[str, float | None]]:
 
 def _warnings(grid: Grid) -> Iterator[str]:
     yield from _unserved_islands(grid)
+    couplers = [b.id for b in grid.branches if b.in_service and b.reactance_pu == 0]
+    if couplers:
+        yield counted("branches without reactance, taken as bus couplers", couplers)
     unlimited = [b.id for b in grid.branches if b.in_service and b.ratings.normal_mw is None]
     if unlimited:
         yield counted("branches in service without a normal rating, taken as unlimited", unlimited)

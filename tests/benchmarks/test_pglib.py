@@ -22,7 +22,7 @@ def test_the_error_for_an_unknown_case_names_it() -> None:
         chosen_cases("7_nowhere", quick=False)
 
 
-@pytest.mark.parametrize("name", ["5_pjm", "14_ieee", "5_pjm__api", "24_ieee_rts"])
+@pytest.mark.parametrize("name", ["5_pjm", "14_ieee", "5_pjm__api", "24_ieee_rts", "1803_snem"])
 def test_clearing_reproduces_the_published_optimum(name: str) -> None:
     row = compare(baselines()[name])
     assert row.error is None
@@ -40,13 +40,6 @@ def test_quadratic_costs_get_as_many_segments_as_their_error_bound_needs() -> No
     assert fine - coarse == sum(count - 1 for count in counts)
     _, finer = quadratic_offers(case, error_per_h=0.01)
     assert all(more >= 9 * few or few == 1 for few, more in zip(counts, finer, strict=True))
-
-
-def test_a_case_that_the_reader_rejects_is_listed_and_not_counted() -> None:
-    row = compare(baselines()["1803_snem"])
-    assert row.refused is not None
-    assert "reactance is zero" in row.refused
-    assert row.difference is None
 
 
 def test_a_benchmark_resumes_after_an_interruption(tmp_path: Path) -> None:

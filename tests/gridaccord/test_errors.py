@@ -59,10 +59,10 @@ def _without_units(folder: Path) -> list[str | Path]:
     return [folder / "case"]
 
 
-def _zero_reactance(folder: Path) -> list[str | Path]:
+def _infinite_reactance(folder: Path) -> list[str | Path]:
     case = two_buses(folder / "case", units=[Resource("u", "a", 0.0, 1.0)])
     lines = case / "tie_lines.csv"
-    lines.write_text(lines.read_text(encoding="utf-8").replace("0.1,", "0.0,"), encoding="utf-8")
+    lines.write_text(lines.read_text(encoding="utf-8").replace("0.1,", "inf,"), encoding="utf-8")
     return [case]
 
 
@@ -111,7 +111,7 @@ BAD = [
     (_no_regions_file, ["nowhere.csv", "does not exist", "give a number of regions"]),
     (_too_many_regions, ["pglib_opf_case5_pjm.m", "6 regions", "choose between 1 and 5"]),
     (_without_units, ["units.csv", "missing", "add it"]),
-    (_zero_reactance, ["tie_lines.csv: line 2", "branch 1 (a-b)", "reactance is zero", "give its reactance"]),
+    (_infinite_reactance, ["tie_lines.csv: line 2", "reactance_pu", "inf"]),
     (_not_convex, ["offer u at bus a, step 2", "not convex", "convex envelope"]),
     (_several_cases, ["rts_gmlc", "holds 2 cases", "2020-07-06-ties-0.4"]),
     (_unknown_time, ["series.csv", "no values at 2021-01-27T00:00:00Z", "48 times"]),
@@ -135,7 +135,7 @@ def test_bad_input_is_one_line_that_names_file_and_remedy(
 
 
 @pytest.mark.parametrize(
-    "arguments", [_missing, _truncated, _without_units, _zero_reactance, _not_convex, _gap_in_series]
+    "arguments", [_missing, _truncated, _without_units, _infinite_reactance, _not_convex, _gap_in_series]
 )
 def test_validate_refuses_what_clear_refuses(arguments: Callable[[Path], list[str | Path]], tmp_path: Path) -> None:
     given = arguments(tmp_path)

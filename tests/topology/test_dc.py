@@ -104,17 +104,8 @@ def test_angle_limits_apply_to_the_bus_angles_without_the_phase_shift() -> None:
     assert network.flow_max_w.tolist() == [pytest.approx(0, abs=1)]
 
 
-@pytest.mark.parametrize(
-    ("branch", "problem"),
-    [
-        (line(reactance=0.0), "zero reactance"),
-        (line(reactance=1e-9), "too small or too large for the integer model"),
-        (line(reactance=-1e-9), "too small or too large for the integer model"),
-        (line(reactance=1e12), "too small or too large for the integer model"),
-        (line(ratings=Ratings(10.0), angle_min_deg=5.0, angle_max_deg=6.0), "limits conflict"),
-    ],
-)
-def test_a_branch_that_cannot_be_modelled_is_named(branch: Branch, problem: str) -> None:
+def test_a_branch_that_cannot_be_modelled_is_named() -> None:
+    branch, problem = line(ratings=Ratings(10.0), angle_min_deg=5.0, angle_max_deg=6.0), "limits conflict"
     with pytest.raises(GridError, match=r"by hand: branch a \(0-1\): ") as caught:
         build_dc_network(grid_of(branch), "matpower")
     assert problem in str(caught.value)

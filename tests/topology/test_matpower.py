@@ -106,7 +106,7 @@ def test_every_value_of_a_small_case(read: Read) -> None:
     assert grid.buses == (
         Bus("101", 0.0, 0.0, "1", 230.0),
         Bus("102", 90.5, 1.5, "1", 230.0),
-        Bus("203", 40.0, 0.0, "2", 138.0),
+        Bus("203", 40.0, 0.5, "2", 138.0),
     )
     assert grid.branches == (
         Branch("1", "101", "102", 0.01, 0.1, ratings=Ratings(150, 160, 170), angle_min_deg=-30, angle_max_deg=30),
@@ -131,7 +131,6 @@ def test_every_value_of_a_small_case(read: Read) -> None:
         "branches with a phase shift: 1 (3)",
         "generators out of service: 1 (gen3)",
         "DC lines read as controllable links: 1 (dc1)",
-        "DC lines whose losses (loss0, loss1) are ignored: 1 (dc1)",
         "branches in service without a normal rating, taken as unlimited: 1 (2)",
     )
 
@@ -142,7 +141,7 @@ def test_a_truncated_file_is_an_error_or_loses_only_costs_with_a_warning(read: R
         case = case_or_none(read, SMALL[:end])
         if case is None:
             continue
-        assert case.grid.buses == whole.grid.buses
+        assert case.grid.bus_position == whole.grid.bus_position
         assert case.grid.branches == whole.grid.branches
         assert case.grid.resources == whole.grid.resources
         assert case == whole or "no mpc.gencost: the 3 generators have no costs" in case.warnings
@@ -175,7 +174,7 @@ def test_a_lost_closing_bracket_is_named(read: Read, table: str, row: str, probl
 @pytest.mark.parametrize(
     ("old", "new", "parts"),
     [
-        ("mpc.version = '2';", "mpc.version = '1';", ["mpc.version", "case format 2"]),
+        ("mpc.version = '2';", "mpc.version = '3';", ["mpc.version", "case format 2"]),
         ("mpc.version = '2';", "", ["mpc.version", "is missing"]),
         ("mpc.baseMVA = 100.0;", "", ["mpc.baseMVA", "is missing"]),
         ("mpc.baseMVA = 100.0;", "mpc.baseMVA = hundred;", ["mpc.baseMVA", "'hundred' is not a number"]),
@@ -192,7 +191,6 @@ def test_a_lost_closing_bracket_is_named(read: Read, table: str, row: str, probl
         ("\t102\t1\t90.5", "\t102.5\t1\t90.5", ["mpc.bus row 2", "BUS_I is 102.5"]),
         ("\t102\t1\t90.5", "\t101\t1\t90.5", ["mpc.bus row 2", "id 101 is used twice"]),
         ("\t102\t203\t0.00\t0.2", "\t102\t999\t0.00\t0.2", ["mpc.branch row 2", "bus '999'", "add the bus"]),
-        ("\t102\t203\t0.00\t0.2", "\t102\t203\t0.00\t0", ["mpc.branch row 2", "(102-203)", "reactance is zero"]),
         ("\t102\t203\t0.00\t0.2", "\t102\t203\tNaN\t0.2", ["mpc.branch row 2", "BR_R is nan"]),
         ("\t-360\t15;", "\tNaN\t15;", ["mpc.branch row 4", "ANGMIN is nan"]),
         ("\t150\t160\t170", "\t-150\t160\t170", ["mpc.branch row 1", "normal_mw -150 is negative"]),
@@ -213,6 +211,53 @@ def test_a_wrong_value_is_named_with_its_row_and_remedy(read: Read, old: str, ne
     message = error_of(read, replaced(old, new))
     for part in parts:
         assert part in message
+
+
+@pytest.mark.parametrize(
+    ("cell", "value"),
+    [
+        *[("150*0.8", 120), ("100 - 10", 90), ("100-10", 90), ("(100 -10)", 90), ("1d2", 100), ("6./4", 1.5)],
+        *[("-2^2", -4), ("2^-1", 0.5), ("2^3^2", 64), ("8/4/2", 1), ("2 + 3 * -4", -10), ("+.5", 0.5)],
+        *[("12/sqrt(9)", 4), ("10*sin(acos(0.8))", 6), ("mpc.baseMVA/8", 12.5)],
+    ],
+)
+def test_a_cell_follows_the_arithmetic_of_matlab(read: Read, cell: str, value: float) -> None:
+    assert read(replaced("90.5", cell)).grid.buses[1].demand_mw == pytest.approx(value)
+
+
+@pytest.mark.parametrize(
+    ("code", "demand_mw"),
+    [
+        ("[A, B, C, D, E, ...\n F, P, Q] = idx_bus;\nmpc.bus(:, [P, Q]) = mpc.bus(:, [P Q]) / 10;", [0, 9.05, 4]),
+        ("define_constants\nmpc.bus(mpc.bus(:, BUS_AREA) == 2, PD) = 7;", [0, 90.5, 7]),
+        ("mpc.bus(2:end, 3) = [1 2]'; % it's a column", [0, 1, 2]),
+        ("old = mpc.bus; mpc.bus(:, 3) = 0; mpc.bus(1, 3) = old(end - 1, 3);", [90.5, 0, 0]),
+        ("on = 0;\nif on\n for k = 1:2\n  unknown(k)\n end\nelse\n mpc.bus(1, 3) = 5;\nend", [5, 90.5, 40]),
+        ("if 1, mpc.bus(1, 3) = 1; elseif 1, mpc.bus(1, 3) = 2; end", [1, 90.5, 40]),
+        ("mpc.bus = [mpc.bus; 7 1 3 mpc.bus(1, 4:end); 8 mpc.bus(1, 2:end)]; mpc.bus(5, :) = [];", [0, 90.5, 40, 3]),
+        ("return;\nmpc.bus(:, 3) = 0;", [0, 90.5, 40]),
+    ],
+)
+def test_statements_change_the_tables(read: Read, code: str, demand_mw: list[float]) -> None:
+    assert [bus.demand_mw for bus in read(SMALL + code).grid.buses] == demand_mw
+
+
+@pytest.mark.parametrize(
+    "code",
+    [
+        *["mpc = scale_load(2, mpc);", "adjust_loads", "x = system('ls');", "for k = 1:3", "mpc.bus(4, 3) = 1;"],
+        *["x = mpc.bus * mpc.bus;", "x = 1:1e12;", "x = (1:1e5)' + (1:1e5);", "x = 1.2.3;", "x = [2pi];"],
+        pytest.param(f"x = {'(' * 999}1{')' * 999};", id="nested"),
+    ],
+)
+def test_other_code_is_refused_by_line(read: Read, code: str) -> None:
+    before = SMALL + "%{\nnotes\n%}\ny = 1 + ...\n 2;\n"
+    assert f"line {len(before.splitlines()) + 1}: cannot read" in error_of(read, f"{before}{code}\n")
+
+
+def test_only_the_files_of_pglib_get_its_convention(read: Read, pglib: Path) -> None:
+    assert read(SMALL).grid.convention == "matpower"
+    assert read((pglib / "pglib_opf_case5_pjm.m").read_text()).grid.convention == "pglib"
 
 
 def test_a_missing_file_is_one_line(tmp_path: Path) -> None:

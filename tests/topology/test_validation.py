@@ -60,7 +60,6 @@ def test_a_valid_grid_has_no_warnings() -> None:
         (with_unit(bus="9"), "unit g", "bus '9' does not exist"),
         (with_unit(carrier="heat"), "unit g", "its carrier is heat, but bus 1 has electricity"),
         (with_link(from_bus="9"), "link dc", "bus '9' does not exist"),
-        (with_branch(reactance_pu=0.0), "branch a (1-2)", "reactance is zero"),
         (with_branch(to_bus="1"), "branch a (1-1)", "to itself"),
         (with_branch(tap=0.0), "branch a (1-2)", "tap 0 is not positive"),
         (with_branch(ratings=Ratings(1, 2, -3)), "branch a (1-2)", "ratings.short_term_mw -3 is negative"),
@@ -195,9 +194,9 @@ def test_unlimited_and_zero_ratings_of_branches_in_service_give_warnings() -> No
 
 
 def test_a_reader_names_the_place_of_the_element() -> None:
-    grid = with_branch(reactance_pu=0.0)
+    grid = with_branch(tap=0.0)
     places = {label(grid.branches[0]): ("lines.csv", "line 7")}
-    with pytest.raises(GridError, match=r"^lines\.csv: line 7: branch a \(1-2\): reactance is zero; "):
+    with pytest.raises(GridError, match=r"^lines\.csv: line 7: branch a \(1-2\): tap 0 is not positive; "):
         validate_source(grid, places)
-    with pytest.raises(GridError, match=r"^three buses: branch a \(1-2\): reactance is zero; "):
+    with pytest.raises(GridError, match=r"^three buses: branch a \(1-2\): tap 0 is not positive; "):
         validate_source(grid, {})

@@ -138,7 +138,8 @@ class GridCheck:
             for end in (public.tie_from[tie], public.tie_to[tie]):
                 if own.start <= end < own.stop:
                     bus, susceptance = self.grid.boundary[end - own.start], public.tie_susceptance_w_per_rad[tie]
-                    yield Place(name, int(bus), registers.get(name, ()), (), abs(int(susceptance)))
+                    real = max(1, round(abs(int(susceptance)) * self.grid.network.angle_scale(bus)))
+                    yield Place(name, int(bus), registers.get(name, ()), (), real)
 
     @property
     def devices(self) -> list[str]:
@@ -271,7 +272,7 @@ class GridCheck:
         inside = network.components == network.components[bus]
         angles_rad = self._factors.angles_rad(injection_w - inside * injection_w[inside].mean())
         flow_w = network.susceptance_w_per_rad * (network.incidence @ angles_rad) + network.shift_flow_w
-        reactive_w = flow_w**2 / np.abs(network.susceptance_w_per_rad)
+        reactive_w = flow_w**2 / np.abs(network.susceptance_w_per_rad * network.angle_scale(bus))
         return float(reactive_w[inside[network.from_bus]].sum()) * self.rules.resistance_per_mille / PER_MILLE
 
     @cached_property

@@ -63,8 +63,9 @@ def computed_boundary(
     injection = injection_w + public.shift_injection_w
     rows = np.array([gate.row for gate in gates]).reshape(len(gates), len(injection))
     shadow, impedance = from_fixed(announced.shadow_price, PRICE_BITS), public.impedance.matrix
+    angles = public.impedance.solve(slice(None), injection)
     return ComputedBoundary(
-        state=BoundaryState(to_fixed(impedance @ injection, ANGLE_BITS), to_fixed_price(shadow @ rows)),
+        state=BoundaryState(to_fixed(angles, ANGLE_BITS), to_fixed_price(shadow @ rows)),
         angle_magnitude=_largest(np.abs(impedance) @ np.abs(injection)) * 2.0**ANGLE_BITS,
         price_magnitude=_largest(np.abs(shadow) @ np.abs(rows)) * 2.0**PRICE_BITS,
     )

@@ -141,9 +141,8 @@ class PublicNetwork:
     def tie_flowgate(self, tie: int) -> ActiveFlowgate:
         """Return a tie-line as a flowgate, using only public data."""
         public = self.interconnection
-        head, tail = public.tie_from[tie], public.tie_to[tie]
-        matrix = self.impedance.matrix
-        row = float(public.tie_susceptance_w_per_rad[tie]) * (matrix[head] - matrix[tail])
+        ends = np.array([public.tie_from[tie], public.tie_to[tie]])
+        row = self.impedance.solve(ends, public.tie_susceptance_w_per_rad[tie] * np.array([1.0, -1.0]))
         base = float(row @ self.shift_injection_w) + float(public.tie_shift_flow_w[tie])
         low, high = int(public.tie_flow_min_w[tie]), int(public.tie_flow_max_w[tie])
         none = np.zeros(0, dtype=np.int64)
@@ -173,7 +172,7 @@ class PublicNetwork:
         except OpeningError as error:
             raise ProtocolError(message.region, f"flowgate {message.branch}: {error}") from error
         published = integers(message.row_fine)
-        row = from_fine(published) @ self.impedance.matrix[block]
+        row = self.impedance.solve(block, from_fine(published))
         base = fine(float(row @ self.shift_injection_w))
         return ActiveFlowgate(
             message.region, message.branch, -1, row, message.flow_min_w, message.flow_max_w, base, published

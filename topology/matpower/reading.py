@@ -1,0 +1,211 @@
+"""Builds a case from the tables of a MATPOWER file, in case format 1 or 2."""
+
+from __future__ import annotations
+
+import codecs
+import math
+import re
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import replace
+from itertools import repeat
+from pathlib import Path
+
+import numpy as np
+
+from topology.errors import GridError
+from topology.grid import Branch, Bus, Case, Grid, Ratings, Resource
+from topology.matpower.costs import read_costs
+from topology.matpower.dc_lines import lossless_links, with_losses_and_costs
+from topology.matpower.statements import Fields, read_fields
+from topology.matpower.tables import WIDTH, Table, table_of
+from topology.validation import Element, counted, label, validate_source
+
+_REQUIRED = ("version", "baseMVA", "bus", "gen", "branch")
+# Names and obsolete tables, which do not change the grid.
+_HARMLESS = frozenset({"version", "areas", "bus_name", "branch_name", "gen_name", "gentype", "genfuel"})
+_ISOLATED = "4"
+_BRANCH_COLUMNS_OF_FORMAT_1 = 11
+_UNLIMITED_MW = 100_000.0
+"""Offers are finite, so this power stands for `Inf`. If twice the demand is more, that is used instead."""
+_PGLIB = re.compile(r"^function\b.*= *pglib_|^%+ +IEEE PES Power Grid Library", re.MULTILINE)
+
+
+def read_matpower(path: Path, *, ideal_dc_lines: bool = False) -> Case:
+    """Read the case at `path`. With `ideal_dc_lines`, DC lines have neither losses nor costs.
+
+    Buses keep their ids. The ids of other elements come from their rows: in row 7, the branch gets the id `7`, the unit
+    `gen7`, and the DC line `dc7`. Files of PGLib-OPF get the convention `pglib`, and all others `matpower`.
+    """
+    source, text = str(path), _text(path)
+    fields = _in_format_2(source, read_fields(source, text))
+    bus, gen, branch, gencost, dcline, dclinecost = (table_of(source, name, fields.numbers.get(name)) for name in WIDTH)
+
+    bus_types = zip(bus.ids("BUS_I"), _bus_types(bus), strict=True)
+    isolated = {bus_id for bus_id, bus_type in bus_types if bus_type == _ISOLATED}
+    unlimited_mw = max(_UNLIMITED_MW, 2 * sum(map(abs, bus.column("PD"))))
+    is_pglib = path.name.startswith("pglib_") or bool(_PGLIB.search(text))
+    branches = [b for b in _branches(branch) if isolated.isdisjoint((b.from_bus, b.to_bus))]
+    idle = [b.id for b in branches if is_pglib and b.in_service and b.resistance_pu and not b.reactance_pu]
+    grid = Grid(
+        name=path.name,
+        base_mva=float(fields.numbers["baseMVA"].item()),
+        buses=tuple(b for b in _buses(bus) if b.id not in isolated),
+        branches=tuple(replace(b, in_service=False) if b.id in idle else b for b in branches),
+        resources=tuple(u for u in _units(gen, unlimited_mw) if u.bus not in isolated),
+        links=tuple(k for k in lossless_links(dcline, unlimited_mw) if isolated.isdisjoint((k.from_bus, k.to_bus))),
+        convention="pglib" if is_pglib else "matpower",
+    )
+    problems = validate_source(grid, _places(grid, bus))
+    kept = {unit.id for unit in grid.resources}
+    warnings = (
+        *_field_warnings(fields.others),
+        *_cost_warnings(len(gencost), len(gen)),
+        *_isolation_warnings(isolated, bus, (len(branch), len(gen), len(dcline)), grid),
+        *_grid_warnings(grid, idle),
+        *_limit_warnings(gen, dcline, unlimited_mw),
+        *problems,
+    )
+    case = Case(grid, tuple(cost for cost in read_costs(gencost, len(gen)) if cost.resource in kept), warnings=warnings)
+    return case if ideal_dc_lines else with_losses_and_costs(case, dcline, read_costs(dclinecost, len(dcline)))
+
+
+def _text(path: Path) -> str:
+    try:
+        content = path.read_bytes()
+    except OSError as error:
+        problem = f"cannot be read ({error.strerror})"
+        raise GridError(str(path), "", problem, "give the path of a MATPOWER .m file") from None
+    encoding = "utf-16" if content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)) else "utf-8-sig"
+    # Bytes of other encodings are harmless in comments and names. In a table, they cause an error.
+    return re.sub(r"\r\n?", "\n", content.decode(encoding, errors="replace")).replace("\N{NO-BREAK SPACE}", " ")
+
+
+def _in_format_2(source: str, fields: Fields) -> Fields:
+    """Check that the fields are complete. Branches of format 1 get the columns for angle limits."""
+    numbers, others = fields
+    for name in _REQUIRED:
+        if name not in numbers and name not in others:
+            raise GridError(source, f"mpc.{name}", "is missing", "get a complete MATPOWER case file")
+    if numbers["baseMVA"].size != 1:
+        raise GridError(source, "mpc.baseMVA", "is not one number", "give a number of MVA")
+    version = others["version"].strip("'\"")
+    if version == "1":
+        branch = np.pad(numbers["branch"][:, :_BRANCH_COLUMNS_OF_FORMAT_1], ((0, 0), (0, 2)))
+        return Fields(numbers | {"branch": branch}, others)
+    if version != "2":
+        raise GridError(source, "mpc.version", f"is {version[:40]!r}", "save the file in case format 2")
+    return fields
+
+
+def _bus_types(bus: Table) -> list[str]:
+    types = bus.ids("BUS_TYPE")
+    for row, bus_type in enumerate(types, start=1):
+        if bus_type not in ("0", "1", "2", "3", _ISOLATED):
+            raise bus.error(row, f"BUS_TYPE is {bus_type}", "give 1, 2, 3, or 4 for an isolated bus")
+    return types
+
+
+def _buses(bus: Table) -> Iterable[Bus]:
+    return map(Bus, bus.ids("BUS_I"), bus.column("PD"), bus.column("GS"), bus.ids("BUS_AREA"), bus.column("BASE_KV"))
+
+
+def _branches(branch: Table) -> Iterable[Branch]:
+    taps, shifts = branch.column("TAP"), branch.column("SHIFT")
+    rates = (map(_rating, branch.column(name, infinite=True)) for name in ("RATE_A", "RATE_B", "RATE_C"))
+    angles = list(map(_angles, branch.column("ANGMIN", infinite=True), branch.column("ANGMAX", infinite=True)))
+    return map(
+        Branch,
+        map(str, range(1, len(branch) + 1)),
+        branch.ids("F_BUS"),
+        branch.ids("T_BUS"),
+        branch.column("BR_R"),
+        branch.column("BR_X"),
+        (tap or 1.0 for tap in taps),
+        shifts,
+        map(Ratings, *rates),
+        repeat(None),
+        (low for low, _ in angles),
+        (high for _, high in angles),
+        (status > 0 for status in branch.column("BR_STATUS")),
+        (tap != 0 or shift != 0 for tap, shift in zip(taps, shifts, strict=True)),
+    )
+
+
+def _rating(rate: float) -> float | None:
+    return None if rate in (0, math.inf) else rate
+
+
+def _angles(low: float, high: float) -> tuple[float | None, float | None]:
+    """Return the angle limits, with None for "no limit". MATPOWER encodes that as two zeros or as +-360 degrees."""
+    if low == 0 and high == 0:
+        return None, None
+    return (None if low <= -360 else low), (None if high >= 360 else high)
+
+
+def _units(gen: Table, unlimited_mw: float) -> Iterator[Resource]:
+    rows = zip(gen.ids("GEN_BUS"), gen.limits(unlimited_mw), gen.column("GEN_STATUS"), strict=True)
+    for row, (bus, limits, status) in enumerate(rows, start=1):
+        yield Resource(f"gen{row}", bus, *limits, in_service=status > 0)
+
+
+def _places(grid: Grid, bus: Table) -> Mapping[str, tuple[str, str]]:
+    """Return the file, and the table and row, from which each element came."""
+
+    def place(element: Element, name: str, row: str) -> tuple[str, tuple[str, str]]:
+        return label(element), (bus.source, f"mpc.{name} row {row}")
+
+    bus_row = {bus_id: str(row) for row, bus_id in enumerate(bus.ids("BUS_I"), start=1)}
+    return {
+        "base_mva": (bus.source, "mpc.baseMVA"),
+        "": (bus.source, "mpc.bus"),
+        **dict(place(b, "bus", bus_row[b.id]) for b in grid.buses),
+        **dict(place(b, "branch", b.id) for b in grid.branches),
+        **dict(place(unit, "gen", unit.id.removeprefix("gen")) for unit in grid.resources),
+        **dict(place(link, "dcline", link.id.removeprefix("dc")) for link in grid.links),
+    }
+
+
+def _field_warnings(fields: Iterable[str]) -> Iterator[str]:
+    unread = [f"mpc.{name}" for name in fields if name not in _HARMLESS]
+    if unread:
+        yield counted("ignored fields in the file", unread)
+
+
+def _cost_warnings(rows: int, units: int) -> Iterator[str]:
+    if not rows:
+        yield f"no mpc.gencost: the {units} generators have no costs"
+    elif rows > units:
+        yield f"mpc.gencost rows {units + 1} to {rows} are ignored: they are costs of reactive power"
+
+
+def _isolation_warnings(isolated: set[str], bus: Table, rows: tuple[int, int, int], grid: Grid) -> Iterator[str]:
+    if not isolated:
+        return
+    yield counted("isolated buses (type 4) dropped", [bus_id for bus_id in bus.ids("BUS_I") if bus_id in isolated])
+    counts = [count - len(left) for count, left in zip(rows, (grid.branches, grid.resources, grid.links), strict=True)]
+    if any(counts):
+        yield "dropped because their bus is isolated: {} branches, {} units, {} DC lines".format(*counts)
+
+
+def _grid_warnings(grid: Grid, idle: list[str]) -> Iterator[str]:
+    kinds = (
+        ("branches switched off, because a pure resistance carries nothing in PGLib's model", idle),
+        ("branches out of service", [b.id for b in grid.branches if not b.in_service]),
+        ("branches with a tap other than 1", [b.id for b in grid.branches if b.tap != 1]),
+        ("branches with a phase shift", [b.id for b in grid.branches if b.shift_deg != 0]),
+        ("generators out of service", [unit.id for unit in grid.resources if not unit.in_service]),
+        ("DC lines read as controllable links", [link.id for link in grid.links]),
+        ("DC lines out of service", [link.id for link in grid.links if not link.in_service]),
+    )
+    return (counted(what, ids) for what, ids in kinds if ids)
+
+
+def _limit_warnings(gen: Table, dcline: Table, unlimited_mw: float) -> Iterator[str]:
+    unlimited = [
+        f"{prefix}{row}"
+        for prefix, table in (("gen", gen), ("dc", dcline))
+        for row, limits in enumerate(table.limits(math.inf), start=1)
+        if any(map(math.isinf, limits))
+    ]
+    if unlimited:
+        yield counted(f"infinite limits, taken as {unlimited_mw:,.0f} MW", unlimited)
