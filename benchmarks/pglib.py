@@ -39,7 +39,7 @@ from benchmarks.cases import (
 from coordinator.market.central import CentralSolution, solve_central
 from coordinator.market.costs import offer_from_cost
 from coordinator.market.errors import OfferError, SolverError
-from coordinator.market.offers import MICRO, MarketRules, Offer, StepKind, StepTable
+from coordinator.market.offers import MICRO, Offer, StepKind, StepTable
 from topology.errors import GridError
 from topology.grid import Case, CostRow, Resource
 
@@ -47,8 +47,6 @@ LIMIT = 1e-4
 SEGMENT_ERROR = 4e-6
 _SIMPLEX_BUSES = 1000
 _NOISE_MW = 1e-3
-_NO_SHEDDING = MarketRules(value_of_lost_load_micro_per_mwh=10**6 * MICRO, line_violation_micro_per_mwh=10**6 * MICRO)
-"""PGLib serves all demand at any price. Prices in `1803_snem__api` exceed the usual value of lost load."""
 
 
 @dataclass(frozen=True)
@@ -87,7 +85,7 @@ def compare(baseline: Baseline) -> PglibRow:
 
 def _cleared(baseline: Baseline, published: float, case: Case) -> PglibRow:
     offers, counts = quadratic_offers(case, SEGMENT_ERROR * abs(published))
-    problem = market_case(baseline.name, case, offers, rules=_NO_SHEDDING).problem
+    problem = market_case(baseline.name, case, offers).problem
     solution = solve_central(problem, "simplex" if baseline.buses < _SIMPLEX_BUSES else "ipm")
     objective = solution.objective_micro_per_h / MICRO
     shed, curtailed = unserved_mw(problem.steps, solution)

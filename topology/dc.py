@@ -220,7 +220,8 @@ def _pglib_physics(branches: Sequence[Branch]) -> list[tuple[float, float]]:
     """Like `_matpower_physics`, for the model of PowerModels.jl, which computes the results that PGLib publishes.
 
     That program gives parallel branches one direction. To reverse a transformer, it multiplies the impedance by the
-    square of the tap. The published results follow if the branch that starts at the higher bus number is reversed.
+    square of the tap. Its choice of branch is arbitrary. Reversing the one that starts at the higher bus number
+    reproduces the published results.
     """
     directions, found = {(one.from_bus, one.to_bus) for one in branches}, []
     for one in branches:

@@ -27,6 +27,8 @@ _ISOLATED = "4"
 _BRANCH_COLUMNS_OF_FORMAT_1 = 11
 _UNLIMITED_MW = 100_000.0
 """Offers are finite, so this power stands for `Inf`. If twice the demand is more, that is used instead."""
+_IDLE_REACTANCE_PU = 1000.0
+"""In PGLib's model, a pure resistance carries nothing, but its angle limits hold. A very weak line does the same."""
 _PGLIB = re.compile(r"^function\b.*= *pglib_|^%+ +IEEE PES Power Grid Library", re.MULTILINE)
 
 
@@ -50,7 +52,7 @@ def read_matpower(path: Path, *, ideal_dc_lines: bool = False) -> Case:
         name=path.name,
         base_mva=float(fields.numbers["baseMVA"].item()),
         buses=tuple(b for b in _buses(bus) if b.id not in isolated),
-        branches=tuple(replace(b, in_service=False) if b.id in idle else b for b in branches),
+        branches=tuple(replace(b, reactance_pu=_IDLE_REACTANCE_PU) if b.id in idle else b for b in branches),
         resources=tuple(u for u in _units(gen, unlimited_mw) if u.bus not in isolated),
         links=tuple(k for k in lossless_links(dcline, unlimited_mw) if isolated.isdisjoint((k.from_bus, k.to_bus))),
         convention="pglib" if is_pglib else "matpower",
@@ -189,7 +191,7 @@ def _isolation_warnings(isolated: set[str], bus: Table, rows: tuple[int, int, in
 
 def _grid_warnings(grid: Grid, idle: list[str]) -> Iterator[str]:
     kinds = (
-        ("branches switched off, because a pure resistance carries nothing in PGLib's model", idle),
+        ("branches without reactance, which carry almost nothing, as in PGLib's model", idle),
         ("branches out of service", [b.id for b in grid.branches if not b.in_service]),
         ("branches with a tap other than 1", [b.id for b in grid.branches if b.tap != 1]),
         ("branches with a phase shift", [b.id for b in grid.branches if b.shift_deg != 0]),
