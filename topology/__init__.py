@@ -13,7 +13,8 @@ validation    checks of a grid before anything is computed from it
 plausibility  checks for values that are probably wrong, such as kW instead of MW
 matpower      cases as MATPOWER files
 dc            the linear (DC) power flow model in integers
-csv_folder    cases as folders of CSV files
+tables/       reads tables as people and spreadsheets save them
+csv_folder/   cases as folders of CSV files
 pypsa/        cases as PyPSA networks
 regions       cuts a grid into regions, whose networks are private and whose tie-lines are public
 case_files    the files of a case, and the user's choice of regions

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
 from pathlib import Path
 
-from topology.csv_folder import SERIES, read_csv_folder, read_series
+from topology.csv_folder.layout import LAYOUTS, SERIES
+from topology.csv_folder.reading import read_csv_folder
+from topology.csv_folder.rows import csv_files
+from topology.csv_folder.series import with_series
 from topology.dc import DcNetwork
 from topology.errors import GridError
 from topology.grid import Case, Grid
@@ -27,8 +29,7 @@ def read_case(path: Path) -> Case:
 
 def _read_case(path: Path) -> Case:
     if path.suffix == ".m":
-        case = read_matpower(path)
-        return replace(case, series=read_series(path.parent, case.grid))
+        return with_series(read_matpower(path), path.parent)
     if is_pypsa(path):
         return read_pypsa(path)
     if not path.is_dir():
@@ -55,8 +56,9 @@ def scenario_folders(path: Path) -> tuple[Path, ...]:
 def case_files(path: Path) -> tuple[Path, ...]:
     """Return the files that `read_case` reads."""
     if path.is_dir():
-        return tuple(sorted(path.glob("*.csv")))
-    return (path,) if is_pypsa(path) else (path, *path.parent.glob(SERIES))
+        return tuple(file for name, file in csv_files(path).items() if file.suffix == ".csv" or name in LAYOUTS)
+    series = csv_files(path.parent).get(SERIES)
+    return (path,) if series is None or is_pypsa(path) else (path, series)
 
 
 def input_files(case: Path, regions: str) -> tuple[Path, ...]:

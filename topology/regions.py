@@ -9,7 +9,6 @@ first bus of an island becomes its reference (angle 0), and is published like a 
 
 from __future__ import annotations
 
-import csv
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -24,6 +23,8 @@ from topology.composites import BACK
 from topology.dc import DcNetwork
 from topology.errors import GridError
 from topology.grid import Grid, resource_name
+from topology.tables.table import Table, header_with, read_table
+from topology.tables.text import cleaned
 
 PARTITION_SEED = 1
 
@@ -270,13 +271,7 @@ def regions_from_file(grid: Grid, path: Path) -> tuple[str, ...]:
 
     The file must name every bus of the grid exactly once. Otherwise raise GridError with the file and the row.
     """
-    try:
-        with path.open(newline="", encoding="utf-8-sig") as handle:
-            mapping = _read_mapping(grid, path, csv.DictReader(handle))
-    except (OSError, UnicodeDecodeError, csv.Error) as error:
-        raise GridError(
-            str(path), "", f"cannot be read ({error})", "give a CSV file with columns bus,region"
-        ) from error
+    mapping = _read_mapping(grid, read_table(path, header_with(("bus", "region"))))
     mapping |= {added: mapping[bus] for added, bus in {**grid.drawn_from, **grid.link_ends}.items() if bus in mapping}
     missing = [bus.id for bus in grid.buses if bus.id not in mapping]
     if missing:
@@ -285,22 +280,21 @@ def regions_from_file(grid: Grid, path: Path) -> tuple[str, ...]:
     return tuple(mapping[bus.id] for bus in grid.buses)
 
 
-def _read_mapping(grid: Grid, path: Path, reader: csv.DictReader[str]) -> dict[str, str]:
-    if reader.fieldnames != ["bus", "region"]:
-        raise GridError(str(path), "line 1", f"columns are {reader.fieldnames}", "name them bus,region")
+def _read_mapping(grid: Grid, table: Table) -> dict[str, str]:
+    columns = table.position("bus"), table.position("region")
+    bus_of = {cleaned(bus): bus for bus in grid.bus_position}
     mapping: dict[str, str] = {}
-    for row in reader:
-        bus, region, line = row["bus"], (row["region"] or "").strip(), f"line {reader.line_num}"
-        if None in row:
-            raise GridError(str(path), line, "has more than two columns", "keep bus,region")
-        if "\n" in region or "\r" in region:
-            raise GridError(str(path), line, f"the region of bus {bus} has a line break", "name it in one line")
-        if bus not in grid.bus_position:
-            raise GridError(str(path), line, f"bus {bus} is not in {grid.name}", "remove the row or correct the id")
+    for row in range(len(table)):
+        name, region = (table.row(row)[column] for column in columns)
+        bus = bus_of.get(name)
+        if "\n" in name + region:
+            raise table.error(row, "a cell has a line break", "write each row on one line")
+        if bus is None:
+            raise table.error(row, f"bus {name} is not in {grid.name}", "remove the row or correct the id")
         if bus in mapping:
-            raise GridError(str(path), line, f"bus {bus} has a region already", "keep one row per bus")
+            raise table.error(row, f"bus {bus} has a region already", "keep one row per bus")
         if not region:
-            raise GridError(str(path), line, f"bus {bus} has an empty region", "name its region")
+            raise table.error(row, f"bus {bus} has an empty region", "name its region")
         mapping[bus] = region
     return mapping
 

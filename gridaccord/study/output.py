@@ -15,6 +15,7 @@ from typing import Self
 
 from gridaccord.study.coupled import IntervalResult
 from gridaccord_base.stamps import Format
+from topology.tables.text import as_text
 
 _COLUMNS: Mapping[str, str] = {
     "intervals": "time duration_s objective production_cost gap rounds bytes seconds disclosed_share flowgates"
@@ -126,7 +127,7 @@ def _text(cell: _Cell) -> str:
     if cell is None:
         return ""
     # Adding zero turns -0.0 into 0.0.
-    return f"{round(cell, 6) + 0.0:.6f}" if isinstance(cell, float) else str(cell)
+    return f"{round(cell, 6) + 0.0:.6f}" if isinstance(cell, float) else as_text(str(cell))
 
 
 def _now() -> str:

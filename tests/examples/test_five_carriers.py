@@ -67,7 +67,7 @@ def test_a_link_loses_in_both_directions(tmp_path: Path, ends: str, used: str) -
     [
         ("links.csv", "0.99", "1.01", "links.csv: line 2: .* the link would create energy"),
         ("links.csv", "town-gas,valley-gas", "town-gas,works", "links.csv: line 2: .* connects gas to electricity"),
-        ("units.csv", "1400 m3/h", "1400 l/s", "max_mw cannot have the unit 'l/s'; give a plain number or one in m3/h"),
+        ("units.csv", "1400 m3/h", "1400 l/s", "cannot have the unit 'l/s'; give a plain number or one in m3/h"),
         ("carriers.csv", "m3,4", "m3,0", "kwh_per_unit is 0"),
         ("carriers.csv", "m3,4", "m3,4\ngas,m3,10", "water already has the unit m3"),
         ("carriers.csv", "water", "milk", "carrier 'milk' does not exist"),

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import tempfile
+import unicodedata
 from dataclasses import replace
 from pathlib import Path
 
@@ -227,7 +228,7 @@ def test_a_missing_folder_is_named(tmp_path: Path) -> None:
         ("buses.csv", "shunt_mw", "shunt", "line 1: column 'shunt' is unknown"),
         ("buses.csv", "shunt_mw", "area", "line 1: column 'area' is given twice"),
         ("buses.csv", "id,area", "name,area", "line 1: column 'name' is given twice"),
-        ("units.csv", "bus,carrier", "kind2,carrier", "line 1: column 'kind2' is unknown"),
+        ("units.csv", "bus,carrier", "kind2,carrier", "line 1: column 'bus' is missing"),
         ("links.csv", ",max_mw,owner\ndc,1,2,-5,8", ",owner\ndc,1,2,-5", "line 1: column 'max_mw' is missing"),
         ("buses.csv", "10.5", "ten", "line 2: demand_mw 'ten' is not a finite number"),
         ("buses.csv", "10.5", "NaN", "line 2: demand_mw 'NaN' is not a finite number"),
@@ -242,7 +243,7 @@ def test_a_missing_folder_is_named(tmp_path: Path) -> None:
         ("branches.csv", "0.01,0.1", "0.01,0", "branches.csv: line 2: branch a (1-2): reactance is zero"),
         ("branches.csv", "0.01,0.1", "0.01,", "line 2: reactance_pu is blank"),
         ("branches.csv", ",50,", ",-50,", "line 2: branch a (1-2): ratings.short_term_mw -50 is negative"),
-        ("branches.csv", "TRUE", "yes", "line 2: transformer 'yes' is neither true nor false"),
+        ("branches.csv", "TRUE", "maybe", "line 2: transformer 'maybe' is neither true nor false"),
         ("tie_lines.csv", "t,2,1", "t,2,2", "tie_lines.csv: line 2: branch t (2-2): it connects a bus to itself"),
         ("links.csv", "dc,1,2", "dc,1,9", "links.csv: line 2: link dc: bus '9' does not exist"),
         ("units.csv", "g,1", "g,9", "units.csv: line 2: unit g: bus '9' does not exist"),
@@ -257,7 +258,7 @@ def test_a_missing_folder_is_named(tmp_path: Path) -> None:
         ("cost_polynomials.csv", "g,5,14,0.02", "g,5,,0.02", "line 2: c1 is blank"),
         ("cost_polynomials.csv", "g,5,14,0.02", "g,,14,", "line 2: c0 is blank"),
         ("series.csv", "00:00+02:00", "00:00", "line 2: time '2020-07-06T00:00:00' has no offset"),
-        ("series.csv", "2020-07-06T", "6 July 2020 ", "is not ISO 8601"),
+        ("series.csv", "2020-07-06T", "36 July 2020 ", "is not a date"),
         ("series.csv", "demand,2", "load,2", "line 2: element 'load' does not exist"),
         ("series.csv", "demand,2", "demand,h", "line 2: id 'h' does not exist"),
         ("series.csv", "available,h", "demand,2", "line 3: demand of 2 at 2020-07-05T22:00:00Z is given twice"),
@@ -269,12 +270,6 @@ def test_a_mistake_is_named_with_file_line_and_remedy(tmp_path: Path, name: str,
     message = error_of(folder(tmp_path, {name: FILES[name].replace(old, new)}))
     assert str(tmp_path) in message
     assert part in message
-
-
-def test_text_that_is_not_utf_8_is_named(tmp_path: Path) -> None:
-    folder(tmp_path)
-    (tmp_path / "buses.csv").write_bytes("id,name\n1,Köln\n".encode("latin-1"))
-    assert "buses.csv: is not UTF-8 text" in error_of(tmp_path)
 
 
 @given(
@@ -299,7 +294,8 @@ NUMBER = st.floats(allow_nan=False, allow_infinity=False)
 POSITIVE = st.floats(min_value=0, exclude_min=True, allow_infinity=False)
 LIMIT = st.none() | st.floats(min_value=0, allow_infinity=False)
 RATINGS = st.builds(Ratings, LIMIT, LIMIT, LIMIT)
-TEXT = st.text(st.characters(exclude_categories=["Cs", "Cc", "Zl", "Zp"]), min_size=1, max_size=5)
+LETTERS = st.characters(exclude_categories=["Cs", "Cc", "Cf", "Zl", "Zp"]) | st.sampled_from("'=+-@;,|1")
+TEXT = st.text(LETTERS, min_size=1, max_size=5).map(lambda text: unicodedata.normalize("NFC", text).strip() or "x")
 TIMES = st.datetimes(timezones=st.timezones()).map(lambda time: time.isoformat())
 
 

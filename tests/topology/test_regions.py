@@ -136,13 +136,12 @@ def test_regions_from_a_file(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("text", "where", "problem"),
     [
-        ("", "line 1", "columns are"),
-        ("bus;region\n1;N\n", "line 1", "columns are"),
-        ("region,bus\nN,1\n", "line 1", "columns are"),
+        ("", "line 1", "the header is missing"),
+        ("bus;zone\n1;N\n", "line 1", "column 'region' is missing"),
         ("bus,region\n1,N\n9,N\n", "line 3", "bus 9 is not in four buses"),
         ("bus,region\n1,N\n1,S\n", "line 3", "bus 1 has a region already"),
         ("bus,region\n1,\n", "line 2", "empty region"),
-        ("bus,region\n1\n", "line 2", "empty region"),
+        ("bus,region\n1\n", "line 2", "1 cells for 2 columns"),
         pytest.param("bus,region\n1,  \n", "line 2", "empty region"),
         pytest.param("bus,region\n1,N,extra\n", "line 2", "column"),
         pytest.param('bus,region\n1,"N\nS"\n', "line", "line break"),
@@ -168,8 +167,8 @@ def test_a_missing_file_and_a_folder_cannot_be_read(tmp_path: Path) -> None:
 
 def test_a_file_that_is_not_text_cannot_be_read(tmp_path: Path) -> None:
     path = tmp_path / "regions.csv"
-    path.write_bytes(b"bus,region\n\xff\xfe,N\n")
-    with pytest.raises(GridError, match="cannot be read"):
+    path.write_bytes(b"bus,region\n\x81\xfe,N\n")
+    with pytest.raises(GridError, match="is not text"):
         regions_from_file(GRID, path)
 
 
@@ -181,9 +180,9 @@ def test_a_bus_inside_a_converter_follows_the_converter(tmp_path: Path) -> None:
     assert regions_from_file(grid, path) == ("N", "S", "N", "S", "S")
 
 
-def test_a_byte_order_mark_is_ignored(tmp_path: Path) -> None:
+def test_a_spreadsheets_file_of_regions_is_read(tmp_path: Path) -> None:
     path = tmp_path / "regions.csv"
-    path.write_text("bus,region\n1,N\n2,S\n3,N\n4,S\n", encoding="utf-8-sig")
+    path.write_text("Zones\nRegion;Bus\nN;1\nS;2\nN; 3\nS;4\n;\n", encoding="utf-8-sig")
     assert regions_from_file(GRID, path) == ("N", "S", "N", "S")
 
 

@@ -1,0 +1,16 @@
+"""Reads and writes a case as a folder of CSV files. The documentation of the input formats describes the columns.
+
+layout   the files and their columns
+rows     opens the files, checks their columns, and converts cells
+series   time series, with a row for each value or a column for each element
+costs    piecewise and polynomial costs
+reading  builds the case
+writing  writes a case
+"""
+
+from topology.csv_folder.layout import SERIES
+from topology.csv_folder.reading import read_csv_folder
+from topology.csv_folder.series import read_series
+from topology.csv_folder.writing import write_csv_folder
+
+__all__ = ["SERIES", "read_csv_folder", "read_series", "write_csv_folder"]

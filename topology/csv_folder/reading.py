@@ -1,0 +1,292 @@
+"""Builds a case from the rows of its files.
+
+Each value is checked as it is read, so that an error names the file, the line, and what to write instead.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import replace
+from pathlib import Path
+from typing import get_args
+
+from topology.composites import Mix, lossy_link, mix
+from topology.csv_folder.costs import read_costs
+from topology.csv_folder.layout import (
+    LAYOUTS,
+    OUTPUT_COLUMNS,
+    SERIES,
+    WH_PER_KWH,
+)
+from topology.csv_folder.rows import Choice, Folder, Row
+from topology.csv_folder.series import series_in
+from topology.errors import GridError
+from topology.grid import (
+    ELECTRICITY,
+    Branch,
+    Bus,
+    Case,
+    ControllableLink,
+    Convention,
+    Grid,
+    Measure,
+    Output,
+    Ratings,
+    Resource,
+    StoreRow,
+)
+from topology.tables.numbers import CellError
+from topology.tables.text import DateOrder, DecimalMark, Notation, keyword
+from topology.tables.times import time_zone
+from topology.validation import Element, counted, label, store_remedy, validate_source
+
+_PIPE_REACTANCE_PU = 0.1
+"""Pipes form no loops, so the flows do not depend on this value."""
+_NOWHERE = Bus("")
+"""A placeholder for an unknown bus. Validation reports the error later."""
+_KEYS = ("base_mva", "name", "convention", "time_zone", "date_order", "decimal", "encoding")
+_READ_APART = ("system.csv", "carriers.csv", SERIES)
+
+
+def read_csv_folder(path: Path) -> Case:
+    """Read the case in the folder at `path`.
+
+    Tie-lines come after the other branches. Costs are in the order of the units.
+    """
+    if not path.is_dir():
+        raise GridError(str(path), "", "is not a folder", "give the folder that holds system.csv and buses.csv")
+    folder = Folder(path, Notation(how_to_set="set {key} to {value} in system.csv"))
+    system = _system(folder)
+    folder.notation = _notation(system, folder.notation)
+    carrier_rows = folder.rows("carriers.csv")
+    measures = _measures(carrier_rows)
+    tables = {name: folder.rows(name, measures) for name in LAYOUTS if name not in _READ_APART}
+    branch_rows, pipe_rows = tables["branches.csv"] + tables["tie_lines.csv"], tables["pipes.csv"]
+    buses = _with_heat_losses(map(_bus, tables["buses.csv"]), pipe_rows)
+    bus_of = {bus.id: bus for bus in buses}
+    for row in carrier_rows:
+        row.known("carrier", {bus.carrier for bus in buses})
+    units = [_unit(row, bus_of) for row in tables["units.csv"]]
+    links = [(row, mixed) for row in tables["links.csv"] for mixed in _link_parts(row, bus_of)]
+    mixes = [*_converters(tables["converters.csv"], bus_of), *(([row], mixed) for row, mixed in links if mixed.units)]
+    grid = Grid(
+        name=system["name"].text("name") if "name" in system else path.resolve().name,
+        base_mva=system["base_mva"].number("base_mva"),
+        buses=(*buses, *(bus for _, mixed in mixes for bus in mixed.inside)),
+        branches=(*map(_branch, branch_rows), *(_pipe(row, bus_of) for row in pipe_rows)),
+        resources=(*units, *(unit for _, mixed in mixes for unit in mixed.units)),
+        links=tuple(link for _, mixed in links for link in mixed.links),
+        converters=tuple(converter for _, mixed in mixes for converter in mixed.converters),
+        measures=measures,
+        convention=_choice(system, "convention", get_args(Convention)) or "pglib",
+    )
+    converter_rows = [row for rows, _ in mixes for row in rows]
+    unit_rows = (*tables["units.csv"], *converter_rows)
+    rows = (*tables["buses.csv"], *branch_rows, *pipe_rows, *unit_rows, *converter_rows, *(row for row, _ in links))
+    elements: tuple[Element, ...] = (*buses, *grid.branches, *grid.resources, *grid.converters, *grid.links)
+    places = {label(element): row.place for element, row in zip(elements, rows, strict=True)}
+    places |= {"": (str(path / "buses.csv"), ""), "base_mva": (str(path / "system.csv"), "")}
+    problems = validate_source(grid, places)
+    costs = read_costs(grid, tables["costs.csv"], tables["cost_polynomials.csv"])
+    stores = _stores(grid, tables["stores.csv"])
+    series = series_in(folder, grid, stores)
+    return Case(grid, costs, series, (*_unread_files(folder), *folder.warnings, *problems), stores)
+
+
+def _stores(grid: Grid, rows: Iterable[Row]) -> tuple[StoreRow, ...]:
+    found: dict[str, StoreRow] = {}
+    for row in rows:
+        numbers = (row.number(column, StoreRow._field_defaults.get(column)) for column in StoreRow._fields[2:])
+        store = StoreRow(row.text("id"), row.text("bus"), *numbers)
+        if remedy := "give each store its own id" if store.id in found else store_remedy(store, grid):
+            raise row.error(f"store {store.id} is not valid", remedy)
+        found[store.id] = store
+    return tuple(found.values())
+
+
+def _system(folder: Folder) -> dict[str, Row]:
+    """Return a row for each key of `system.csv`. Its only column has the name of the key."""
+    given: dict[str, Row] = {}
+    for row in folder.rows("system.csv"):
+        key = keyword(row.text("key"))
+        if key not in _KEYS:
+            raise row.error(f"key {row.text('key')!r} is unknown", f"use {', '.join(_KEYS)}")
+        if key in given:
+            raise row.error(f"key {key!r} is given twice", "keep one of the two")
+        given[key] = replace(row, cells={key: row.cells["value"]})
+    if "base_mva" not in given:
+        source = str(folder.path / "system.csv")
+        raise GridError(source, "", "key 'base_mva' is missing", "add a line such as base_mva,100")
+    return given
+
+
+def _choice(system: Mapping[str, Row], key: str, choices: Sequence[Choice]) -> Choice | None:
+    return system[key].choice(key, choices) if key in system else None
+
+
+def _notation(system: Mapping[str, Row], usual: Notation) -> Notation:
+    zone, encoding = (system[key].text(key) if key in system else None for key in ("time_zone", "encoding"))
+    try:
+        time_zone(zone or "UTC")
+    except CellError as error:
+        raise system["time_zone"].error(f"{zone!r} {error.problem}", error.remedy) from None
+    return usual._replace(
+        decimal=_choice(system, "decimal", get_args(DecimalMark)),
+        date_order=_choice(system, "date_order", get_args(DateOrder)),
+        time_zone=zone,
+        encoding=encoding,
+    )
+
+
+def _measures(rows: Iterable[Row]) -> tuple[Measure, ...]:
+    found: list[Measure] = []
+    for row in rows:
+        one = Measure(row.text("carrier"), row.text("unit"), round(row.number("kwh_per_unit") * WH_PER_KWH))
+        if one.wh_per_unit < 1:
+            raise row.error(f"kwh_per_unit is {row.text('kwh_per_unit')}", "give 0.001 or more")
+        for other in (Measure(ELECTRICITY), *found):
+            if other.carrier == one.carrier or other.unit == one.unit:
+                remedy = "list each carrier once, and use distinct units, such as m3 for water and Nm3 for gas"
+                raise row.error(f"{other.carrier} already has the unit {other.unit}", remedy)
+        found.append(one)
+    return tuple(found)
+
+
+def _with_heat_losses(buses: Iterable[Bus], pipes: Iterable[Row]) -> tuple[Bus, ...]:
+    """Return the buses with the pipes' heat losses added as constant demand, half at each end of a pipe."""
+    lost_mw: dict[str, float] = {}
+    for row in pipes:
+        if loss := row.number("loss_mw_per_k", 0.0):
+            if loss < 0:
+                raise row.error(f"loss_mw_per_k {loss:g} is negative", "give 0 or more")
+            half_mw = loss * abs(row.number("inside_c") - row.number("outside_c")) / 2
+            for end in (row.text("from_bus"), row.text("to_bus")):
+                lost_mw[end] = lost_mw.get(end, 0.0) + half_mw
+    return tuple(replace(bus, shunt_mw=bus.shunt_mw + lost_mw[bus.id]) if bus.id in lost_mw else bus for bus in buses)
+
+
+def _pipe(row: Row, bus_of: Mapping[str, Bus]) -> Branch:
+    tail, head = (row.known(end, bus_of) for end in ("from_bus", "to_bus"))
+    if bus_of[tail].carrier == ELECTRICITY:
+        raise row.error(f"bus {tail} carries {ELECTRICITY}", "correct its carrier, or declare a line in branches.csv")
+    return Branch(row.text("id"), tail, head, 0.0, _PIPE_REACTANCE_PU, ratings=Ratings(row.limit("max_mw")))
+
+
+def _link_parts(row: Row, bus_of: Mapping[str, Bus]) -> Iterable[Mix]:
+    """Return the grid elements that model a link. A link with invalid limits is kept whole; validation reports it."""
+    link, efficiency = _link(row), row.number("efficiency", 1.0)
+    if efficiency == 1 or link.min_mw > link.max_mw:
+        return [Mix((), (), links=(link,))]
+    return lossy_link(link, efficiency, *(bus_of[row.known(end, bus_of)] for end in ("from_bus", "to_bus")))
+
+
+def _bus(row: Row) -> Bus:
+    return Bus(
+        id=row.text("id"),
+        demand_mw=row.number("demand_mw", 0.0),
+        shunt_mw=row.number("shunt_mw", 0.0),
+        area=row.text("area", "1"),
+        base_kv=row.number("base_kv", 0.0),
+        name=row.text("name", ""),
+        latitude_deg=row.optional("lat"),
+        longitude_deg=row.optional("lon"),
+        carrier=row.text("carrier", ELECTRICITY),
+    )
+
+
+def _branch(row: Row) -> Branch:
+    reverse_columns = [f"reverse_rating_{letter}_mw" for letter in "abc"]
+    reversed_too = any(row.cells.get(column) for column in reverse_columns)
+    return Branch(
+        id=row.text("id"),
+        from_bus=row.text("from_bus"),
+        to_bus=row.text("to_bus"),
+        resistance_pu=row.number("resistance_pu"),
+        reactance_pu=row.number("reactance_pu"),
+        tap=row.number("tap", 1.0),
+        shift_deg=row.number("shift_deg", 0.0),
+        ratings=Ratings(*(row.limit(f"rating_{letter}_mw") for letter in "abc")),
+        reverse=Ratings(*map(row.limit, reverse_columns)) if reversed_too else None,
+        angle_min_deg=row.limit("angle_min_deg"),
+        angle_max_deg=row.limit("angle_max_deg"),
+        in_service=row.flag("in_service", True),
+        transformer=row.flag("transformer", False),
+    )
+
+
+def _link(row: Row) -> ControllableLink:
+    return ControllableLink(
+        id=row.text("id"),
+        from_bus=row.text("from_bus"),
+        to_bus=row.text("to_bus"),
+        min_mw=row.number("min_mw"),
+        max_mw=row.number("max_mw"),
+        owner=row.text("owner", ""),
+        in_service=row.flag("in_service", True),
+    )
+
+
+def _unit(row: Row, bus_of: Mapping[str, Bus]) -> Resource:
+    return Resource(
+        id=row.text("id"),
+        bus=row.text("bus"),
+        min_mw=row.number("min_mw"),
+        max_mw=row.number("max_mw"),
+        carrier=row.text("carrier", bus_of.get(row.text("bus"), _NOWHERE).carrier),
+        kind=row.text("kind", "generator"),
+        in_service=row.flag("in_service", True),
+        ramp_mw_per_h=row.limit("ramp_mw_per_h"),
+    )
+
+
+def _converters(rows: Iterable[Row], bus_of: Mapping[str, Bus]) -> Iterator[tuple[Sequence[Row], Mix]]:
+    """Yield the source rows and the elements of each converter.
+
+    Rows with the same id describe different operating points of one converter.
+    """
+    rows_of: dict[str, list[Row]] = {}
+    for row in rows:
+        rows_of.setdefault(row.text("id"), []).append(row)
+    for first, *others in rows_of.values():
+        _check_points(first, others)
+        from_bus = first.text("from_bus")
+        bus = bus_of.get(from_bus, _NOWHERE)
+        unit = Resource(
+            id=first.text("id"),
+            bus=first.text("id"),
+            min_mw=0.0,
+            max_mw=first.number("max_mw"),
+            carrier=bus.carrier,
+            kind=first.text("kind", "converter"),
+            in_service=first.flag("in_service", True),
+        )
+        points = [_outputs(row) for row in (first, *others)]
+        yield (first, first, *others) if others else (first,), mix(unit, from_bus, bus.area, points)
+
+
+def _check_points(first: Row, others: Iterable[Row]) -> None:
+    """Raise GridError if further operating points of a converter repeat or contradict its first row."""
+    known = {_outputs(first)}
+    for row in others:
+        if _outputs(row) in known:
+            problem = f"converter {row.text('id')}: this operating point is given twice"
+            raise row.error(problem, "remove the row, or change the id if it is another converter")
+        known.add(_outputs(row))
+        for column in ("kind", "from_bus", "max_mw", "in_service"):
+            cell, shared = row.cells.get(column), first.cells.get(column)
+            if cell and cell != shared:
+                problem = f"{column} is {cell}, but {shared or 'blank'} in line {first.line}"
+                remedy = "leave it blank if this row is another operating point; otherwise change the id"
+                raise row.error(f"converter {row.text('id')}: {problem}", remedy)
+
+
+def _outputs(row: Row) -> tuple[Output, ...]:
+    first, *others = OUTPUT_COLUMNS
+    given = [first, *(columns for columns in others if any(row.cells.get(column) for column in columns))]
+    return tuple(Output(row.text(bus), row.number(efficiency)) for bus, efficiency in given)
+
+
+def _unread_files(folder: Folder) -> Iterator[str]:
+    unread = [file.name for name, file in folder.files.items() if name not in LAYOUTS]
+    if unread:
+        yield counted("ignored files in the folder", unread)

@@ -1,0 +1,195 @@
+"""Opens the files of a case folder, checks their columns, and converts their cells.
+
+A blank cell gets the default value of its column, as if the column were missing.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Container, Mapping, Sequence
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import TypeVar
+
+from topology.csv_folder.layout import (
+    LAYOUTS,
+    REQUIRED_FILES,
+    TEXT_COLUMNS,
+    UNLIMITED,
+    Layout,
+)
+from topology.errors import GridError, nearest
+from topology.grid import (
+    Measure,
+)
+from topology.tables.numbers import CellError, NumberReader, meanings
+from topology.tables.table import Table, header_with, is_notes, read_table
+from topology.tables.text import Notation, keyword
+from topology.validation import counted
+
+_FLAGS = {"true": True, "1": True, "yes": True, "wahr": True, "false": False, "0": False, "no": False, "falsch": False}
+Choice = TypeVar("Choice", bound=str)
+
+
+def csv_files(folder: Path) -> dict[str, Path]:
+    """Return the CSV files of a folder, by their names in lower case."""
+    return {file.name.lower(): file for file in sorted(folder.glob("*.[cC][sS][vV]"))}
+
+
+def quantity(read: NumberReader, measures: Sequence[Measure], column: str, cell: str) -> float:
+    """Return a number in the unit of its column. The cell may end in a carrier's own unit. Raises CellError."""
+    if " " not in cell:
+        return read(cell)
+    factors = _factors(measures, column)
+    for unit, factor in factors.items():
+        if cell.endswith(f" {unit}"):
+            return read(cell.removesuffix(unit).strip()) * factor
+    if match := re.search(r"\d +([^\d ].*)", cell):
+        remedy = " or one in ".join(["give a plain number", *factors])
+        raise CellError(f"cannot have the unit {match[1]!r}", f"{remedy} (carriers.csv declares units)")
+    return read(cell)
+
+
+def _factors(measures: Sequence[Measure], column: str) -> dict[str, float]:
+    """Return the factors that convert numbers from the carriers' own units to the unit of the column."""
+    factors = {}
+    for one in measures:
+        if column.endswith("_mw"):
+            factors[one.rate] = one.mwh_per_unit
+        elif column.endswith("_mwh"):
+            factors[one.unit] = one.mwh_per_unit
+        elif column.startswith("efficiency"):
+            factors[f"{one.unit}/MWh"] = one.mwh_per_unit
+        elif column == "c1":
+            factors[f"per {one.unit}"] = 1 / one.mwh_per_unit
+    return factors
+
+
+@dataclass(frozen=True, slots=True)
+class Row:
+    """One line of a file. Every method raises errors that name the line."""
+
+    file: str
+    line: int
+    cells: Mapping[str, str]
+    measures: Sequence[Measure]
+    read: NumberReader
+
+    @property
+    def place(self) -> tuple[str, str]:
+        return self.file, f"line {self.line}"
+
+    def error(self, problem: str, remedy: str) -> GridError:
+        return GridError(*self.place, problem, remedy)
+
+    def text(self, column: str, default: str | None = None) -> str:
+        cell = self.cells.get(column) or default
+        if cell is None:
+            raise self.error(f"{column} is blank", f"give the {column}")
+        return cell
+
+    def number(self, column: str, default: float | None = None) -> float:
+        cell = self.cells.get(column)
+        if not cell:
+            if default is None:
+                raise self.error(f"{column} is blank", "give a number")
+            return default
+        try:
+            return quantity(self.read, self.measures, column, cell)
+        except CellError as error:
+            raise self.error(f"{column} {cell!r} {error.problem}", error.remedy) from None
+
+    def optional(self, column: str) -> float | None:
+        """Return a number, or None for a blank cell."""
+        return self.number(column) if self.cells.get(column) else None
+
+    def limit(self, column: str) -> float | None:
+        """Return a number, or None for no limit."""
+        return None if self.text(column, "").lower() == UNLIMITED else self.optional(column)
+
+    def flag(self, column: str, default: bool) -> bool:
+        cell = self.cells.get(column)
+        if not cell:
+            return default
+        if cell.lower() not in _FLAGS:
+            raise self.error(f"{column} {cell!r} is neither true nor false", "write true or false")
+        return _FLAGS[cell.lower()]
+
+    def known(self, column: str, known: Container[str]) -> str:
+        """Return the id of an element that must exist."""
+        value = self.text(column)
+        if value not in known:
+            raise self.error(f"{column} {value!r} does not exist", "correct it, or add the element that it names")
+        return value
+
+    def choice(self, column: str, choices: Sequence[Choice]) -> Choice:
+        """Return one of a few words, which the cell may have in any letter case."""
+        for choice in choices:
+            if self.text(column).lower() == choice:
+                return choice
+        raise self.error(f"{column} {self.text(column)!r} is unknown", f"use {' or '.join(map(repr, choices))}")
+
+
+class Folder:
+    """The files of one case. It collects the warnings about the files that it has opened."""
+
+    def __init__(self, path: Path, notation: Notation) -> None:
+        self.path = path
+        self.notation = notation
+        self.files = csv_files(path)
+        self.warnings: list[str] = []
+
+    def table(self, name: str, columns: Collection[str]) -> Table:
+        """Return the table whose header has some of these columns. Raises GridError."""
+        if name not in self.files:
+            raise GridError(str(self.path / name), "", "the file is missing", "add it, with at least its header line")
+        table = read_table(self.files[name], header_with(columns), self.notation)
+        self.warnings += table.warnings
+        if (
+            self.notation.decimal
+            and table.separator == ","
+            and not any("," in meanings(text) for text in table.texts if "," in text)
+        ):
+            # The setting is meant for other files: a spreadsheet has saved only some files of the folder.
+            return replace(table, notation=self.notation._replace(decimal=None))
+        return table
+
+    def rows(self, name: str, measures: Sequence[Measure] = ()) -> list[Row]:
+        """Return the rows of a file, or an empty list if the file is optional and missing."""
+        if name not in self.files and name not in REQUIRED_FILES:
+            return []
+        table = self.table(name, LAYOUTS[name].columns)
+        return rows_of(table, self.columns(table, LAYOUTS[name]), measures)
+
+    def columns(self, table: Table, layout: Layout) -> dict[str, int]:
+        """Return the positions of the known columns. Others are ignored, unless they look like a misspelling."""
+        found = {column: place for column in layout.columns if (place := table.find(column)) is not None}
+        missing = [column for column in layout.columns if column not in found]
+        others = [name for place, name in enumerate(table.names) if place not in found.values() and not is_notes(name)]
+        for name in others:
+            key = keyword(name)
+            stems = (one for one in missing if one.rpartition("_")[0] == key or key.startswith(f"{one}_"))
+            if meant := nearest(key, missing, 0.75) or next(stems, None):
+                remedy = f"did you mean {meant}? If not, call it notes"
+                raise table.error(None, f"column {name!r} is unknown", remedy)
+        for column in missing:
+            if column in layout.required:
+                table.position(column)
+        unnamed = (place for place, name in enumerate(table.names) if place and not name)
+        if others := others + [f"number {place + 1}" for place in unnamed if any(table.cells(place).texts)]:
+            self.warnings.append(counted(f"ignored columns in {Path(table.source).name}", others))
+        return found
+
+
+def rows_of(table: Table, columns: Mapping[str, int], measures: Sequence[Measure] = ()) -> list[Row]:
+    """Return the rows of a table, with the cells at these positions."""
+    read = table.number_reader(table.cells(*(place for name, place in columns.items() if name not in TEXT_COLUMNS)))
+    rows = []
+    for number, line in enumerate(table.lines.tolist()):
+        whole = table.row(number)
+        cells = {name: whole[place] for name, place in columns.items()}
+        if len("".join(cells.values()).splitlines()) > 1:
+            raise table.error(number, "a cell has a line break", "write each row on one line")
+        if any(cells.values()):
+            rows.append(Row(table.source, line, cells, measures, read))
+    return rows

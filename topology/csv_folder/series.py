@@ -1,0 +1,195 @@
+"""Reads `series.csv`. A long table has a row for each value, and a wide table has a column for each element."""
+
+from __future__ import annotations
+
+import math
+import re
+from collections.abc import Callable, Container, Iterable, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from datetime import UTC, datetime
+from functools import partial
+from pathlib import Path
+
+import numpy as np
+from numpy.typing import NDArray
+
+from topology.arrays import FloatArray
+from topology.csv_folder.layout import (
+    LAYOUTS,
+    SERIES,
+)
+from topology.csv_folder.rows import Folder, quantity
+from topology.errors import suggestion
+from topology.grid import (
+    Case,
+    Grid,
+    Measure,
+    StoreRow,
+)
+from topology.series import WHOLE_CASE, Key, Series
+from topology.tables.clock import Instants, Seconds, read_instants, rows_by_group, zone_of
+from topology.tables.numbers import CellError, NumberReader
+from topology.tables.table import Table, is_notes
+from topology.tables.text import Notation, keyword
+from topology.tables.times import TimeReader
+from topology.varying import QUANTITIES, series_ids
+
+_TIME_NAMES = ("time", "timestamp", "datetime", "date_time", "snapshot", "date")
+_NAMED_ALONE = ("demand", "available")
+"""The quantities of a bus and of a unit whose id is the whole name of a column."""
+_UNIT_LIKE = {"marginal_cost": "c1"} | dict.fromkeys(
+    ("demand", "available", "must_take", "rating", "reverse_rating", "link_min", "link_max"), "value_mw"
+)
+"""For each quantity whose name does not show its unit, a column with the same unit."""
+
+_Ids = Mapping[str, frozenset[str]]
+_Columns = dict[Key, tuple[Seconds, FloatArray]]
+
+
+def read_series(folder: Path, grid: Grid) -> Series:
+    """Return the time series in a folder's `series.csv`, which are empty if there is no such file."""
+    return series_in(Folder(folder, Notation()), grid, ())
+
+
+def with_series(case: Case, path: Path) -> Case:
+    """Return a case of another format with the `series.csv` of this folder."""
+    folder = Folder(path, Notation())
+    series = series_in(folder, case.grid, case.stores)
+    return replace(case, series=series, warnings=(*case.warnings, *folder.warnings))
+
+
+def series_in(folder: Folder, grid: Grid, stores: Iterable[StoreRow]) -> Series:
+    """Return the time series of a case, and add their warnings to those of the folder."""
+    if SERIES not in folder.files:
+        return Series()
+    table = _with_usual_names(folder.table(SERIES, (*LAYOUTS[SERIES].columns, *_TIME_NAMES)))
+    times = [place for place in (table.find("date"), table.position("time")) if place is not None]
+    instants, ids = _instants(folder, table, times), series_ids(grid, stores)
+    if {"element", "id", "value_mw"} & set(table.keys):
+        layout = LAYOUTS[SERIES]
+        folder.columns(table, layout._replace(columns=(*layout.columns, *(table.keys[place] for place in times))))
+        return _aligned(instants, _long(instants, ids, grid.measures))
+    return _aligned(instants, _wide(instants, times, ids, grid.measures))
+
+
+def _with_usual_names(table: Table) -> Table:
+    names = ["value_mw" if key == "value" else name for name, key in zip(table.names, table.keys, strict=True)]
+    # pandas writes the times as a first column without a name.
+    for key in (*_TIME_NAMES, ""):
+        if key in table.keys:
+            names[table.keys.index(key)] = "time"
+            break
+    return replace(table, names=tuple(names))
+
+
+def _instants(folder: Folder, table: Table, columns: Sequence[int]) -> Instants:
+    cells = table.labels(*columns)
+    moments = table.converted(cells, TimeReader(cells.texts, table.notation))
+    if moments and not table.notation.time_zone and not any(moment.tzinfo for moment in moments):
+        remedy = table.notation.remedy("add the offset to each time", "time_zone", "Europe/Berlin (for example)")
+        folder.warnings.append(f"the times in {SERIES} have no offset and were read as UTC; to change this, {remedy}")
+        table = replace(table, notation=table.notation._replace(time_zone="UTC"))
+    return read_instants(table, cells)
+
+
+def _long(instants: Instants, ids: _Ids, measures: Sequence[Measure]) -> _Columns:
+    table = instants.table
+    elements, names = (table.labels(table.position(column)) for column in ("element", "id"))
+    quantities, value = list(ids), table.position("value_mw")
+
+    def number_of(element: str) -> int:
+        if keyword(element) not in ids:
+            raise CellError("does not exist", suggestion(element, ids).removeprefix("; "))
+        return quantities.index(keyword(element))
+
+    element_of = np.array(table.converted(elements, number_of), dtype=np.int32)[elements.codes[:, 0]]
+    read, values = table.number_reader(table.cells(value)), np.empty(len(table))
+    for number in np.flatnonzero(np.bincount(element_of)):
+        part = table.only(element_of == number)
+        cells = part.cells(value)
+        numbers = part.converted(cells, _converter(read, measures, quantities[number]))
+        values[element_of == number] = np.array(numbers)[cells.codes[:, 0]]
+    columns = {}
+    for rows in rows_by_group(element_of * len(names.texts) + names.codes[:, 0]):
+        element, name = quantities[element_of[rows[0]]], names.texts[names.codes[rows[0], 0]]
+        if not name and QUANTITIES[element].owner == "interval" and WHOLE_CASE not in names.texts:
+            name = WHOLE_CASE
+        if name not in ids[element]:
+            raise table.error(rows[0], f"id {name!r} does not exist", "correct it, or add the element that it names")
+        columns[element, name] = _distinct(instants, rows, f"{element} of {name}"), values[rows]
+    return columns
+
+
+def _wide(instants: Instants, times: Container[int], ids: _Ids, measures: Sequence[Measure]) -> _Columns:
+    table = instants.table
+    places: dict[Key, int] = {}
+    for place, name in enumerate(table.names):
+        if place not in times and (key := _key(table, name, ids)) and places.setdefault(key, place) != place:
+            raise table.error(None, f"{key[0]} of {key[1]} is given twice", "keep one of the two columns")
+    if not places:
+        raise table.error(None, "there is no column of values", "add element,id,value_mw or columns like demand:ID")
+    starts_s = _distinct(instants, np.arange(len(table)), "the row")
+    read, columns = table.number_reader(table.cells(*places.values())), {}
+    for element in dict.fromkeys(element for element, _ in places):
+        keys = [key for key in places if key[0] == element]
+        cells = table.cells(*(places[key] for key in keys))
+        numbers = table.converted(cells, partial(_optional, _converter(read, measures, element)))
+        columns |= dict(zip(keys, np.array(numbers)[cells.codes.T], strict=True))
+    return {key: (starts_s, columns[key]) for key in places}
+
+
+def _key(table: Table, column: str, ids: _Ids) -> Key | None:
+    """Return the series in a column of a wide table, or None for notes."""
+    name = re.sub(r" *[(\[]+MW[)\]]+$", "", column)
+    named = [(keyword(name[: cut.start()]), name[cut.end() :]) for cut in re.finditer(r": *|[ ._]", name)]
+    meanings = [*named, *((element, name) for element in _NAMED_ALONE), (keyword(name), WHOLE_CASE)]
+    found = [(element, owner) for element, owner in meanings if owner in ids.get(element, ())]
+    if len(found) > 1:
+        raise table.error(None, f"column {column!r} is ambiguous", f"call it {' or '.join(map(':'.join, found))}")
+    if not found and not is_notes(column):
+        remedy = "give a quantity and an exact id, such as demand:101, with powers in MW; or call the column notes"
+        raise table.error(None, f"column {column!r} names no element of the case", remedy)
+    return found[0] if found else None
+
+
+def _converter(read: NumberReader, measures: Sequence[Measure], element: str) -> Callable[[str], float]:
+    return partial(quantity, read, measures, _UNIT_LIKE.get(element, element))
+
+
+def _optional(convert: Callable[[str], float], cell: str) -> float:
+    return convert(cell) if cell else math.nan
+
+
+def _distinct(instants: Instants, rows: NDArray[np.intp], subject: str) -> Seconds:
+    """Return the times of one series. Raises GridError if one is repeated."""
+    starts_s = instants.of(rows)
+    order = np.argsort(starts_s, kind="stable")
+    for row in rows[order[1:][np.diff(starts_s[order]) == 0]]:
+        zone = instants.table.notation.remedy("add the offsets", "time_zone", "ZONE")
+        remedy = f"keep one of the two. If the clocks go back at this time, {zone}"
+        raise instants.table.error(row, f"{subject} at {instants.text(row)} is given twice", remedy)
+    return starts_s
+
+
+def _aligned(instants: Instants, columns: _Columns) -> Series:
+    """Put all columns on one axis of time."""
+    if not len(instants.table):
+        return Series()
+    distinct = {starts_s.tobytes(): starts_s for starts_s, _ in columns.values()}
+    axis_s = np.unique(np.concatenate(list(distinct.values())))
+    aligned = {key: np.full(len(axis_s), np.nan) for key in columns}
+    for key, (starts_s, values) in columns.items():
+        aligned[key][np.searchsorted(axis_s, starts_s)] = values
+    return Series(_spelled(instants, axis_s.tolist()), aligned)
+
+
+def _spelled(instants: Instants, starts_s: Iterable[int]) -> tuple[str, ...]:
+    """Return times in ISO 8601 with an offset. Those that the file already has in this form keep their spelling."""
+    given: dict[int, str] = {}
+    for text in instants.cells.texts:
+        with suppress(ValueError):
+            if (moment := datetime.fromisoformat(text)).tzinfo:
+                given.setdefault(int(moment.timestamp()), text)
+    zone = zone_of(instants.table) or UTC
+    return tuple(given.get(start_s) or datetime.fromtimestamp(start_s, zone).isoformat() for start_s in starts_s)

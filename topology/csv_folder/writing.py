@@ -1,0 +1,116 @@
+"""Writes a case as a folder of CSV files."""
+
+from __future__ import annotations
+
+import csv
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from operator import attrgetter
+from pathlib import Path
+
+from topology.csv_folder.layout import (
+    LAYOUTS,
+    OUTPUT_COLUMNS,
+    UNLIMITED,
+    WH_PER_KWH,
+)
+from topology.errors import GridError
+from topology.grid import (
+    INSIDE,
+    Branch,
+    Case,
+    Grid,
+    Resource,
+)
+from topology.tables.text import as_text
+from topology.validation import Element, label, validate
+
+_BUS_CELLS = attrgetter(
+    "id", "area", "demand_mw", "shunt_mw", "base_kv", "name", "latitude_deg", "longitude_deg", "carrier"
+)
+_LINK_CELLS = attrgetter(*LAYOUTS["links.csv"].columns[:-1])
+
+_Cell = str | float | bool | None
+
+
+def write_csv_folder(case: Case, path: Path) -> None:
+    """Write `case` to the folder at `path`. Reading the folder back gives the same grid, costs and series again.
+
+    Branches between areas go to tie_lines.csv, so they come last when the folder is read back. All files are written,
+    some with only a header, so that no file of an earlier case remains. Warnings are not written, because the reader
+    regenerates them.
+    """
+    grid = case.grid
+    validate(grid)
+    for cost in case.costs:
+        if len(cost.polynomial) > 3:
+            problem = f"a polynomial of degree {len(cost.polynomial) - 1} does not fit the columns c0, c1 and c2"
+            raise GridError(grid.name, f"unit {cost.resource}", problem, "fit a quadratic or give points")
+    area = {bus.id: bus.area for bus in grid.buses}
+    ties = {b.id for b in grid.branches if area[b.from_bus] != area[b.to_bus]}
+    at_converter = {unit.id: unit for unit in grid.resources if unit.bus not in area}
+    convention = [] if grid.convention == "pglib" else [("convention", grid.convention)]
+    tables: dict[str, Iterable[Sequence[_Cell]]] = {
+        "system.csv": [("base_mva", grid.base_mva), ("name", grid.name), *convention],
+        "buses.csv": [_BUS_CELLS(bus) for bus in grid.buses if bus.carrier != INSIDE],
+        "branches.csv": [_branch_cells(b) for b in grid.branches if b.id not in ties],
+        "tie_lines.csv": [_branch_cells(b) for b in grid.branches if b.id in ties],
+        "pipes.csv": [],
+        "carriers.csv": [(one.carrier, one.unit, one.wh_per_unit / WH_PER_KWH) for one in grid.measures],
+        "links.csv": [(*_LINK_CELLS(link), None) for link in grid.links],
+        "units.csv": _cells("units.csv", [unit for unit in grid.resources if unit.id not in at_converter]),
+        "converters.csv": _converter_rows(grid, at_converter),
+        "costs.csv": [(cost.resource, *point) for cost in case.costs for point in cost.points],
+        "cost_polynomials.csv": [(c.resource, *(*c.polynomial, None, None)[:3]) for c in case.costs if c.polynomial],
+        "stores.csv": case.stores,
+        "series.csv": case.series,
+    }
+    path.mkdir(parents=True, exist_ok=True)
+    for name, rows in tables.items():
+        with (path / name).open("w", encoding="utf-8", newline="") as stream:
+            writer = csv.writer(stream, lineterminator="\n")
+            writer.writerow(LAYOUTS[name].columns)
+            writer.writerows(map(_cell_text, row) for row in rows)
+
+
+def _cells(name: str, elements: Iterable[Element]) -> Iterable[Sequence[_Cell]]:
+    """Return a row of cells for each element. Each column is filled from the field of the same name."""
+    return map(attrgetter(*LAYOUTS[name].columns), elements)
+
+
+def _converter_rows(grid: Grid, unit_at: Mapping[str, Resource]) -> Iterator[Sequence[_Cell]]:
+    """Return a row for each converter, or one for each of its operating points."""
+    whole_of = {end.bus: one for one in grid.converters for end in one.outputs if end.bus in grid.drawn_from}
+    for converter in grid.converters:
+        if converter.outputs[0].bus in whole_of:
+            continue
+        whole = whole_of.get(converter.from_bus, converter)
+        unit, outputs = unit_at[whole.id], [cell for output in converter.outputs for cell in output]
+        if unit.min_mw or len(converter.outputs) > len(OUTPUT_COLUMNS):
+            problem = f"it has a minimum of {unit.min_mw:g} MW and feeds {len(converter.outputs)} buses"
+            remedy = "in converters.csv, a converter must have a minimum of 0 MW and feed at most three buses"
+            raise GridError(grid.name, label(whole), problem, remedy)
+        blank = [None] * (2 * len(OUTPUT_COLUMNS) - len(outputs))
+        yield (whole.id, unit.kind, whole.from_bus, unit.max_mw, *outputs, *blank, unit.in_service)
+
+
+def _branch_cells(branch: Branch) -> Sequence[_Cell]:
+    reverse: Sequence[_Cell] = branch.reverse or (None, None, None)
+    if branch.reverse == (None, None, None):
+        reverse = (UNLIMITED,) * 3
+    columns = LAYOUTS["branches.csv"].columns
+    plain = attrgetter(*columns[:7]), attrgetter(*columns[-4:])
+    before, after = (cells(branch) for cells in plain)
+    return (*before, *branch.ratings, *reverse, *after)
+
+
+def _cell_text(cell: _Cell) -> str:
+    match cell:
+        case None:
+            return ""
+        case bool():
+            return "true" if cell else "false"
+        case str():
+            return as_text(cell)
+        case _:
+            # repr is the shortest text that reads back as the same number.
+            return repr(float(cell))

@@ -1,0 +1,89 @@
+"""Decodes users' files, and keeps text from becoming a formula in a spreadsheet."""
+
+from __future__ import annotations
+
+import codecs
+import re
+import unicodedata
+from pathlib import Path
+from typing import Literal, NamedTuple
+
+from topology.errors import GridError
+
+DecimalMark = Literal[".", ","]
+DateOrder = Literal["dmy", "mdy"]
+
+_BYTE_ORDER_MARKS = (
+    ((codecs.BOM_UTF8,), "utf-8-sig"),
+    ((codecs.BOM_UTF32_LE, codecs.BOM_UTF32_BE), "utf-32"),
+    ((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE), "utf-16"),
+)
+_WORKBOOKS_AND_ARCHIVES = (b"PK\x03\x04", b"\xd0\xcf\x11\xe0", b"\x1f\x8b")
+_FORMULA = re.compile(r"(?![-+]\d+(\.\d+)?$)'*(\s*[-+=@]|[\t\r])")
+
+
+class Notation(NamedTuple):
+    """The user's answers to questions that a file may leave open. None means that the file must show it."""
+
+    decimal: DecimalMark | None = None
+    date_order: DateOrder | None = None
+    time_zone: str | None = None
+    encoding: str | None = None
+    how_to_set: str = ""
+    """Tells the user where to answer, such as `give --{flag} {value}`. `{key}` is the flag with underscores."""
+
+    def setting(self, key: str, value: str) -> str:
+        """Return the instruction to set an option."""
+        return self.how_to_set.format(key=key, flag=key.replace("_", "-"), value=value)
+
+    def remedy(self, in_file: str, key: str, value: str) -> str:
+        """Return the remedy for an ambiguous file: an option if there is one, or a change in the file."""
+        return f"{self.setting(key, value)}, or {in_file}" if self.how_to_set else in_file
+
+
+def read_bytes(path: Path) -> bytes:
+    """Return the content of a file. Raises GridError."""
+    try:
+        return path.read_bytes()
+    except OSError as error:
+        raise GridError(str(path), "", f"cannot be read ({error.strerror})", "give a readable file") from None
+
+
+def encoding_of(content: bytes, source: str, notation: Notation) -> tuple[str, tuple[str, ...]]:
+    """Return an encoding that decodes all of the content, and a warning if it had to be assumed."""
+    if content.startswith(_WORKBOOKS_AND_ARCHIVES):
+        raise GridError(source, "", "is a workbook or an archive", "save the table as CSV, or unpack it")
+    remedy = notation.remedy("save it as CSV in UTF-8", "encoding", "cp1250 (for example)")
+    shown = [name for marks, name in _BYTE_ORDER_MARKS if content.startswith(marks)][:1]
+    if not shown and b"\0\0" in (content[0:4:2], content[1:4:2]):
+        shown = ["utf-16-le" if content[0] else "utf-16-be"]
+    candidates = shown or ["utf-8", notation.encoding or "cp1252"]
+    for name in candidates:
+        try:
+            content.decode(name)
+        except UnicodeError:
+            continue
+        except LookupError:
+            raise GridError(source, "", f"the encoding {name!r} is unknown", remedy) from None
+        if name == "cp1252" and not notation.encoding:
+            return name, (f"{Path(source).name} is not UTF-8 and was read as cp1252; if names look wrong, {remedy}",)
+        return name, ()
+    raise GridError(source, "", f"is not text in {' or '.join(candidates)}", remedy)
+
+
+def as_text(cell: str) -> str:
+    """Return a cell for CSV output. Text that a spreadsheet would run as a formula gets a leading apostrophe."""
+    return f"'{cell}" if _FORMULA.match(cell) else cell
+
+
+def cleaned(cell: str) -> str:
+    """Return a cell without padding and without the apostrophe of `as_text`, with one spelling of each accent."""
+    cell = cell.strip("\0\ufeff\u200b").strip()
+    if cell.startswith("'") and _FORMULA.match(cell, 1):
+        cell = cell[1:]
+    return cell if cell.isascii() else unicodedata.normalize("NFC", cell)
+
+
+def keyword(text: str) -> str:
+    """Return the form in which column names and keywords are compared: `Demand (MW)` becomes `demand_mw`."""
+    return "_".join(re.findall(r"[^\W_]+|%", unicodedata.normalize("NFKC", text).casefold()))
