@@ -50,5 +50,8 @@ class Backend(Protocol):
     async def kill_fleet(self, region: str) -> None:
         """Kill the process of a region's first fleet. The backend starts it again."""
 
+    async def impair(self, organization: str, delays_s: Mapping[str, float]) -> None:
+        """Delay the messages of an organization's node to other organizations. An infinite delay cuts the link."""
+
     async def stop(self) -> None:
         """Stop everything and close the ledgers."""

@@ -11,6 +11,7 @@ from pathlib import Path
 
 from actors.cluster.backend import Part
 from actors.cluster.fleet_handle import LocalFleet
+from actors.cluster.machines.homes import check_quorum, elsewhere
 from actors.cluster.node_thread import NodeThread
 from actors.cluster.region_gateway import RegionGateway
 from actors.fleet.fleet import Fleet
@@ -31,7 +32,9 @@ class LocalBackend:
 
     async def start(self, homes: Mapping[str, Path], parts: Sequence[Part]) -> Mapping[str, RegionGateway]:
         """Start the nodes, and create the gateways and fleets. Return the gateways by region."""
-        for name, home in homes.items():
+        here = {name: home for name, home in homes.items() if not elsewhere(home)}
+        check_quorum(homes, here)
+        for name, home in here.items():
             self._nodes[name] = NodeThread(home, self._logs / f"{name}.log", self._failures.append)
         found: dict[str, RegionGateway] = {}
         for part in parts:
@@ -46,7 +49,8 @@ class LocalBackend:
 
     async def turn_byzantine(self, organization: str) -> None:
         """Make an organization's validators sign contradicting votes (equivocate) from now on, on every chain."""
-        self._nodes[organization].equivocate()
+        if organization in self._nodes:
+            self._nodes[organization].equivocate()
 
     async def collude(self, region: str, factor: float) -> None:
         """Make all validators of a region cheat from now on: with `factor` 0.8, they bill 80% of consumption."""
@@ -56,6 +60,11 @@ class LocalBackend:
     async def kill_fleet(self, region: str) -> None:
         """Raise ConfigurationError, because only Ray can do this."""
         raise ConfigurationError(f"kill_fleet {region}: {_NEEDS_RAY}")
+
+    async def impair(self, organization: str, delays_s: Mapping[str, float]) -> None:
+        """Delay the messages of an organization's node to other organizations. An infinite delay cuts the link."""
+        if organization in self._nodes:
+            self._nodes[organization].impair(delays_s)
 
     async def stop(self) -> None:
         """Stop the gateways, then the nodes. If a node has failed during the run, raise its error."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from pathlib import Path
 
 from actors.cluster.equivocator import EquivocatingCore, FalseBilling
@@ -48,6 +48,10 @@ class NodeThread:
     def _falsify(self, region: str, factor: float) -> None:
         seat = self._node.seats[region]
         seat.billing = FalseBilling(seat.billing, factor)  # type: ignore[assignment]
+
+    def impair(self, delays_s: Mapping[str, float]) -> None:
+        """Delay the node's messages to these organizations. An infinite delay cuts the link."""
+        self._loop.call_soon_threadsafe(self._node.impair, delays_s)
 
     def stop(self) -> None:
         """Stop the node and wait until its files are closed."""

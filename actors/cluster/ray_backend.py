@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import math
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections import Counter
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
@@ -18,6 +19,9 @@ from ray.util.scheduling_strategies import PlacementGroupSchedulingStrategy
 from actors.cluster.backend import Part
 from actors.cluster.connection import alive_nodes, connect, take_back_signals
 from actors.cluster.device_fleet import DeviceFleet
+from actors.cluster.machines.homes import check_quorum, elsewhere, set_hosts
+from actors.cluster.machines.machine import LOG, Machine, MachineLost
+from actors.cluster.machines.placement import choose_hosts
 from actors.cluster.region_actor import RegionActor
 from actors.cluster.region_gateway import RegionGateway, RegionInterval
 from actors.cluster.restarts import Forgot, persistently
@@ -27,10 +31,13 @@ from coordinator.node.setup.errors import ServiceError
 
 _STARTS = 1_000
 """Maximum number of restarts of an actor. If a node fails at every start, its log gives the reason."""
+_RETRIES = 5
 _PLACE_S = 60.0
-_TINY_AMOUNT = 0.001
-_VALIDATOR_CPUS, _GATEWAY_CPUS, _FLEET_CPUS = 0.3, 0.1, 0.1
-"""CPUs that each process reserves. The values are just above the average use in `make run`."""
+_VALIDATOR_CPUS, _FLEET_CPUS = 0.3, 0.1
+"""CPUs that each process reserves. The values are just above the average use in `make run`.
+
+Gateways reserve none, because they must run beside the folder of the run, even on a machine without CPUs for Ray.
+"""
 Bundle = dict[str, float]
 """The Ray resources that one actor reserves, such as `{"CPU": 0.3}`."""
 
@@ -67,36 +74,57 @@ class RayBackend:
         self._gateways: dict[str, Any] = {}
         self._groups: list[PlacementGroup] = []
         self._cpus = 0.0
+        self._homes: Mapping[str, Path] = {}
+        self._machines: dict[str, Machine] = {}
 
     async def start(self, homes: Mapping[str, Path], parts: Sequence[Part]) -> Mapping[str, RegionGateway]:
         """Start all processes in parallel. Raises ServiceError if the cluster has no room for them."""
-        of_regions = sum(_GATEWAY_CPUS + len(part.fleets) * _FLEET_CPUS for part in parts)
-        self._cpus = len(homes) * _VALIDATOR_CPUS + of_regions
+        self._homes = {name: home.absolute() for name, home in homes.items()}
+        self._cpus = len(homes) * _VALIDATOR_CPUS + sum(len(part.fleets) for part in parts) * _FLEET_CPUS
         await asyncio.to_thread(connect, self._cluster.address, math.ceil(self._cpus))
         take_back_signals()
-        self._check_hosts()
-        hosts = self._cluster.hosts
-        here = {} if hosts else _at(_own_address())
-        validators = [{"CPU": _VALIDATOR_CPUS, **(_at(hosts[name]) if hosts else here)} for name in homes]
-        group = await self._reserve(validators, "STRICT_SPREAD" if self._cluster.spread else "SPREAD")
-        host = ray.remote(ValidatorHost)
-        for number, (name, home) in enumerate(homes.items()):
-            options = _in(group, number, _VALIDATOR_CPUS) | {"name": f"validators-{name}"}
-            log = (self._logs / f"{name}.log").absolute()
-            self._validators[name] = host.options(**options).remote(str(home.absolute()), str(log))
-        regions = await asyncio.gather(*(self._region(part, here) for part in parts))
+        own, room = _own_address(), _room()
+        hosts = choose_hosts(self._cluster, homes, room, own)
+        check_quorum(homes, [name for name, host in hosts.items() if host in room])
+        self._machines = {name: Machine(host) for name, host in hosts.items()}
+        if {*hosts.values()} != {own}:
+            for home in homes.values():
+                set_hosts(home, hosts)
+        await _all(self._start_nodes(Machine(host), host == own) for host in room.keys() & hosts.values())
+        check_quorum(homes, self._validators)
+        regions = await asyncio.gather(*(self._region(part, Machine(own).pin) for part in parts))
         # Wait for all fleets. A late fleet would delay its region's offers, and the hub would then exclude the region
         # from the first interval.
         fleets = [actor for of_region in self._fleets.values() for actor in of_region]
-        await asyncio.gather(*(actor.__ray_ready__.remote() for actor in (*self._validators.values(), *fleets)))
+        await asyncio.gather(*(actor.__ray_ready__.remote() for actor in fleets))
+        for name, actor in self._validators.items():
+            with suppress(MachineLost):
+                await self._machines[name].wait(actor.__ray_ready__.remote())
         return {part.region: cast("RegionGateway", region) for part, region in zip(parts, regions, strict=True)}
 
-    def _check_hosts(self) -> None:
-        there = {node["NodeManagerAddress"] for node in alive_nodes()}
-        missing = sorted(set(self._cluster.hosts.values()) - there)
-        if missing:
-            known = ", ".join(sorted(there))
-            raise ServiceError(f"cluster.hosts: no Ray node is at {', '.join(missing)}; use addresses from {known}")
+    async def _start_nodes(self, machine: Machine, is_own: bool) -> None:
+        """Start the nodes that belong on a machine. If it is lost, the run continues without them."""
+        names = [name for name, one in self._machines.items() if one.host == machine.host]
+        bundles = [{"CPU": _VALIDATOR_CPUS, **machine.pin}] * len(names)
+        with suppress(MachineLost):
+            group = await machine.wait(self._reserve(bundles, "STRICT_SPREAD" if self._cluster.spread else "SPREAD"))
+            for number, name in enumerate(names):
+                home, log = self._homes[name], self._log(name)
+                if not is_own or elsewhere(home):
+                    home = await machine.lend(home, Path(self._cluster.folder))
+                    log = home / LOG
+                options = _in(group, number, _VALIDATOR_CPUS) | {"name": f"validators-{name}"}
+                self._validators[name] = ray.remote(ValidatorHost).options(**options).remote(str(home), str(log))
+
+    def _log(self, organization: str) -> Path:
+        return (self._logs / f"{organization}.log").absolute()
+
+    async def _tell(self, organization: str, method: str, *arguments: object) -> None:
+        """Call a method of an organization's process, and wait if it is restarting. Skip it if its machine is lost."""
+        if organization in self._validators:
+            call = getattr(self._validators[organization], method).options(max_task_retries=_RETRIES)
+            with suppress(MachineLost):
+                await self._machines[organization].wait(call.remote(*arguments))
 
     async def _reserve(self, bundles: Sequence[Bundle], strategy: str) -> PlacementGroup:
         """Reserve one bundle of resources for each actor. Raises ServiceError if the cluster has too few resources."""
@@ -104,7 +132,7 @@ class RayBackend:
         self._groups.append(group)
         if await asyncio.to_thread(group.wait, _PLACE_S):
             return group
-        nodes, count = len(alive_nodes()), len(bundles)
+        nodes, count = len(alive_nodes()), len(self._homes)
         if strategy == "STRICT_SPREAD" and nodes < count:
             raise ServiceError(
                 f"cluster: {count} organizations need a Ray node each, but the cluster has only {nodes}; add nodes, or"
@@ -113,16 +141,17 @@ class RayBackend:
         there = ray.cluster_resources().get("CPU", 0.0)  # type: ignore[no-untyped-call]
         raise ServiceError(
             f"cluster: no room for the run's processes, which need {self._cpus:g} CPUs; the Ray cluster has {there:g}"
-            f" on {nodes} nodes; add nodes, stop other jobs, or list several machines in cluster.hosts"
+            f" on {nodes} nodes; add nodes, stop other jobs, or list other machines in cluster.hosts"
         )
 
     async def _region(self, part: Part, here: Bundle) -> RemoteRegion:
-        bundles = [{"CPU": _GATEWAY_CPUS, **here}, *[{"CPU": _FLEET_CPUS}] * len(part.fleets)]
-        group = await self._reserve(bundles, "SPREAD")
+        bundles = [here, *[{"CPU": _FLEET_CPUS}] * len(part.fleets)]
+        # A single fleet stays with its gateway if there is room, so that the loss of another machine cannot delay it.
+        group = await self._reserve(bundles, "PACK" if len(part.fleets) == 1 else "SPREAD")
         fleet = ray.remote(DeviceFleet)
         numbers = range(1, len(part.fleets) + 1)
         self._fleets[part.region] = fleets = [fleet.options(**_in(group, one, _FLEET_CPUS)).remote() for one in numbers]
-        actor = ray.remote(RegionActor).options(**_in(group, 0, _GATEWAY_CPUS), name=f"region-{part.region}")
+        actor = ray.remote(RegionActor).options(**_in(group, 0, 0), name=f"region-{part.region}")
         self._gateways[part.region] = gateway = actor.remote()
         return RemoteRegion(gateway, replace(part, home=part.home.absolute()), fleets)
 
@@ -132,32 +161,52 @@ class RayBackend:
 
     async def kill_validators(self, organization: str) -> None:
         """Kill the process with an organization's validators. Ray restarts it."""
-        ray.kill(self._validators[organization], no_restart=False)
+        if organization in self._validators:
+            ray.kill(self._validators[organization], no_restart=False)
 
     async def turn_byzantine(self, organization: str) -> None:
         """Make an organization's validators sign contradicting votes (equivocate) until their process restarts."""
-        await self._validators[organization].equivocate.remote()
+        await self._tell(organization, "equivocate")
 
     async def collude(self, region: str, factor: float) -> None:
         """Make all validators of a region cheat by billing too little consumption, until their processes restart."""
-        await asyncio.gather(*(actor.collude.remote(region, factor) for actor in self._validators.values()))
+        await asyncio.gather(*(self._tell(name, "collude", region, factor) for name in self._validators))
 
     async def kill_fleet(self, region: str) -> None:
         """Kill the process of a region's first fleet. Ray restarts it."""
         ray.kill(self._fleets[region][0], no_restart=False)
 
+    async def impair(self, organization: str, delays_s: Mapping[str, float]) -> None:
+        """Delay the messages of an organization's node to other organizations. An infinite delay cuts the link."""
+        await self._tell(organization, "impair", delays_s)
+
     async def stop(self) -> None:
-        """Stop the gateways, then the nodes. Stop the Ray cluster too if this run has started it."""
+        """Stop the gateways and the nodes, and collect the ledgers. Stop the Ray cluster if this run has started it."""
         if not ray.is_initialized():
             return
-        await asyncio.gather(*(_quietly(gateway.call.remote("close")) for gateway in self._gateways.values()))
-        await asyncio.gather(*(_quietly(actor.stop.remote()) for actor in self._validators.values()))
-        fleets = [fleet for of_region in self._fleets.values() for fleet in of_region]
-        for actor in (*self._validators.values(), *self._gateways.values(), *fleets):
+        try:
+            await asyncio.gather(*(_quietly(gateway.call.remote("close")) for gateway in self._gateways.values()))
+            await _all(map(self._stop_node, self._validators))
+            fleets = [fleet for of_region in self._fleets.values() for fleet in of_region]
+            for actor in (*self._gateways.values(), *fleets):
+                ray.kill(actor)
+            for group in self._groups:
+                remove_placement_group(group)
+        finally:
+            await asyncio.to_thread(ray.shutdown)
+
+    async def _stop_node(self, name: str) -> None:
+        actor, machine = self._validators[name], self._machines[name]
+        with suppress(MachineLost):
+            await machine.wait(_quietly(actor.stop.remote()))
             ray.kill(actor)
-        for group in self._groups:
-            remove_placement_group(group)
-        await asyncio.to_thread(ray.shutdown)
+            await machine.collect(self._homes[name], self._log(name))
+
+
+async def _all(work: Iterable[Awaitable[None]]) -> None:
+    """Do all work in parallel and to its end. Then raise the first error, if there was one."""
+    for error in filter(None, await asyncio.gather(*work, return_exceptions=True)):
+        raise error
 
 
 async def _quietly(call: Any) -> None:
@@ -178,6 +227,9 @@ def _in(group: PlacementGroup, number: int, cpus: float) -> dict[str, Any]:
     return {"num_cpus": cpus, "max_restarts": _STARTS, "scheduling_strategy": where}
 
 
-def _at(host: str) -> Bundle:
-    """Return the Ray resource that pins an actor to the machine with this address."""
-    return {f"node:{host}": _TINY_AMOUNT}
+def _room() -> dict[str, int]:
+    """Return the number of nodes for which each machine has CPUs, by its address."""
+    room = Counter[str]()
+    for node in alive_nodes():
+        room[node["NodeManagerAddress"]] += int(node["Resources"].get("CPU", 0) / _VALIDATOR_CPUS)
+    return room

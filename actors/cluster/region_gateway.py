@@ -45,6 +45,11 @@ from topology.units import W_PER_MW
 
 _DONE_BEFORE = ("gate_closed", "not_sealed")
 """Harmless rejections. They occur when a restarted gateway repeats a step that it had already completed."""
+_STANDSTILL_S = 180.0
+"""A run ends with an error if a chain makes no block for this long."""
+_LOOK_S = 0.2
+_REST_S = 20.0
+"""The longest wait for payments between regions. A payment that lacks readings stays open much longer."""
 
 
 class IntervalRefused(ServiceError):
@@ -115,7 +120,7 @@ class TieFlows:
             chain.name: opened.genesis(chain.name).content["modules"] for chain in opened.settings.chains
         }
         hub = next(name for name, modules in sections.items() if HUB in modules)
-        self._calls = NodeCalls(home, hub)
+        self._calls = NodeCalls(home, hub, _STANDSTILL_S)
         self._height = 1
         self._signs = [
             (tie["name"], (tie["to"] == region) - (tie["from"] == region)) for tie in sections[hub][HUB]["ties"]
@@ -152,7 +157,7 @@ class RegionGateway:
     def __init__(self, home: Path, region: str, fleets: Sequence[FleetHandle], meter_keys: dict[str, bytes]) -> None:
         """Raises ConfigurationError if the organization's folder `home` is not usable."""
         self.region = region
-        self._calls = NodeCalls(home, region)
+        self._calls = NodeCalls(home, region, _STANDSTILL_S)
         self._fleets = tuple(fleets)
         self._intake = ReadingIntake(self._calls.genesis.chain_id, meter_keys.get)
         shares = electric_shares(read_region(Home(home).chain_folder(region) / GRID).network)
@@ -286,6 +291,22 @@ class RegionGateway:
         blocks = self._calls.blocks(height)
         for _ in range(blocks_to_pay(sections[CONTRACTS])):
             await anext(blocks)
+
+    async def settled(self, interval: Interval) -> None:
+        """Wait until the hub has ended an interval. Then give the payments between regions some time to arrive."""
+        while not any(chain.ended_until_s >= interval.end_s for chain in (await self._calls.status()).chains):
+            await asyncio.sleep(_LOOK_S)
+        deadline, transactions, busy_height = time.monotonic() + _REST_S, -1, 0
+        while time.monotonic() < deadline:
+            chains = (await self._calls.status()).chains
+            hub = max(chains, key=lambda chain: chain.ended_until_s)
+            before, transactions = transactions, sum(chain.transactions for chain in chains)
+            is_undecided = any(one.count for one in hub.settlements if one.state == "open")
+            if transactions != before or is_undecided or any(chain.in_doubt_total for chain in chains):
+                busy_height = hub.height
+            elif hub.height > busy_height:
+                return
+            await asyncio.sleep(_LOOK_S)
 
     # Readings.
 

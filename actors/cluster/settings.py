@@ -17,21 +17,31 @@ class Cluster(Strict):
     that is running. The default is the environment variable `RAY_ADDRESS`, or `local` if that is not set.
     """
     host: str = "127.0.0.1"
-    """Address at which all validators listen, if they are on one machine."""
+    """Address at which all validators listen, if they are on one machine. 
+
+    With another value than the default, all validators stay on this machine.
+    """
     hosts: dict[Name, str] = Field(default_factory=dict)
-    """Address of the Ray node that runs each organization's validators. Use this key with several machines."""
+    """Address of the Ray node that runs each organization's validators. 
+
+    Without this key, the run spreads the organizations over the machines of the cluster.
+    """
     port: Annotated[int, Field(ge=1, le=65_000)] | None = None
     """Port of the first organization's node. Each further organization uses the next higher port.
 
-    Without this key, the run chooses free ports on this machine.
+    Without this key, the run chooses random ports from 20000 to 31999 that are free on this machine.
     """
     spread: bool = False
     """Run each organization's validators on a different Ray node (Ray's `STRICT_SPREAD` placement)."""
+    folder: str = "~/.local/state/gridaccord"
+    """Folder on a local disk of each other machine. Nodes keep their files there until the run collects them."""
+    delay_ms: Annotated[int, Field(ge=0, le=10_000)] = 0
+    """Simulated one-way delay of every message between two organizations. Keep `pace.delay_ms` above it."""
 
     @model_validator(mode="after")
-    def _hosts_have_ports(self) -> Cluster:
-        if self.hosts and (self.port is None or self.spread):
-            raise ValueError("with `hosts`, also give `port` (it must be free on each host), and leave out `spread`")
+    def _has_one_placement(self) -> Cluster:
+        if self.hosts and self.spread:
+            raise ValueError("with `hosts`, leave out `spread`")
         return self
 
     def host_of(self, organization: str) -> str:

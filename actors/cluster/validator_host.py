@@ -8,6 +8,7 @@ from __future__ import annotations
 import os
 import threading
 import time
+from collections.abc import Mapping
 from pathlib import Path
 
 import ray
@@ -38,6 +39,10 @@ class ValidatorHost:
     def collude(self, region: str, factor: float) -> None:
         """Make this node's validator for a region cheat: with `factor` 0.8, it bills 80% of consumption."""
         self._node.collude(region, factor)
+
+    def impair(self, delays_s: Mapping[str, float]) -> None:
+        """Delay the node's messages to these organizations. An infinite delay cuts the link."""
+        self._node.impair(delays_s)
 
     def stop(self) -> None:
         """Stop the node and close its ledgers."""

@@ -105,6 +105,9 @@ class _Progress(running.RunListener):
         if kind == "validators_absent":
             text = f"warning: the node of {fields['organization']} does not answer; its log says why: {fields['log']}"
             typer.echo(text, err=True)
+        if kind == "ledgers_left":
+            problem = f"cannot reach the ledgers of {fields['organization']} at {fields['place']}"
+            typer.echo(f"warning: {problem}; --resume collects them once that machine is back", err=True)
         show = {
             "chains_ready": lambda: f"the chains are ready after {fields['seconds']} s\n{self._columns}",
             "interval_ended": lambda: _interval_line(fields),

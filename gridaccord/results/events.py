@@ -12,7 +12,15 @@ from gridaccord.results.tables import Row
 
 EVENTS = "events.jsonl"
 PHASES = ("offers", "coupling", "dispatch", "readings")
-_OF_FAULTS = ("fault", "recovered", "refused_readings", "refused_dispatch", "bills_open", "validators_absent")
+_OF_FAULTS = (
+    "fault",
+    "recovered",
+    "refused_readings",
+    "refused_dispatch",
+    "bills_open",
+    "validators_absent",
+    "ledgers_left",
+)
 _TARGETS = ("target", "device", "resource", "region", "organization")
 """Fields that can hold the target of an event. If an event has several of them, the first in this list is used."""
 _COMMON = ("at", "elapsed_s", "kind", "fault", "number", "interval")

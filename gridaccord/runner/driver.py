@@ -8,9 +8,12 @@ from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass
 
 from actors.cluster.backend import Backend, Part
+from actors.cluster.machines.homes import elsewhere, set_hosts
 from actors.cluster.region_gateway import RegionGateway, RegionInterval
 from coordinator.interval.statements.topics import Interval
+from coordinator.node.setup.errors import ServiceError
 from gridaccord.runner.events import Events
+from gridaccord.runner.network import Network
 from gridaccord.runner.run_folder import RunFolder
 from gridaccord.scenario.scenario import LASTING, OUTAGES, Fault, FaultKind, Scenario, faults_at
 
@@ -19,6 +22,7 @@ _BILLS_S, _BILLS_WITHOUT_READINGS_S = 120.0, 15.0
 
 If a chain has refused readings, the bills may never come. The run then uses the shorter timeout.
 """
+_HUB_S = 180.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,6 +47,8 @@ class Driver:
         self._events = events
         self._regions: Mapping[str, RegionGateway] = {}
         self._lacks_readings = False
+        self._network = Network(run.scenario, backend, events)
+        self._homes = {name: run.folder.home(name) for name in run.scenario.organizations}
 
     async def run(self) -> None:
         """Run the remaining intervals. Stop the backend at the end, even if the run fails."""
@@ -55,9 +61,15 @@ class Driver:
                 await asyncio.sleep(max(0.0, opens - time.monotonic()))
                 opens += self._pace_s()
                 heights = await self._interval(number, heights)
+            await self._network.enter(len(run.intervals))
             await self._bills(heights)
+            await self._settlement()
         finally:
+            self._network.close()
             await self._backend.stop()
+        for name, home in self._homes.items():
+            if place := elsewhere(home):
+                self._events.add("ledgers_left", organization=name, place=str(place))
 
     def _pace_s(self) -> float:
         """Return the shortest time in seconds between the openings of two intervals."""
@@ -66,8 +78,10 @@ class Driver:
 
     async def _start(self) -> None:
         run, started = self._run, time.monotonic()
-        homes = {name: run.folder.home(name) for name in run.scenario.organizations}
-        self._regions = await self._backend.start(homes, run.parts)
+        # An earlier part of the run may have used other machines.
+        for home in self._homes.values():
+            set_hosts(home, {name: run.scenario.cluster.host_of(name) for name in self._homes})
+        self._regions = await self._backend.start(self._homes, run.parts)
         absent = await asyncio.gather(*(region.ready() for region in self._regions.values()))
         self._events.add("chains_ready", seconds=round(time.monotonic() - started, 3))
         for name in sorted({name for names in absent for name in names}):
@@ -78,6 +92,7 @@ class Driver:
         interval, silent = run.intervals[number], self._silent(number)
         self._events.add("interval_opened", interval=run.times[number], number=number, silent=[*silent])
         self._report_lasting_faults(number)
+        await self._network.enter(number)
         await self._announce_outages(number + 1)
         active = [region for region in self._regions if region not in silent]
         work = [asyncio.ensure_future(self._regions[name].run_interval(interval, heights[name])) for name in active]
@@ -164,6 +179,15 @@ class Driver:
             traded_mw=round(sum(max(0.0, one.exported_mw) for one in done), 3),
             readings=sum(one.readings for one in done),
         )
+
+    async def _settlement(self) -> None:
+        """Wait until the hub has ended the last interval. Raises ServiceError if it does not."""
+        try:
+            async with asyncio.timeout(_HUB_S + self._run.scenario.market.step_s):
+                await next(iter(self._regions.values())).settled(self._run.intervals[-1])
+        except TimeoutError:
+            remedy = f"see {self._run.folder.logs}, and continue with --resume"
+            raise ServiceError(f"the hub has not ended the last interval; {remedy}") from None
 
     async def _bills(self, heights: Mapping[str, int]) -> None:
         """Wait, with a timeout, until every region has billed the last interval."""

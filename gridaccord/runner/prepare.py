@@ -11,6 +11,7 @@ from actors.fleet.plan import PER_MILLE, FleetPlan, PlannedTie, shards
 from actors.fleet.strategies import check_strategies
 from coordinator.node.setup.errors import ConfigurationError
 from gridaccord.runner.driver import Run
+from gridaccord.runner.network import check_network_faults
 from gridaccord.runner.ports import free_ports
 from gridaccord.runner.run_folder import RUNNING, RunFolder
 from gridaccord.scenario.case_plan import case_intervals
@@ -34,6 +35,7 @@ def prepare(scenario: Scenario, folder: RunFolder, *, resume: bool) -> Run:
     for plan in market.plans.values():
         check_strategies(plan)
     _check_faults(scenario, market)
+    check_network_faults(scenario)
     _check_silence(scenario, len(market.regions), len(market.intervals))
     ties = {region: _metered_ties(scenario, market, region) for region in market.regions}
     plans = {region: replace(plan, ties=ties[region]) for region, plan in market.plans.items()}

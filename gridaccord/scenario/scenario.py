@@ -109,6 +109,10 @@ class FaultKind(StrEnum):
     """The meter at a region's end of a tie-line shows only a part of the energy. Its readings are plausible."""
     LATE_READINGS = "late_readings"
     """Some meters deliver their readings late. The late meters are chosen at random for each interval."""
+    PARTITION = "partition"
+    """The nodes of some organizations reach each other, but not the other nodes. Gateways still reach all nodes."""
+    DELAY = "delay"
+    """Every message to or from the nodes of some organizations takes longer."""
 
 
 class Fault(Strict):
@@ -132,10 +136,21 @@ class Fault(Strict):
     """Share of household meters that the fault affects."""
     factor: Share | None = None
     """Share of the true energy that appears on slow meters or in false bills. With 0.8, a fifth is missing."""
+    organizations: Annotated[tuple[Name, ...], Field(min_length=1)] | None = None
+    """The organizations on one side of a partition, or those whose messages are delayed."""
+    delay_ms: Annotated[int, Field(ge=1, le=10_000)] | None = None
+    """The one-way delay that the fault adds."""
+    seconds: Annotated[float, Field(gt=0, le=120)] | None = None
+    """Ends a partition or a delay after this time, even if its intervals are not over.
+
+    A partition needs this key if no side has over two thirds of the organizations, because all chains then halt.
+    """
 
     @property
     def target(self) -> str:
         """The name of the element that fails, for display."""
+        if self.organizations:
+            return ", ".join(self.organizations)
         if self.share is not None:
             return f"{self.share:.1%} of meters"
         return str(self.validators or self.line or self.region)
@@ -151,13 +166,17 @@ class Fault(Strict):
         if given != wanted:
             needed, found = " and ".join(f"`{name}`" for name in wanted), ", ".join(f"`{name}`" for name in given)
             raise ValueError(f"{self.kind} needs {needed} as its only target, but has {found or 'none'}")
+        if self.seconds is not None and not self.organizations:
+            raise ValueError(f"only partition and delay take `seconds`; remove it from {self.kind}")
         if self.kind in OUTAGES and not self.interval:
             raise ValueError(f"{self.kind} must be announced an interval ahead; begin it in interval 1 or later")
         return self
 
 
-_TARGET_KEYS = ("validators", "region", "line", "share", "factor")
+_TARGET_KEYS = ("validators", "region", "line", "share", "factor", "organizations", "delay_ms")
 _TARGETS = {
+    FaultKind.PARTITION: ("organizations",),
+    FaultKind.DELAY: ("organizations", "delay_ms"),
     FaultKind.KILL_VALIDATORS: ("validators",),
     FaultKind.BYZANTINE: ("validators",),
     FaultKind.KILL_FLEET: ("region",),

@@ -1,0 +1,74 @@
+"""Records which machine has a node's folder, and sets the nodes' addresses.
+
+While another machine has the folder, the copy in the run's folder is out of date. No node may start from that copy: it
+would not know its latest votes, and could contradict them.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Collection, Mapping
+from dataclasses import dataclass
+from pathlib import Path
+
+from coordinator.consensus.validators import quorum
+from coordinator.ledger.storage.files import replace_file, sync_folder
+from coordinator.node.setup.errors import ServiceError
+from coordinator.node.setup.home import Home
+from coordinator.node.setup.members import write_settings
+from gridaccord_base.stamps import Format
+
+_FILE, _FORMAT = "elsewhere.json", Format("elsewhere")
+
+
+@dataclass(frozen=True, slots=True)
+class Place:
+    """A folder on the machine with the address `host`."""
+
+    host: str
+    folder: Path
+
+    def __str__(self) -> str:
+        return f"{self.host}:{self.folder}"
+
+
+def elsewhere(home: Path) -> Place | None:
+    """Return the place of a node's current files, or None if `home` has them. Raises FormatError."""
+    if not (home / _FILE).exists():
+        return None
+    found = _FORMAT.read_json(home / _FILE)
+    return Place(str(found["host"]), Path(str(found["folder"])))
+
+
+def mark_lent(home: Path, place: Place) -> None:
+    """Record that another machine has the node's current files."""
+    content = _FORMAT.stamped({"host": place.host, "folder": str(place.folder)})
+    replace_file(home / _FILE, json.dumps(content).encode())
+
+
+def mark_returned(home: Path) -> None:
+    """Record that `home` has the node's current files again."""
+    (home / _FILE).unlink()
+    sync_folder(home / _FILE)
+
+
+def check_quorum(homes: Mapping[str, Path], usable: Collection[str]) -> None:
+    """Raise ServiceError if too few nodes can start."""
+    if len(usable) < quorum(len(homes)):
+        places = {name: elsewhere(home) or "its machine was lost" for name, home in homes.items() if name not in usable}
+        lacking = ", ".join(f"{name} ({place})" for name, place in places.items())
+        raise ServiceError(f"cannot reach the files of {lacking}; resume on a Ray cluster that has these machines")
+
+
+def set_hosts(home: Path, hosts: Mapping[str, str]) -> None:
+    """Write the machine of each organization into a node's settings. The ports stay."""
+
+    def moved(address: str, organization: str) -> str:
+        host, _, port = address.rpartition(":")
+        return f"{hosts.get(organization, host)}:{port}"
+
+    old = Home(home).settings
+    peers = tuple(one.model_copy(update={"address": moved(one.address, one.organization)}) for one in old.peers)
+    new = old.model_copy(update={"listen": moved(old.listen, old.organization), "peers": peers})
+    if new != old:
+        write_settings(home / "node.yaml", new)
