@@ -1,0 +1,9 @@
+"""Reads the files in which utilities keep meter data. Nothing here knows about ledgers or keys.
+
+series        the options of a reader, and its result
+columns       finds the columns with times, meters and values in a table
+tabular       tables of registers or interval values
+nem12         the Australian format NEM12
+green_button  the North American format Green Button (ESPI)
+reader        recognizes the format of a file and reads it
+"""

@@ -1,0 +1,278 @@
+"""Reads a table of registers or interval values, with a column that names the meter or with a column for each meter.
+
+A wrong unit, kind or time would give wrong bills. So none of them has a default: the file or the user must give it.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterator
+from functools import cached_property
+from itertools import compress
+
+import numpy as np
+from numpy.typing import NDArray
+
+from gridaccord.meter_files.columns import (
+    columns_of,
+    direction_in,
+    end_cells,
+    is_quantity,
+    is_start,
+    is_time_of_day,
+    kind_in,
+    unit_in,
+    without_unit,
+)
+from gridaccord.meter_files.series import (
+    W_PER_UNIT,
+    WH_PER_UNIT,
+    Channel,
+    Direction,
+    Kind,
+    MeterFile,
+    MeterFormat,
+    MeterSeries,
+    Values,
+    series_of,
+)
+from topology.arrays import FloatArray
+from topology.errors import GridError
+from topology.series import SECONDS_PER_HOUR
+from topology.tables.clock import Instants, Seconds, read_instants, rows_by_group
+from topology.tables.numbers import CellError, meanings
+from topology.tables.table import Table, is_notes
+from topology.tables.text import keyword
+from topology.validation import counted
+
+_Rows = NDArray[np.intp]
+_MISSING = frozenset({"", "-", "n/a", "na", "nan", "null"})
+_MEASURED = frozenset({"", "a", "actual", "measured", "valid", "ok", "good", "w", "wahrer_wert"})
+_NO = frozenset({"", "0", "false", "no", "n"})
+_UNITS = WH_PER_UNIT | W_PER_UNIT
+_NEW_METER_WH = 100_000
+"""A higher value that never changes is taken for the register of an idle meter."""
+
+
+def read_tabular(table: Table, form: MeterFormat) -> MeterFile:
+    """Return the series in a table. Raises GridError."""
+    if not len(table):
+        return MeterFile(())
+    reader = _Reader(table, form)
+    return MeterFile(tuple(reader.series()), (*table.warnings, *reader.warnings))
+
+
+def unlike_a_register(values_wh: FloatArray | NDArray[np.int64]) -> str:
+    """Return why values in order of time look like energies per interval, or an empty text if they do not."""
+    steps = np.diff(values_wh)
+    # Glitches and exchanges make a register fall too, but seldom.
+    if np.count_nonzero(steps < 0) > max(2, np.count_nonzero(steps) / 4):
+        return "fall too often for a register"
+    if len(steps) and not steps.any() and 0 < values_wh[0] < _NEW_METER_WH:
+        return "are small and never change, so they may be energies per interval"
+    return ""
+
+
+def _rises_like_a_register(values: NDArray[np.int64]) -> bool:
+    steps = np.diff(values)
+    rises = np.count_nonzero(steps)
+    return bool(rises and (steps >= 0).all() and (rises >= 48 or values[0] > 100 * steps.max()))
+
+
+class _Reader:
+    def __init__(self, table: Table, form: MeterFormat) -> None:
+        self._table = table
+        self._form = form
+        self._columns = columns_of(table, form)
+        self.warnings: list[str] = []
+
+    def _ask(self, problem: str, key: str, value: str, row: int | None = None) -> GridError:
+        return self._table.error(row, problem, self._table.notation.setting(key, value))
+
+    def series(self) -> Iterator[MeterSeries]:
+        table, columns = self._table, self._columns
+        self._check_times()
+        places, is_wide = self._value_columns()
+        numbers = self._numbers(places)
+        for rows in self._groups():
+            first = table.row(rows[0])
+            meter = "" if columns.meter is None else first[columns.meter]
+            if columns.meter is not None and not meter:
+                raise table.error(rows[0], f"{table.names[columns.meter]} is blank", "name the meter in every row")
+            label = " ".join(first[place] for place in columns.channels)
+            for place, values in zip(places, numbers[rows].T, strict=True):
+                if np.isnan(values).all():
+                    continue
+                column = table.names[place]
+                name = label if is_wide else f"{label} {column}".strip()
+                factors, is_power = self._units(column, rows)
+                kind = self._kind(name, bool(is_power.any()))
+                channel = Channel(without_unit(column) if is_wide else meter, name, self._direction(label, name), kind)
+                start_s, end_s = self._intervals(rows) if kind == "interval" else (self._times.of(rows, values),) * 2
+                energy_wh = values * factors * np.where(is_power, (end_s - start_s) / SECONDS_PER_HOUR, 1)
+                given = Values(start_s, end_s, energy_wh, self._estimated[rows], rows).only(~np.isnan(values))
+                yield self._plausible(series_of(channel, given, table.error), is_certain=bool(is_power.any()))
+
+    def _direction(self, label: str, name: str) -> Direction | None:
+        """Return the direction of a channel. If the rows have several labels, the column's name does not tell it."""
+        return direction_in(label if self._has_several_channels else name)
+
+    @cached_property
+    def _has_several_channels(self) -> bool:
+        return any(len(self._table.labels(place).texts) > 1 for place in self._columns.channels)
+
+    def _check_times(self) -> None:
+        table, columns = self._table, self._columns
+        if columns.rival_times:
+            raise self._ask("there are several columns of times", "time_column", "NAME")
+        if not columns.time and not columns.end:
+            if (named := table.find(self._form.time_column or "time")) is not None:
+                read_instants(table, table.labels(named))
+            raise self._ask("no column has dates with times, such as 2026-01-31 14:15", "time_column", "NAME")
+        if any(is_time_of_day(table.names[place]) for place in columns.others):
+            raise table.error(None, "the columns are times of the day", "export a row for each time")
+
+    def _value_columns(self) -> tuple[list[int], bool]:
+        """Return the columns to read, and whether each of them is a meter."""
+        table, others = self._table, self._columns.others
+        places = [place for place in others if any(meanings(table.texts[code]) for code in table.codes[:, place])]
+        chosen = [table.position(self._form.column)] if self._form.column else []
+        names = [table.names[place] for place in (*chosen, *places)]
+        is_wide = self._columns.meter is None and len(chosen) + len(others) > 1 and not any(map(is_quantity, names))
+        is_wide &= len(names) > 1 or not any(table.cells(*set(others) - set(places)).texts)
+        if ignored := sorted(set(others) - set(places)):
+            self.warnings.append(counted("ignored columns without numbers", [table.names[one] for one in ignored]))
+        if not names and not others:
+            raise self._ask("there is no column of values", "column", "NAME")
+        if len(names) > 1 and not (chosen or is_wide or all(map(direction_in, names))):
+            problem = counted("several columns have numbers", names)
+            meter = table.notation.setting("meter_column", "NAME")
+            raise self._ask(problem, "column", f"NAME. If one of them names the meter, {meter}")
+        if len(set(names)) < len(names):
+            raise table.error(None, "two columns have the same name", "keep one of the two")
+        return chosen or places or [others[-1]], is_wide
+
+    def _numbers(self, places: list[int]) -> FloatArray:
+        cells = self._table.cells(*places)
+        read = self._table.number_reader(cells)
+        found = self._table.converted(cells, lambda cell: math.nan if cell.lower() in _MISSING else read(cell))
+        numbers = np.array(found)[cells.codes]
+        if lines := self._table.lines[np.isnan(numbers).any(axis=1)].tolist():
+            self.warnings.append(counted("lines with missing values, which stay gaps", list(map(str, lines))))
+        return numbers
+
+    def _groups(self) -> list[_Rows]:
+        groups = np.zeros(len(self._table), dtype=np.int64)
+        for place in (self._columns.meter, *self._columns.channels):
+            if place is not None:
+                cells = self._table.labels(place)
+                groups = groups * len(cells.texts) + cells.codes[:, 0]
+        return rows_by_group(groups)
+
+    def _units(self, column: str, rows: _Rows) -> tuple[FloatArray, NDArray[np.bool_]]:
+        """Return for each row the Wh or W of one unit, and whether it is a unit of power."""
+        if self._columns.unit is not None:
+            found = self._units_by_row[rows]
+        else:
+            try:
+                found = np.array([self._unit(unit_in(column) or "")])
+            except CellError as error:
+                raise self._table.error(None, f"the unit of column {column!r} {error.problem}", error.remedy) from None
+        return found[:, 0], found[:, 1].astype(bool)
+
+    @cached_property
+    def _units_by_row(self) -> FloatArray:
+        assert self._columns.unit is not None
+        cells = self._table.labels(self._columns.unit)
+        return np.array(self._table.converted(cells, self._unit))[cells.codes[:, 0]]
+
+    def _unit(self, stated: str) -> tuple[int, bool]:
+        unit = (stated or self._form.unit or "").lower()
+        if not unit:
+            raise CellError("is not given", self._table.notation.setting("unit", "Wh, kWh, MWh, W, kW or MW"))
+        if unit not in _UNITS:
+            raise CellError("is not a unit of active energy or power", "keep rows in Wh, kWh, MWh, W, kW or MW only")
+        if self._form.unit and unit != self._form.unit.lower():
+            raise CellError(f"is not {self._form.unit}", "use the unit that the file states")
+        return _UNITS[unit], unit in W_PER_UNIT
+
+    def _kind(self, name: str, is_power: bool) -> Kind:
+        if is_power and self._form.kind == "register":
+            raise self._ask("a register cannot have a unit of power", "kind", "interval")
+        kind = self._form.kind or ("interval" if is_power else kind_in(name))
+        if not self._form.kind and self._columns.time and self._columns.end:
+            kind = None if kind == "register" else "interval"
+        if kind is None:
+            raise self._ask("the values may be registers or energies per interval", "kind", "register or interval")
+        return kind
+
+    def _plausible(self, series: MeterSeries, is_certain: bool) -> MeterSeries:
+        """Return a series, unless its values contradict the kind that the name of their column suggests."""
+        if self._form.kind or is_certain:
+            return series
+        subject = f"the values of {series.meter or series.channel!r}"
+        if series.kind == "register" and (problem := unlike_a_register(series.energy_wh)):
+            raise self._ask(f"{subject} {problem}", "kind", "register or interval")
+        if series.kind == "interval" and _rises_like_a_register(series.energy_wh):
+            raise self._ask(f"{subject} rise like a register", "kind", "register or interval")
+        return series
+
+    @cached_property
+    def _times(self) -> Instants:
+        """The end of each row if the table has one, and otherwise its only time."""
+        if self._columns.end:
+            return read_instants(self._table, end_cells(self._table, self._columns), closing=True)
+        return read_instants(self._table, self._table.labels(*self._columns.time), closing=self._form.stamp == "end")
+
+    @cached_property
+    def _starts(self) -> Instants:
+        return read_instants(self._table, self._table.labels(*self._columns.time))
+
+    def _intervals(self, rows: _Rows) -> tuple[Seconds, Seconds]:
+        if self._columns.time and self._columns.end:
+            return self._stated_intervals(rows)
+        starts = any(is_start(self._table.names[place]) for place in self._columns.time)
+        stamp = self._form.stamp or ("end" if self._columns.end else "start" if starts else None)
+        if stamp is None:
+            raise self._ask("each time may be the start or the end of its interval", "stamp", "start or end")
+        times_s = self._times.of(rows)
+        length_s = self._step_s(times_s, rows[0]) if self._form.interval_s is None else self._form.interval_s
+        if length_s < 1:
+            raise self._ask(f"an interval cannot last {length_s} s", "interval_s", "900 (for example)")
+        return (times_s, times_s + length_s) if stamp == "start" else (times_s - length_s, times_s)
+
+    def _stated_intervals(self, rows: _Rows) -> tuple[Seconds, Seconds]:
+        start_s, earliest_s = self._starts.of(rows), self._times.earliest_s[rows]
+        length_s = np.where(earliest_s > start_s, earliest_s, self._times.latest_s[rows]) - start_s
+        for row in rows[length_s <= 0]:
+            raise self._table.error(row, "the interval does not end after its start", "correct its times")
+        # Portals end an interval with its last second or minute, as in 02:00 to 02:14.
+        length_s += (length_s % 60 == 59) + 60 * ((length_s % 300 == 240) & (start_s % 300 == 0).all())
+        return start_s, start_s + length_s
+
+    def _step_s(self, times_s: Seconds, row: int) -> int:
+        """Return the length of the intervals. Longer steps are gaps, unless they look like another resolution."""
+        steps_s = np.diff(np.unique(times_s))
+        if len(steps_s):
+            longer = steps_s > steps_s.min()
+            if not (steps_s % steps_s.min()).any() and not (longer[1:] & (np.diff(steps_s) == 0)).any():
+                return int(steps_s.min())
+        problem = "the times of this meter do not show one length of the intervals"
+        raise self._ask(problem, "interval_s", "SECONDS, or use the columns start and end", row)
+
+    @cached_property
+    def _estimated(self) -> NDArray[np.bool_]:
+        table, found = self._table, np.zeros(len(self._table), dtype=bool)
+        for place, name in enumerate(table.names):
+            if place == self._columns.quality:
+                texts, codes, _ = table.labels(place)
+                marks = [keyword(text) not in (_NO if keyword(name) == "estimated" else _MEASURED) for text in texts]
+                if any(marks):
+                    self.warnings.append(counted(f"cells of {name} that mark estimates", [*compress(texts, marks)]))
+            elif name and is_notes(name):
+                texts, codes, _ = table.labels(place)
+                marks = ["was estimated" in text for text in texts]
+            else:
+                continue
+            found |= np.array(marks)[codes[:, 0]]
+        return found
