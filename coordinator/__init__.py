@@ -8,6 +8,7 @@ market/      offers, clearing, and the coupling of regions
 escrow/      payments between chains: either all parts of a payment happen, or none
 interval/    one market interval, from offers to bills
 economy/     contracts between participants, with payments computed from bills
+format2/     reads the chains of the first release, and carries their books over
 simulation/  simulated chains with random faults, reproducible from a seed
 node/        the process that an organization runs, with its gRPC services
 """

@@ -117,7 +117,9 @@ def table_rows(record: RunRecord) -> dict[str, list[Row]]:
         "contracts": [row for region in record.regions for row in contract_rows(region)],
         "responses": [row for region in record.regions for row in response_rows(region)],
         "certificates_of_origin": [row for region in record.regions for row in certificate_rows(region)],
-        "scores": [row for region in record.regions for row in _score_rows(region)],
+        "scores": [
+            row for region in record.regions if not record.folder.hub.is_format_2 for row in _score_rows(region)
+        ],
         "settlements": list(settlement_rows(record.folder.public, record.hub, record.regions)),
         "faults": list(fault_rows(record.events)),
         "intervals": list(_interval_rows(record, costs or {})),

@@ -6,7 +6,7 @@ This module executes the chain again from genesis and repeats the checks of a hu
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
 
@@ -15,6 +15,7 @@ import numpy as np
 from coordinator.escrow.ledger.chains import ESCROW_EVENT
 from coordinator.escrow.protocol.types import Decided, Kind, Leg, Opened, Outcome, SettlementId
 from coordinator.escrow.protocol.types import decode_event as decode_escrow_event
+from coordinator.format2.coupling import Couplings
 from coordinator.interval.chain.exchange import TieRules
 from coordinator.interval.chain.hub import END_EVENT
 from coordinator.interval.chain.hub_books import Ended, HubIntervals, Parameters
@@ -26,20 +27,20 @@ from coordinator.interval.party.transcript import Transcript
 from coordinator.interval.statements.decisions import Agreed, HubMessage, decode_hub_message
 from coordinator.interval.statements.schedules import Metered, TieMeters
 from coordinator.interval.statements.shipments import Batch, Shipment
-from coordinator.interval.statements.signed import Statement, statements_in
+from coordinator.interval.statements.signed import STATEMENT, Statement
 from coordinator.interval.statements.topics import Interval, Step, Topic, exchange_nonce, netting_nonce
 from coordinator.ledger.formats.receipt import Event, Receipt
-from coordinator.ledger.machine.state import Applied
 from coordinator.market.coupling.agreement import PublicOutcome
 from coordinator.market.coupling.excluded_region import ExcludedRegion
 from coordinator.market.coupling.wire import from_fine
 from coordinator.node.setup.interval_files import hub_knowledge
 from gridaccord.results.errors import RunError
-from gridaccord.results.ledger_blocks import LedgerBlock, replay
+from gridaccord.results.ledger_blocks import LedgerBlock, read_blocks, replay
 from gridaccord.results.run_grid import RunLedgers
 from topology.arrays import IntArray
 
 HUB_SENDER = "hub"
+_TiesOut = Callable[[Interval], tuple[str, ...]]
 
 
 @dataclass(frozen=True, slots=True)
@@ -155,35 +156,54 @@ def read_hub_history(run: RunLedgers) -> HubHistory:
     """
     view = run.hub.view()
     record = HubHistory(HubIntervals.of(view).parameters, tie_rules=Exchanges.of(view).rules)
+    if run.hub.is_format_2:
+        _read_format_2(run, record)
+        return record
     transcript = Transcript()
-    reader = _HubReader(record, HubDuty(hub_knowledge(view, run.public), transcript), transcript)
+    duty = HubDuty(hub_knowledge(view, run.public), transcript)
+    reader = _HubReader(record, duty)
     for entry, applied in replay(run.hub):
-        reader.add_block(entry, applied)
-    return reader.record
+        books = HubIntervals.of(applied.state.view)
+        transcript.add([(entry.block, applied.receipts)])
+        duty.follow(applied.state.view)
+        record.shipments.follow(books)
+        reader.add_block(replace(entry, receipts=applied.receipts), books.chains(), books.ties_out)
+    return record
+
+
+def _read_format_2(run: RunLedgers, record: HubHistory) -> None:
+    """Read a chain of the first release, whose blocks cannot be executed again."""
+    chains = [region.genesis.chain_id for region in run.regions]
+    couplings = Couplings(run.public, chains, holds=record.parameters.holds)
+    reader = _HubReader(record, couplings)
+    for entry in read_blocks(run.hub):
+        for statement, receipt in _statements(entry):
+            couplings.add_statement(statement)
+            for event in receipt.events:
+                couplings.add_event(event)
+        reader.add_block(entry, chains, couplings.ties_out)
+
+
+def _statements(entry: LedgerBlock) -> Iterator[tuple[Statement, Receipt]]:
+    return ((Statement.decode(one.content), receipt) for one, receipt in entry.done() if one.kind == STATEMENT)
 
 
 class _HubReader:
     """Reads the hub's chain block by block, and keeps the state of the current interval."""
 
-    def __init__(self, record: HubHistory, duty: HubDuty, transcript: Transcript) -> None:
+    def __init__(self, record: HubHistory, duty: HubDuty | Couplings) -> None:
         self.record = record
         self._duty = duty
-        self._transcript = transcript
         self._names: dict[bytes, str] = {}
         self._agreement: Agreement | None = None
         self._purposes: dict[bytes, tuple[Interval, Purpose]] = {}
         """The interval and purpose of each netting, by its nonce."""
         self._open_payments: dict[SettlementId, tuple[Leg, ...]] = {}
 
-    def add_block(self, entry: LedgerBlock, applied: Applied) -> None:
-        """Add the next block."""
-        view = applied.state.view
-        books = HubIntervals.of(view)
-        self._names = dict(zip(books.chains(), books.parameters.regions, strict=True))
-        self._transcript.add([(entry.block, applied.receipts)])
-        self._duty.follow(view)
-        self.record.shipments.follow(books)
-        for statement, receipt in statements_in(entry.block, applied.receipts):
+    def add_block(self, entry: LedgerBlock, chains: Sequence[bytes], ties_out: _TiesOut) -> None:
+        """Add the next block. `chains` has the chain id of each region."""
+        self._names = dict(zip(chains, self.record.parameters.regions, strict=True))
+        for statement, receipt in _statements(entry):
             if statement.chain_id == entry.header.chain_id:
                 self._add_message(entry, statement, HUB_SENDER)
                 self._add_agreement(entry, statement.topic, decode_hub_message(statement.message))
@@ -192,10 +212,10 @@ class _HubReader:
                 self.record.shipments.sent += [(sender, one) for one in Batch.decode(statement.message).shipments]
             elif statement.topic.step is not Step.OUTAGE:  # Outages do not belong to the rounds of an interval.
                 self._add_region_statement(entry, statement, receipt)
-        self.record.unbilled += unbilled_in(applied.receipts)
-        for receipt in applied.receipts:
+        self.record.unbilled += unbilled_in(entry.receipts)
+        for receipt in entry.receipts:
             for event in receipt.events:
-                self._add_event(entry, event, books)
+                self._add_event(entry, event, ties_out)
 
     def _add_region_statement(self, entry: LedgerBlock, statement: Statement, receipt: Receipt) -> None:
         name, interval = self._names[statement.chain_id], statement.topic.interval
@@ -225,9 +245,9 @@ class _HubReader:
         held = {region.index: _whole_w(region) for region in self._duty.stand_ins}
         self._agreement = Agreement(topic, message, outcome, held, entry.header.time_ms)
 
-    def _add_event(self, entry: LedgerBlock, event: Event, books: HubIntervals) -> None:
+    def _add_event(self, entry: LedgerBlock, event: Event, ties_out: _TiesOut) -> None:
         if event.kind == END_EVENT:
-            self._end_interval(entry, event, books)
+            self._end_interval(entry, event, ties_out)
         elif event.kind == EXCHANGE_EVENT:
             self.record.exchanges.append(AmountsDue.decode(event.payload))
         elif event.kind == ESCROW_EVENT:
@@ -251,14 +271,14 @@ class _HubReader:
         elif decided.outcome is Outcome.COMMIT:
             record.payments[decided.sid] = self._open_payments[decided.sid]
 
-    def _end_interval(self, entry: LedgerBlock, event: Event, books: HubIntervals) -> None:
+    def _end_interval(self, entry: LedgerBlock, event: Event, ties_out: _TiesOut) -> None:
         ended = Ended.decode(event.payload)
         interval, coupled, excluded = ended.interval, ended.coupled, ended.excluded
         agreement = self._agreement if coupled else None
         if coupled and (agreement is None or agreement.topic.interval != interval):
             raise RunError(f"hub, height {entry.header.height}: {interval} is coupled, but has no agreed result")
-        time_ms, ties_out = entry.header.time_ms, books.ties_out(interval)
-        self.record.ended.append(EndedInterval(interval, coupled, excluded, agreement, time_ms, ties_out))
+        time_ms = entry.header.time_ms
+        self.record.ended.append(EndedInterval(interval, coupled, excluded, agreement, time_ms, ties_out(interval)))
         self._agreement = None
 
 

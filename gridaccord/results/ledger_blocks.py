@@ -9,6 +9,7 @@ from sqlite3 import Connection
 from coordinator.consensus.certificate import Certificate, decode_certificate
 from coordinator.consensus.header import Header, decode_header
 from coordinator.consensus.signing import Ed25519Scheme
+from coordinator.format2.blocks import Translator, translated_receipt
 from coordinator.ledger.formats.block import Block, decode_payload
 from coordinator.ledger.formats.receipt import DONE, Receipt
 from coordinator.ledger.formats.transaction import Transaction
@@ -16,6 +17,7 @@ from coordinator.ledger.machine.boundary import decode_boundary
 from coordinator.ledger.machine.genesis import machine_of, start
 from coordinator.ledger.machine.registry import CURRENT, NEXT, committee
 from coordinator.ledger.machine.state import Applied
+from coordinator.ledger.storage.database import is_format_2
 from coordinator.node.setup.modules import MODULES
 from gridaccord.results.run_ledgers import ChainFile
 
@@ -48,6 +50,16 @@ class LedgerBlock:
                 yield signed.transaction, receipt
 
 
+@dataclass(frozen=True, slots=True)
+class _Format2Block(LedgerBlock):
+    """`block` is as stored. The receipts and the transactions that were carried out have today's encodings."""
+
+    translated: tuple[tuple[Transaction, Receipt], ...]
+
+    def done(self) -> Iterator[tuple[Transaction, Receipt]]:
+        return iter(self.translated)
+
+
 def read_blocks(chain: ChainFile) -> Iterator[LedgerBlock]:
     """Yield all blocks after genesis, unverified. To verify them, use `coordinator.ledger.verification.audit`."""
     with chain.reading() as connection:
@@ -56,12 +68,18 @@ def read_blocks(chain: ChainFile) -> Iterator[LedgerBlock]:
 
 def blocks_of(connection: Connection) -> Iterator[LedgerBlock]:
     """Yield all blocks after genesis. The caller must have opened a database transaction."""
+    translator = Translator() if is_format_2(connection) else None
     for encoded, payload, certificate in connection.execute(_BLOCKS):
         header = decode_header(encoded)
         rows = connection.execute(_RECEIPTS, (header.height,))
         receipts = tuple(Receipt.decode(row) for (row,) in rows)
         known = None if certificate is None else decode_certificate(certificate)
-        yield LedgerBlock(Block(header, payload), receipts, known)
+        block = Block(header, payload)
+        if translator is None:
+            yield LedgerBlock(block, receipts, known)
+        else:
+            receipts = tuple(map(translated_receipt, receipts))
+            yield _Format2Block(block, receipts, known, translator.done(block, receipts))
 
 
 def validator_names(chain: ChainFile) -> dict[int, tuple[str, ...]]:

@@ -22,7 +22,7 @@ from coordinator.interval.statements.shipments import Batch, Shipment
 from coordinator.interval.statements.signed import STATEMENT, Statement
 from coordinator.interval.statements.topics import ALONE, Interval, Step, Topic
 from coordinator.ledger.formats.receipt import Event, Receipt
-from coordinator.ledger.machine.genesis import Genesis
+from coordinator.ledger.machine.genesis import Format2Genesis, Genesis
 from coordinator.ledger.machine.view import View
 from gridaccord.results.ledger_blocks import LedgerBlock, blocks_of
 from gridaccord.results.run_ledgers import ChainFile, read_view
@@ -101,7 +101,10 @@ class RegionHistory:
         """Return a history without blocks. `view` is the state after the last block."""
         modules = genesis.content["modules"]
         assert isinstance(modules, dict), "genesis has been decoded"
-        return RegionHistory(name, view, read_parameters(modules[NAME], NAME), RegionIntervals.of(view).resources())
+        books = RegionIntervals.of(view)
+        # The rules of a chain of format 2 never changed.
+        first = books.parameters if isinstance(genesis, Format2Genesis) else read_parameters(modules[NAME], NAME)
+        return RegionHistory(name, view, first, books.resources())
 
     def sorted_offers(self, interval: Interval) -> dict[str, Curve]:
         """Return the offers of an interval, sorted by resource name as in the chain's state."""

@@ -13,13 +13,14 @@ from pathlib import Path
 from sqlite3 import Connection
 
 from coordinator.consensus.errors import DecodeError
+from coordinator.format2.state import TranslatedState
 from coordinator.interval.chain import hub_books, region
 from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.ledger.errors import StoreError
 from coordinator.ledger.formats.state_tree import StateTree, tree_of
-from coordinator.ledger.machine.genesis import Genesis
+from coordinator.ledger.machine.genesis import Format2Genesis, Genesis
 from coordinator.ledger.machine.view import View
-from coordinator.ledger.storage.database import open_database, snapshot, translate_errors
+from coordinator.ledger.storage.database import is_format_2, open_database, snapshot, translate_errors
 from coordinator.ledger.storage.store import read_genesis
 from coordinator.node.setup.home import Home
 from gridaccord.results.errors import RunError
@@ -46,6 +47,11 @@ class ChainFile:
     path: Path
     genesis: Genesis
     height: int
+
+    @property
+    def is_format_2(self) -> bool:
+        """True for a chain of the first release. Its blocks can be read, but not executed."""
+        return isinstance(self.genesis, Format2Genesis)
 
     def reading(self) -> AbstractContextManager[Connection]:
         """Open the file and read it as it is now, even if a node writes to it meanwhile."""
@@ -90,7 +96,11 @@ class _StoredState(StateTree):
 def open_view(path: Path) -> Iterator[View]:
     """Open a ledger's latest state to read a few entries. This is fast even for a large ledger."""
     with reading(path) as connection:
-        yield View(_StoredState(connection))
+        yield _view(_StoredState(connection), connection)
+
+
+def _view(stored: StateTree, connection: Connection) -> View:
+    return View(TranslatedState(stored) if is_format_2(connection) else stored)
 
 
 def is_region(path: Path) -> bool:
@@ -118,7 +128,7 @@ def scores_of(home: Home, owner: str) -> dict[str, int]:
 
 def read_view(connection: Connection) -> View:
     """Return the state after the last block. The caller must have opened a database transaction."""
-    return View(tree_of(connection.execute("SELECT key, value FROM state")))
+    return _view(tree_of(connection.execute("SELECT key, value FROM state")), connection)
 
 
 def organizations(run: Path) -> tuple[str, ...]:

@@ -11,6 +11,7 @@ from importlib.metadata import entry_points
 from coordinator.economy.contracts import CONTRACTS
 from coordinator.economy.origin import ORIGIN
 from coordinator.escrow.ledger.handlers import ESCROW_HUB, ESCROW_REGION
+from coordinator.format2.predecessor import PREDECESSOR
 from coordinator.interval.chain.hub import INTERVAL_HUB
 from coordinator.interval.chain.region import INTERVAL_REGION
 from coordinator.interval.chain.region.recovery import RECOVERY
@@ -40,5 +41,6 @@ MODULES = (
     RECOVERY,
     CONTRACTS,
     ORIGIN,
+    PREDECESSOR,
     *installed_modules(),
 )

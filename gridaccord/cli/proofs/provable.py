@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from typing import TypeVar
 
@@ -13,6 +13,7 @@ from coordinator.economy import matching, origin
 from coordinator.economy.contracts import NAME as CONTRACTS
 from coordinator.economy.contracts import Contract, RegionContracts
 from coordinator.economy.pseudonyms import DEFAULTS
+from coordinator.format2.state import TranslatedState
 from coordinator.interval.chain.region import DISPATCH_EVENT, RegionIntervals
 from coordinator.interval.chain.region import NAME as REGION
 from coordinator.interval.conduct.scores import BEST, resource_entry
@@ -22,9 +23,11 @@ from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.errors import InvalidProof
 from coordinator.ledger.formats.receipt import Event, Receipt
 from coordinator.ledger.formats.records import Account
+from coordinator.ledger.machine.genesis import ChainIdentity, Format2Identity
 from coordinator.ledger.machine.handlers import READINGS_COMMITTED
 from coordinator.ledger.machine.readings import Reading
 from coordinator.ledger.machine.registry import reputation
+from coordinator.ledger.machine.view import View
 from coordinator.ledger.storage.store import Store
 from coordinator.ledger.verification.proof_file import Found, ProofFile, Shown, prove, transaction_of, verified
 from coordinator.market.offers import MICRO
@@ -32,6 +35,7 @@ from gridaccord.cli.accounts.contract import described, printable
 from protos.gridaccord.v1 import ledger_pb2 as pb
 
 _T = TypeVar("_T")
+_OF_FORMAT_2 = ("account", "transaction", "bill", "reading")
 _NEXT_LINE = "\n  "
 _PERIODS = {3600: "hour", 1800: "half hour", 900: "quarter of an hour", 86_400: "day"}
 
@@ -54,6 +58,7 @@ class Kind:
 def prove_from(store: Store, kind: str, given: Sequence[str], scheme: Scheme) -> ProofFile:
     """Return a proof from a ledger. Raises InvalidProof if the ledger does not contain the proof's subject."""
     one = KINDS[kind]
+    _check_format(store.genesis.identity, kind)
     subject = tuple(_exact(store, name, text) for name, text in zip(one.arguments, given, strict=True))
     found = one.find(store, *subject) if one.find else None
     return prove(store, kind, subject, lambda shown: _sentence(one, shown, subject), found, scheme)
@@ -64,11 +69,19 @@ def sentence_of(proof: ProofFile, scheme: Scheme) -> str:
     one = KINDS.get(proof.kind)
     if one is None or len(proof.subject) != len(one.arguments):
         raise InvalidProof(f"kind: this version knows no proof of {printable(proof.kind)[:60]!r} with these arguments")
+    _check_format(proof.chain, proof.kind)
     return verified(proof, lambda shown: _sentence(one, shown, proof.subject), scheme)
+
+
+def _check_format(chain: ChainIdentity, kind: str) -> None:
+    if isinstance(chain, Format2Identity) and kind not in _OF_FORMAT_2:
+        raise InvalidProof(f"a ledger of format 2 can prove only these kinds: {', '.join(_OF_FORMAT_2)}")
 
 
 def _sentence(kind: Kind, shown: Shown, subject: Sequence[str]) -> str:
     chain, header = shown.chain, shown.header
+    if isinstance(chain, Format2Identity):
+        shown = replace(shown, state=View(TranslatedState(shown.state.tree)))
     block = f"height {header.height}, {datetime.fromtimestamp(header.time_ms // 1000, UTC):%Y-%m-%d %H:%M:%S} UTC"
     return printable(f"{kind.say(shown, *subject)}, on chain {chain.name} (id {chain.chain_id.hex()}) at {block}")
 

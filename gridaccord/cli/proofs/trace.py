@@ -61,6 +61,8 @@ def trace(
     """Show the evidence for what a device did, from its reading back to the clearing and its offer."""
     resource = (parse_register_name(device) or (device,))[0]
     for chain in region_files(place):
+        if chain.is_format_2:
+            raise RunError(f"{chain.path}: ledgers of format 2 cannot be traced; use `gridaccord report` or `prove`")
         with ExitStack() as stack:
             store = stack.enter_context(Store.open(chain.path, read_only=True))
             books = RegionIntervals.of(store.state.view)
