@@ -9,9 +9,11 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from coordinator.interval.chain.region import RegionIntervals, pay, release_owed
+from coordinator.interval.chain.region.connections import is_opening
 from coordinator.ledger.errors import Rejected
 from coordinator.ledger.formats.codec import Record
 from coordinator.ledger.machine import accounts, registry
+from coordinator.ledger.machine.versions import VERSION_2, in_force
 from coordinator.ledger.machine.view import Context, View
 
 NEW_PSEUDONYM = "new_pseudonym"
@@ -34,6 +36,11 @@ def change_pseudonym(context: Context, content: bytes) -> None:
         found = registry.participant_of(view, name) if name in context.parties else None
         if found is None or found.frozen:
             raise Rejected("not_party", f"{name[:60]!r} must be a party to the agreement, and must not be frozen")
+    differs = books.scores.could_sell_at_gate(wanted.old) != books.scores.could_sell_at_gate(wanted.new)
+    if differs and is_opening(books) and in_force(view, VERSION_2):
+        raise Rejected(
+            "gate_closed", "the new score would change which sealed offers count; try again when all are open"
+        )
     owed = release_owed(books, wanted.old)
     books.scores.hand_over(wanted.old, wanted.new)
     registry.set_successor(view, wanted.old, wanted.new)

@@ -103,13 +103,14 @@ def own_resource(name: str, resources: Mapping[str, Resource], organization: str
 def checked_curve(name: str, device: DeviceSettings, resource: Resource, interval: Interval, folder: Path) -> Curve:
     """Return a resource's offer. Raises ConfigurationError if it breaks a rule of the market or exceeds a limit."""
     assert device.offer is not None, "only devices with an offer are asked for it"
-    curve, limits = device.offer.curve(interval, folder), device.control or resource
+    curve = device.offer.curve(interval, folder)
     try:
         check_curve(name, resource.bus, curve, MarketRules())
     except OfferError as error:
         raise ConfigurationError(f"devices.{name}.offer: {error}") from None
-    if not limits.lowest_w <= curve.lowest_w <= curve.highest_w <= limits.highest_w:
-        offered = f"offers {curve.lowest_w} to {curve.highest_w} W"
-        allowed = f"the limits are {limits.lowest_w} to {limits.highest_w} W"
-        raise ConfigurationError(f"devices.{name}.offer: {offered}, but {allowed}; offer less")
+    for limits in (device.control or resource, resource):
+        if not limits.lowest_w <= curve.lowest_w <= curve.highest_w <= limits.highest_w:
+            offered = f"offers {curve.lowest_w} to {curve.highest_w} W"
+            allowed = f"the limits are {limits.lowest_w} to {limits.highest_w} W"
+            raise ConfigurationError(f"devices.{name}.offer: {offered}, but {allowed}; offer less")
     return curve

@@ -118,7 +118,11 @@ def read_resources(section: Mapping[str, object], module: str) -> list[tuple[str
     for entry in entries:
         name, bus, owner, kind = (text_of(entry, key, module) for key in ("name", "bus", "owner", "kind"))
         agent = text_of(entry, "agent", module) if entry.get("agent") else ""
-        found.append((name, Resource(bus, owner, kind, agent=agent)))
+        withdraws_w, injects_w = (
+            number_of(entry, key, module, least=0) if key in entry else RESOURCE_MAX_W
+            for key in ("withdraws_w", "injects_w")
+        )
+        found.append((name, Resource(bus, owner, kind, -withdraws_w, injects_w, agent)))
     return found
 
 

@@ -11,6 +11,7 @@ a running total of the points that each owner has lost.
 Key              entry
 least_score      LeastScore
 lost/<owner>     Lost; exists once the owner has a bill. For a resource, <owner> is `resource/<name>`
+crossed/<owner>  Crossed; exists once the score has passed `least_score`, in either direction
 """
 
 from __future__ import annotations
@@ -22,6 +23,7 @@ from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.formats.codec import Height, Int64, Record, Uint32
 from coordinator.ledger.machine.genesis_section import number_of
 from coordinator.ledger.machine.registry import is_pseudonym, present_name
+from coordinator.ledger.machine.versions import VERSION_2, in_force
 from coordinator.ledger.machine.view import Records
 
 BEST = 1000
@@ -31,7 +33,7 @@ CONVICTED_PPM = PPM // 2
 _TRUSTED = 900
 """At or above this score, the schedule replaces missing readings without a penalty."""
 _DAY_S, _DAYS = 86_400, 10
-_LEAST, _LOST = b"least_score", b"lost/"
+_LEAST, _LOST, _CROSSED = b"least_score", b"lost/", b"crossed/"
 
 
 def resource_entry(resource: str) -> str:
@@ -64,6 +66,14 @@ class Lost(Record):
 
 
 @dataclass(frozen=True, slots=True)
+class Crossed(Record):
+    """Whether an owner could sell when the gate of the interval at `start_s` closed. That has changed since."""
+
+    start_s: Height
+    could_sell: bool
+
+
+@dataclass(frozen=True, slots=True)
 class RegionScores:
     """Entries of the module `interval_region`. Anyone may read them; only its handlers write them.
 
@@ -86,6 +96,18 @@ class RegionScores:
     def score(self, owner: str) -> int:
         """Return the score of an owner, from 0 to 1000."""
         return BEST - min(self._lost_ppm(owner) * BEST // PPM, BEST)
+
+    def can_sell(self, owner: str) -> bool:
+        """Return whether an owner's score is high enough to sell energy."""
+        return self.score(owner) >= self.least
+
+    def could_sell_at_gate(self, owner: str) -> bool:
+        """Return whether an owner's score was high enough to sell when the last gate closed."""
+        crossed = self.records.find(self._crossed_key(owner), Crossed)
+        return crossed.could_sell if crossed is not None and crossed.start_s == self.now_s else self.can_sell(owner)
+
+    def _crossed_key(self, owner: str) -> bytes:
+        return _CROSSED + present_name(self.records.view, owner).encode()
 
     def distrust_per_mille(self, owner: str, resource: str) -> int:
         """Return the penalty that applies when readings are missing, in thousandths of the scheduled power."""
@@ -136,4 +158,9 @@ class RegionScores:
         return 0 if lost is None else lost.on(self._day)
 
     def _put(self, owner: str, share_ppm: int) -> None:
+        is_after_gate = not owner.startswith(resource_entry("")) and self.records.get(b"gate") is not None
+        is_watched = is_after_gate and in_force(self.records.view, VERSION_2)
+        could_sell = is_watched and self.could_sell_at_gate(owner)
         self.records.put(self._key(owner), Lost(max(share_ppm, 0), self._day).encode())
+        if is_watched and self.can_sell(owner) != could_sell:
+            self.records.put(self._crossed_key(owner), Crossed(self.now_s, could_sell).encode())

@@ -10,5 +10,6 @@ region_party  a region's messages and schedule
 hub_party     a hub validator's proposals, and its checks of other proposals
 hub_duty      finds the statements that a hub validator must sign next
 rounding      compares messages, allowing for rounding differences between machines
+patience      decides when a region stops waiting for the hub
 region_duty   finds the statements that a region's validator must sign next
 """

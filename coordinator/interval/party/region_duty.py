@@ -13,6 +13,7 @@ from coordinator.interval.chain.hub_exchange import Exchanges
 from coordinator.interval.chain.hub_shipments import channel
 from coordinator.interval.chain.region import RegionIntervals, are_offers_final
 from coordinator.interval.party.following import follow_attempt, has_passed
+from coordinator.interval.party.patience import Patience
 from coordinator.interval.party.region_party import RegionKnowledge, RegionParty
 from coordinator.interval.party.rounding import is_same
 from coordinator.interval.party.transcript import Transcript
@@ -54,6 +55,7 @@ class RegionDuty:
         self._number = known.grid.index
         self._transcript = transcript
         self._party = RegionParty(known)
+        self._patience = Patience(self._number)
         self._attempt: Topic | None = None
         self._ties_out: tuple[str, ...] = ()
         self._cleared_alone: tuple[_AloneKey, bytes | None] | None = None
@@ -120,12 +122,18 @@ class RegionDuty:
     # Statements on the region's own chain.
 
     def for_region(
-        self, hub: View, region: View, target: Interval | None, recent: Iterable[Interval], tie_rows: TieRows
+        self,
+        hub: View,
+        region: View,
+        target: Interval | None,
+        recent: Iterable[Interval],
+        tie_rows: TieRows,
+        time_ms: int = 0,
     ) -> dict[Topic, bytes]:
         """Return the messages that are due on the region's own chain, by topic.
 
         `target` is the last interval whose gate must be closed by now. `recent` are intervals whose tie-line readings
-        the hub may still need.
+        the hub may still need. `time_ms` is the time of the region's last block.
         """
         on_hub, here = HubIntervals.of(hub), RegionIntervals.of(region)
         amounts = self._amounts_to_accept(on_hub).items()
@@ -137,15 +145,18 @@ class RegionDuty:
                 drafts[Topic(interval, Step.TIES)] = TieMeters(tuple(rows)).encode()
         if here.gate is not None and not are_offers_final(region, here.gate):
             return drafts
-        return drafts | self._for_gate(on_hub, here, target)
+        return drafts | self._for_gate(on_hub, here, target, time_ms // 1000)
 
-    def _for_gate(self, on_hub: HubIntervals, here: RegionIntervals, target: Interval | None) -> dict[Topic, bytes]:
+    def _for_gate(
+        self, on_hub: HubIntervals, here: RegionIntervals, target: Interval | None, now_s: int
+    ) -> dict[Topic, bytes]:
         """Return the SCHEDULE statement if one is due. Otherwise return a GATE statement if a gate must close."""
         gate, scheduled = here.gate, here.scheduled_topic
         is_late = target is not None and (gate is None or gate < target)
         if gate is not None and (scheduled is None or scheduled.interval != gate):
             is_over = on_hub.last is not None and on_hub.last >= gate
-            alone = self._schedule_alone(here, gate, on_hub) if (is_late or is_over) and here.offers(gate) else None
+            gives_up = is_late or is_over or self._patience.has_run_out(on_hub, here, gate, now_s)
+            alone = self._schedule_alone(here, gate, on_hub) if gives_up and here.offers(gate) else None
             if alone is not None:
                 return {Topic(gate, Step.SCHEDULE, ALONE): alone}
             topic = self._awaited_topic(on_hub, here)
@@ -206,6 +217,8 @@ class RegionDuty:
         """Return the message for the hub. A schedule stays in the region; the hub only learns that it is set."""
         if topic.step is Step.SCHEDULE:
             return b"" if here.scheduled_topic == topic else None
+        if here.scheduled_topic == Topic(topic.interval, Step.SCHEDULE, ALONE):
+            return None  # The region can no longer deliver a coupled result, so it must not help to agree on one.
         return self._party.message(topic)
 
     def _is_known_commitment(self, on_hub: HubIntervals, topic: Topic, message: bytes) -> bool:

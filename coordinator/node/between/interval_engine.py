@@ -249,7 +249,12 @@ class IntervalEngine:
         bill, billing = seat.billing.due(region, state.header.time_ms), seat.billing
         target = RegionIntervals.of(region).due(state.header.time_ms)
         drafts = seat.duty.for_region(
-            hub, region, target, billing.recent, lambda interval, urgent: billing.tie_rows(interval, is_urgent=urgent)
+            hub,
+            region,
+            target,
+            billing.recent,
+            lambda interval, urgent: billing.tie_rows(interval, is_urgent=urgent),
+            state.header.time_ms,
         )
         if bill is not None and bill.version == 1:
             seat.witness.on_first_bill(bill.interval)

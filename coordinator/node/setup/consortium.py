@@ -41,6 +41,7 @@ from pydantic import Field
 
 from coordinator.consensus.errors import DecodeError
 from coordinator.consensus.signing import Ed25519Scheme
+from coordinator.consensus.validators import max_faulty
 from coordinator.ledger.machine.genesis import FORMAT, Genesis, decode_genesis, encode_genesis, machine_of, start
 from coordinator.ledger.machine.versions import NEWEST_VERSION
 from coordinator.node.setup.certificates import AUTHORITY, AUTHORITY_DAYS, record_issued, write_private
@@ -149,6 +150,16 @@ class Consortium(Strict):
     def seats(self, chain: ConsortiumChain) -> tuple[str, ...]:
         """Return the organizations that validate a chain."""
         return chain.validators or tuple(organization.name for organization in self.organizations)
+
+    @property
+    def warnings(self) -> list[str]:
+        """A line for each chain that a single faulty validator can stop."""
+        return [
+            f"chain {chain.name} tolerates no fault: it stops if {' or '.join(self.seats(chain))} fails;"
+            " give it at least 4 validators"
+            for chain in self.chains
+            if not max_faulty(len(self.seats(chain)))
+        ]
 
 
 def create_consortium(consortium: Consortium, output: Path, now: datetime.datetime, base: Path = Path()) -> Consortium:

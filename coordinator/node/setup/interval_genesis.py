@@ -17,6 +17,8 @@ intervals:
   collateral: 1000000000000          # each region must set this aside to trade with others, in micro-units
   resources:                         # additional resources, such as storage
     - {name: battery-101, bus: "101", kind: battery}
+  connections:                       # limits of offers and readings; default: a unit's rating, none for the others
+    load-101: {withdraws_mw: 120, injects_mw: 0}
   renewable_kinds: [wind, solar]     # kinds of units that get certificates of origin; default: `RENEWABLE_KINDS`
   contracts: []                      # initial contracts, in the file format of `gridaccord contract propose`
   fallback: zero_exchange            # an excluded region stops importing and exporting; `held` keeps its last exchange
@@ -41,11 +43,12 @@ and switches the tie-lines, and agrees to new connections.
 from __future__ import annotations
 
 import datetime
+import math
 import secrets
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Annotated, Literal
+from typing import Annotated, Any, Literal
 
 import numpy as np
 from pydantic import AwareDatetime, Field
@@ -72,6 +75,7 @@ from topology.errors import GridError, suggestion
 from topology.grid import Case, load_name
 from topology.region_files import write_interconnection, write_region
 from topology.regions import RegionCut, cut_network
+from topology.units import W_PER_MW
 
 _HORIZON = 96
 _RESERVE_PPM = 50_000
@@ -96,6 +100,13 @@ class ExtraResource(Strict):
     """Default: the owner of the region's resources."""
     agent: Name | None = None
     """A participant that makes the offers for the owner."""
+
+
+class Connection(Strict):
+    """The most power that a resource's connection to the grid can carry."""
+
+    withdraws_mw: Annotated[float, Field(ge=0)] | None = None
+    injects_mw: Annotated[float, Field(ge=0)] | None = None
 
 
 class TieMeters(Strict):
@@ -175,6 +186,8 @@ class IntervalSettings(Strict):
     price_seed: Annotated[str, Field(pattern="^[0-9a-f]{64}$")] | None = None
     """For simulations only: determines the choice among equally good prices. By default the choice depends on the block
     that closes the gate, which nobody can predict."""
+    connections: dict[str, Connection] = Field(default_factory=dict)
+    """Limits by resource. By default, a unit of the grid has its rating in both directions; others have no limit."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -183,7 +196,7 @@ class CutGrid:
 
     settings: IntervalSettings
     cut: RegionCut
-    resources: Mapping[str, list[dict[str, str]]]
+    resources: Mapping[str, list[dict[str, Any]]]
     region_secrets: tuple[bytes, ...]
     equivalents: tuple[bytes, ...]
     first: str
@@ -267,7 +280,7 @@ class CutGrid:
             if home == name
         ]
 
-    def _ends(self, name: str) -> dict[str, list[dict[str, str]]]:
+    def _ends(self, name: str) -> dict[str, list[dict[str, Any]]]:
         """Return the tie-lines and links that join a region to others, each with the owner of this region's end."""
         links = self.cut.interconnection.joining_links
         ends = zip(self.cut.interconnection.tie_names, *self._tie_ends(), strict=True)
@@ -350,8 +363,8 @@ def _check_meters(agreed: Sequence[ContractTerms], region_of: Mapping[str, str])
 
 def _resources(
     case: Case, region_of: Mapping[str, str], settings: IntervalSettings, first: str
-) -> dict[str, list[dict[str, str]]]:
-    found: dict[str, list[dict[str, str]]] = {name: [] for name in region_of.values()}
+) -> dict[str, list[dict[str, Any]]]:
+    found: dict[str, list[dict[str, Any]]] = {name: [] for name in region_of.values()}
     units = [
         ExtraResource(name=case.grid.resource_names[unit.id], bus=unit.bus, kind=unit.kind)
         for unit in case.grid.resources
@@ -359,6 +372,7 @@ def _resources(
     ]
     loads = [ExtraResource(name=load_name(bus), bus=bus, kind="load") for bus in case.load_buses]
     known: set[str] = set()
+    ratings_mw = _ratings_mw(case)
     for resource in sorted((*units, *loads, *settings.resources), key=lambda resource: (resource.name, resource.bus)):
         if resource.bus not in region_of:
             problem = f"there is no bus {resource.bus}{suggestion(resource.bus, region_of)}"
@@ -369,5 +383,25 @@ def _resources(
         region = region_of[resource.bus]
         owner = resource.owner or settings.owners.get(region, first)
         entry = {"name": resource.name, "bus": resource.bus, "owner": owner, "kind": resource.kind}
-        found[region].append(entry | ({"agent": resource.agent} if resource.agent else {}))
+        limits = _limits_w(settings.connections.get(resource.name, Connection()), ratings_mw.get(resource.name))
+        found[region].append(entry | limits | ({"agent": resource.agent} if resource.agent else {}))
+    for name in settings.connections:
+        if name not in known:
+            raise ConfigurationError(f"intervals.connections: there is no resource {name}{suggestion(name, known)}")
     return found
+
+
+def _ratings_mw(case: Case) -> dict[str, float]:
+    """Return the most power of each unit in either direction, by the name of its resource."""
+    lowest_mw = {unit: float(np.nanmin(values)) for unit, values in case.table.of_element("must_take").items()}
+    return {
+        case.grid.resource_names[unit.id]: max(unit.max_mw, -unit.min_mw, -lowest_mw.get(unit.id, 0.0))
+        for unit in case.grid.resources
+    }
+
+
+def _limits_w(stated: Connection, rating_mw: float | None) -> dict[str, int]:
+    """Return the limits of a connection that are known, as genesis lists them."""
+    given = {"withdraws_w": stated.withdraws_mw, "injects_w": stated.injects_mw}
+    limits_mw = {key: rating_mw if mw is None else mw for key, mw in given.items()}
+    return {key: math.ceil(min(mw * W_PER_MW, RESOURCE_MAX_W)) for key, mw in limits_mw.items() if mw is not None}

@@ -63,6 +63,8 @@ def init(consortium: ConsortiumFile, output: Output) -> None:
     for chain in created.chains:
         genesis = Home(output / created.seats(chain)[0]).genesis(chain.name)
         typer.echo(f"chain {chain.name}  {genesis.chain_id.hex()}")
+    for warning in created.warnings:
+        typer.echo(f"warning: {warning}", err=True)
 
 
 def serve(

@@ -71,6 +71,8 @@ class IntervalNet:
     """The kind of each resource by its name. The default is a generator."""
     contracts: tuple[Terms, ...] = ()
     """Contracts that are in force from the beginning, in the region of their first resource."""
+    gate_closure_s: int = 0
+    """If it is above 0, the regions watch the clock."""
 
     def __post_init__(self) -> None:
         names = self.cut.interconnection.region_names
@@ -122,7 +124,7 @@ class IntervalNet:
             **section,
             "ties": [{"name": n, "owner": "bob"} for n, *ends in self.tie_ends() if number in ends],
             "duration_s": 3600,
-            "gate_closure_s": 0,
+            "gate_closure_s": self.gate_closure_s,
             "billing_delay_s": 1800,
             "horizon": 48,
             "imbalance_spread": 0,
@@ -225,9 +227,12 @@ class IntervalNet:
             self._transcripts[number, name].add((block.block, block.applied.receipts) for block in unseen)
             duty.advance(self.hub.state.view, region.state.view)
         hub, view = self.hub.state.view, region.state.view
+        time_ms = region.state.header.time_ms if self.gate_closure_s else 0
         drafts = {
             name: Drafts(
-                duty.for_region(hub, view, self.target, self.intervals, lambda at, _: self.tie_rows(number, at))
+                duty.for_region(
+                    hub, view, self.target, self.intervals, lambda at, _: self.tie_rows(number, at), time_ms
+                )
             )
             for name, duty in duties.items()
             if (number, name) not in self.idle_validators

@@ -28,11 +28,11 @@ from tests.coordinator.ledger.support import MILLION
 PENALTY, OPENING_S = 7 * MILLION, 5
 
 
-def sealing_region(penalty: int = PENALTY, least_score: int = 0) -> IntervalChain:
+def sealing_region(penalty: int = PENALTY, least_score: int = 0, version: int = 2) -> IntervalChain:
     """Return a region's chain with sealed offers, on which Alice owns a unit and Bob a load."""
-    plain = region(least_score=least_score)
+    plain = region(least_score=least_score, operator="carol")
     sections = {**plain.sections, "sealing": {"opening_s": OPENING_S, "penalty": penalty}}
-    return IntervalChain(modules=(*plain.modules, SEALING), name="A", sections=sections)
+    return IntervalChain(modules=(*plain.modules, SEALING), name="A", sections=sections, version=version)
 
 
 def opened(chain: IntervalChain, owner: str, **curves: Curve) -> OpenedOffers:

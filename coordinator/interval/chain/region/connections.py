@@ -8,6 +8,7 @@ from coordinator.interval.chain.region.books import (
     NEW_OWNER_EVENT,
     OFFER_KEY,
     RESOURCE_KEY,
+    SEALING_NAME,
     RegionIntervals,
 )
 from coordinator.interval.chain.region.gates import (
@@ -26,7 +27,11 @@ from coordinator.interval.statements.topics import (
 from coordinator.ledger.errors import Rejected
 from coordinator.ledger.formats.records import checked_name
 from coordinator.ledger.machine.registry import is_pseudonym, participant_of, present_name
-from coordinator.ledger.machine.view import Context
+from coordinator.ledger.machine.versions import VERSION_2, in_force
+from coordinator.ledger.machine.view import Context, Records
+
+AT_GATE = b"at_gate/"
+"""The prefix, in the module for sealed offers, of resources that changed while offers were being opened."""
 
 
 def change_resource(context: Context, content: bytes) -> None:
@@ -53,7 +58,7 @@ def on_mandate(context: Context, content: bytes) -> None:
     resource = books.resource(mandate.resource)
     if resource is None or resource.owner != context.signer:
         raise Rejected("not_owner", f"{context.signer} owns no resource {mandate.resource[:60]!r} in this region")
-    if books.gate is not None and not are_offers_final(context.view, books.gate):
+    if is_opening(books):
         # Mandates cannot change while sealed offers are being opened. Otherwise an owner could read its competitors'
         # offers, and then cancel its agent's offers by withdrawing the mandate.
         raise Rejected("gate_closed", "a mandate cannot change while sealed offers are being opened; try again later")
@@ -72,7 +77,7 @@ def _check_standing(books: RegionIntervals, owner: str) -> None:
 
     Such an owner could otherwise start afresh by selling its resource to a new pseudonym of its own.
     """
-    if books.owed(owner) < 0 or books.scores.score(owner) < books.scores.least:
+    if books.owed(owner) < 0 or not books.scores.can_sell(owner):
         remedy = "to change your pseudonym, use `new_pseudonym` first; to sell the resource, ask the validators"
         raise Rejected("bad_standing", f"{owner} has unpaid bills or too low a score; {remedy}")
 
@@ -87,8 +92,30 @@ def put_resource(books: RegionIntervals, name: str, resource: Resource) -> None:
     books.records.put(RESOURCE_KEY + name.encode(), resource.encode())
     if before is not None and before != resource:
         _withdraw_offers(books, name)
+        _keep_for_opening(books, name, before)
     if before is not None and _is_sold(books, before, resource):
         books.context.emit(NEW_OWNER_EVENT, name.encode())
+
+
+def is_opening(books: RegionIntervals) -> bool:
+    """Return whether the gate is closed, but some offers are still sealed."""
+    return books.gate is not None and not are_offers_final(books.context.view, books.gate)
+
+
+def resource_at_gate(books: RegionIntervals, interval: Interval, name: str) -> Resource | None:
+    """Return a resource as it counts for the offers of an interval. Changes after gate closure do not count."""
+    return _sealing(books).find(AT_GATE + interval.encode() + name.encode(), Resource) or books.resource(name)
+
+
+def _keep_for_opening(books: RegionIntervals, name: str, before: Resource) -> None:
+    if books.gate is not None and is_opening(books) and in_force(books.context.view, VERSION_2):
+        key = AT_GATE + books.gate.encode() + name.encode()
+        if _sealing(books).get(key) is None:
+            _sealing(books).put(key, before.encode())
+
+
+def _sealing(books: RegionIntervals) -> Records:
+    return Records(books.context.view, SEALING_NAME.encode() + b"/")
 
 
 def _withdraw_offers(books: RegionIntervals, name: str) -> None:

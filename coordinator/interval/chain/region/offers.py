@@ -7,6 +7,7 @@ from coordinator.interval.chain.region.books import (
     OwnOffer,
     RegionIntervals,
 )
+from coordinator.interval.chain.region.connections import resource_at_gate
 from coordinator.interval.chain.region.gates import (
     check_open,
 )
@@ -40,7 +41,7 @@ def _check_can_sell(books: RegionIntervals, owner: str) -> None:
 def put_offers(books: RegionIntervals, signer: str, offers: Offers) -> None:
     """Store the offers of an owner or its agent. Raises Rejected if an offer breaks the rules of the market."""
     for name, curve in offers.curves:
-        resource = books.resource(name)
+        resource = resource_at_gate(books, offers.interval, name)
         if resource is None or not resource.obeys(signer):
             problem = f"{signer} is neither the owner nor the agent of a resource named {name[:60]!r} in this region"
             raise Rejected("not_owner", problem)

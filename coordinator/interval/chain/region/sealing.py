@@ -19,6 +19,7 @@ rules                       Rules
 sealed/<interval><owner>    the hashes of offers that the owner has not opened
 barred/<interval><owner>    present if the owner may not sell, because its score was too low at the time of sealing
 opened/<interval><name>     marks that an offer for this resource has been opened
+at_gate/<interval><name>    Resource, as it was at gate closure, if it has changed since
 closing                     Closing: the latest gate closure; kept only while offers remain unopened
 
 When an owner submits new hashes, they replace its earlier hashes. The region makes no schedule while offers can still
@@ -38,6 +39,7 @@ from dataclasses import dataclass, replace
 
 from coordinator.interval.chain.region.bills import pay
 from coordinator.interval.chain.region.books import SEALED, SEALING_NAME, Paid, RegionIntervals
+from coordinator.interval.chain.region.connections import AT_GATE, resource_at_gate
 from coordinator.interval.chain.region.gates import check_open
 from coordinator.interval.chain.region.offers import put_offers
 from coordinator.interval.conduct.scores import BEST
@@ -121,7 +123,7 @@ def _on_open(context: Context, content: bytes) -> None:
         raise Rejected("not_sealed", f"offers of {owner} for {interval.start_s} s: {problem}")
     # The signer may be an agent for several owners. If one of them has dismissed the agent since the offers were
     # sealed, ignore that owner's offers. The other offers still count.
-    resources = {name: RegionIntervals(context).resource(name) for name, _ in opened.offers.curves}
+    resources = {name: resource_at_gate(RegionIntervals(context), interval, name) for name, _ in opened.offers.curves}
     allowed = {name for name, resource in resources.items() if resource is not None and resource.obeys(owner)}
     curves = tuple(one for one in opened.offers.curves if one[0] in allowed)
     for name, _ in curves:
@@ -144,13 +146,12 @@ def _on_open(context: Context, content: bytes) -> None:
 def _is_barred(context: Context, interval: Interval, owner: str) -> bool:
     """Return whether an owner is barred from selling because of a low score.
 
-    An owner that seals its own offers is judged by its score at the time of sealing. Otherwise it could cancel an offer
-    after gate closure by ruining its own score.
+    An owner that seals its own offers is judged by its score at the time of sealing. An owner with an agent is judged
+    at gate closure. Otherwise it could cancel an offer after gate closure by ruining its own score.
     """
     if owner == context.signer:
         return context.records.get(_BARRED + interval.encode() + owner.encode()) is not None
-    scores = RegionIntervals(context).scores
-    return scores.score(owner) < scores.least
+    return not RegionIntervals(context).scores.could_sell_at_gate(owner)
 
 
 def counted_offers(content: bytes, receipt: Receipt) -> Offers:
@@ -200,7 +201,7 @@ def _end_of_block(context: Context) -> None:
 
 def _forget_before(context: Context, gate: Interval) -> None:
     """Delete the entries of earlier intervals. Hashes can be left over if the chain was stalled at gate closure."""
-    for prefix in (SEALED, _BARRED, _OPENED):
+    for prefix in (SEALED, _BARRED, _OPENED, AT_GATE):
         for key, _ in context.records.items(prefix):
             if key[len(prefix) :][:INTERVAL_BYTES] >= gate.encode():
                 break
