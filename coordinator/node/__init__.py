@@ -9,6 +9,7 @@ readings/      meter readings, which nodes exchange off-chain
 chain/         one chain: the consensus core, its disk and its application
 between/       services between chains: relays, payments, intervals
 api/           the API for clients, auditors and gateways
+parties/       access by key alone, for households and members without a seat
 node           combines all of this in one process
 """
 

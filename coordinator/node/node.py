@@ -34,6 +34,7 @@ from coordinator.node.network.access import Gate, Trust
 from coordinator.node.network.frames import STREAM_MESSAGE_BYTES
 from coordinator.node.network.keepalive import KEEPALIVE
 from coordinator.node.network.transport import Transport
+from coordinator.node.parties.service import PartyService
 from coordinator.node.setup.errors import ConfigurationError, PeerRefused, ServiceError
 from coordinator.node.setup.home import Home
 from coordinator.node.setup.identity import read_identity
@@ -129,6 +130,7 @@ class Node:
             home, self._hosts, self._followed, self._signer, self._transport.post, self._log, self._absent
         )
         self._health = health.aio.HealthServicer()
+        self._party_server: grpc.aio.Server | None = None
         self._page: WSGIServer | None = None
         self._unusable_files: list[Alert] = []
 
@@ -189,6 +191,8 @@ class Node:
         finally:
             await self._transport.stop()
             await server.stop(_GRACE_S)
+            if self._party_server is not None:
+                await self._party_server.stop(_GRACE_S)
             await asyncio.to_thread(self._close_page)
             await self._interregional.close()
             for chain_id, host in self._hosts.items():
@@ -233,7 +237,8 @@ class Node:
             lambda: [alert.text for alert in self._alerts()],
             self._gate.authenticate,
         )
-        server.add_generic_rpc_handlers(tuple(handlers(ledger, self._transport)))
+        parties = PartyService(self._signer.public_key, self._hosts, self._readers, ledger)
+        server.add_generic_rpc_handlers((*handlers(ledger, self._transport), parties.handler()))
         health_pb2_grpc.add_HealthServicer_to_server(self._health, server)
         names = (LEDGER_SERVICE, PEER_SERVICE, health.SERVICE_NAME, reflection.SERVICE_NAME)
         reflection.enable_server_reflection(names, server)
@@ -241,6 +246,8 @@ class Node:
             port = server.add_secure_port(self._settings.listen, self._trust.server_credentials())
         except RuntimeError as error:
             raise ServiceError(f"cannot listen on {self._settings.listen}: {error}; is another node running?") from None
+        if self._settings.parties:
+            self._party_server = await parties.listen(self._settings.parties, self._trust)
         await server.start()
         if self._settings.metrics:
             self._page = metrics_page(self._settings.metrics, self._metrics.registry)

@@ -34,6 +34,7 @@ class SignedType(IntEnum):
     TRANSACTION = 1
     READINGS = 2
     KEY_POSSESSION = 3
+    PARTY_REQUEST = 4
 
 
 @dataclass(frozen=True, slots=True)

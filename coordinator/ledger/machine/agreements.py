@@ -23,7 +23,7 @@ from coordinator.ledger.machine.view import BlockContext, View
 
 PARTIES_MAX = 64
 OPEN_MAX_MS = 90 * 86_400_000
-_AGREEMENT, _EXPIRY = b"agreement/", b"expiry/"
+AGREEMENT, _EXPIRY = b"agreement/", b"expiry/"
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,13 +65,13 @@ class Proposal(Record):
 
 def proposals(view: View) -> dict[bytes, Proposal]:
     """Return the open proposals by id."""
-    return {key[len(_AGREEMENT) :]: Proposal.decode(value) for key, value in view.items(_AGREEMENT)}
+    return {key[len(AGREEMENT) :]: Proposal.decode(value) for key, value in view.items(AGREEMENT)}
 
 
 def propose(view: View, block: BlockContext, signer: str, content: bytes) -> Proposal:
     """Store a party's proposal, and return it. Raises Rejected."""
     agreement = Agreement.decode(content)
-    if view.get(_AGREEMENT + agreement.id) is not None:
+    if view.get(AGREEMENT + agreement.id) is not None:
         raise Rejected("proposed", f"agreement {agreement.id.hex()} is proposed already; accept it")
     unknown = [name for name in agreement.parties if participant_of(view, name) is None]
     if unknown:
@@ -87,7 +87,7 @@ def propose(view: View, block: BlockContext, signer: str, content: bytes) -> Pro
 def accept(view: View, block: BlockContext, signer: str, content: bytes) -> Proposal:
     """Record that a party accepts a proposal, and return the proposal. Raises Rejected."""
     wanted = Accepted.decode(content).agreement
-    proposal = view.find(_AGREEMENT + wanted, Proposal)
+    proposal = view.find(AGREEMENT + wanted, Proposal)
     if proposal is None or proposal.agreement.until_ms < block.time_ms:
         raise Rejected(
             "no_agreement",
@@ -103,13 +103,13 @@ def _accepted(view: View, signer: str, proposal: Proposal) -> Proposal:
     if signer not in agreement.parties:
         raise Rejected("not_party", f"{signer} is not a party of this agreement")
     proposal = Proposal((*proposal.accepted, signer), agreement)
-    view.put(_AGREEMENT + agreement.id, proposal.encode())
+    view.put(AGREEMENT + agreement.id, proposal.encode())
     return proposal
 
 
 def close(view: View, agreement: Agreement) -> None:
     """Forget an agreement that has been carried out."""
-    view.delete(_AGREEMENT + agreement.id)
+    view.delete(AGREEMENT + agreement.id)
     view.delete(_expiry(agreement))
 
 
@@ -119,7 +119,7 @@ def drop_impossible(view: View, signer: str, wanted: bytes) -> None:
     If the agreement stayed open, this party could accept it again and again. Each attempt costs the party only one
     short transaction, but makes all validators execute the whole agreement.
     """
-    proposal = view.find(_AGREEMENT + wanted, Proposal)
+    proposal = view.find(AGREEMENT + wanted, Proposal)
     if proposal is not None and {*proposal.agreement.parties} - {*proposal.accepted} == {signer}:
         close(view, proposal.agreement)
 
@@ -131,7 +131,7 @@ def drop_expired(view: View, time_ms: int, most: int = 1000) -> None:
         if int.from_bytes(expiry, "big") >= time_ms:
             return
         view.delete(key)
-        view.delete(_AGREEMENT + wanted)
+        view.delete(AGREEMENT + wanted)
 
 
 def _expiry(agreement: Agreement) -> bytes:

@@ -71,6 +71,11 @@ def present_name(view: View, name: str) -> str:
     return name if found is None else found.decode()
 
 
+def former_names(view: View, name: str) -> list[str]:
+    """Return the pseudonyms that this one has replaced."""
+    return (view.get(_FORMER + name.encode()) or b"").decode().split()
+
+
 def set_successor(view: View, old: str, new: str) -> None:
     """Make the pseudonym `new` the successor of `old` and of all pseudonyms that `old` replaced."""
     former = [*(view.get(_FORMER + old.encode()) or b"").split(), old.encode()]

@@ -202,9 +202,22 @@ def verified(proof: ProofFile, say: Say, scheme: Scheme) -> str:
         with _named("chain"):
             if Format2Genesis.decode(proof.chain.genesis).identity != proof.chain:
                 raise InvalidProof("chain: its id and validators do not follow from its genesis document")
+    header = proven_header(proof, scheme)
+    known = {entry.key: entry.value for entry in proof.entries}
+    state = PartialState(lambda key: _shown_entry(known, key))
+    with _named("content"):
+        statement = say(Shown(proof.chain, header, View(state), proof.outcome))
+    if len(state.read) != len(proof.entries) or (proof.outcome is not None and proof.entries):
+        raise InvalidProof("entries: the file shows more than its statement needs")
+    if statement != proof.statement:
+        raise InvalidProof(f"statement: the file proves something else: {statement}")
+    return statement
+
+
+def proven_header(proof: ProofFile, scheme: Scheme) -> Header:
+    """Return the final header to which all entries and the receipt of a proof lead. Raises InvalidProof."""
     with _named("finality"):
         header = _final_header(proof.chain, proof.finality, scheme)
-    known = {entry.key: entry.value for entry in proof.entries}
     for entry in proof.entries:
         with _named(f"entry {entry.key.decode('ascii', 'replace')}"):
             hashed = value_hash(entry.salt, entry.value)
@@ -214,14 +227,7 @@ def verified(proof: ProofFile, say: Say, scheme: Scheme) -> str:
     if proof.outcome is not None:
         with _named("receipt"):
             _check_receipt(header, proof.outcome)
-    state = PartialState(lambda key: _shown_entry(known, key))
-    with _named("content"):
-        statement = say(Shown(proof.chain, header, View(state), proof.outcome))
-    if len(state.read) != len(proof.entries) or (proof.outcome is not None and proof.entries):
-        raise InvalidProof("entries: the file shows more than its statement needs")
-    if statement != proof.statement:
-        raise InvalidProof(f"statement: the file proves something else: {statement}")
-    return statement
+    return header
 
 
 def _shown_entry(known: Mapping[bytes, bytes], key: bytes) -> bytes:
@@ -325,14 +331,15 @@ def prove(
     if found is not None:
         header, outcome = _block_of(store, found.receipt).header, _outcome(store, found)
     statement = say(Shown(chain, header, View(tree), outcome))
-    entries = tuple(_entry(store.state.tree, key, value) for key, value in tree.read.items())
+    entries = tuple(proven_entry(store.state.tree, key, value) for key, value in tree.read.items())
     stamp = _OF_FORMAT_2 if isinstance(chain, Format2Identity) else FORMAT
-    proof = ProofFile(stamp, statement, kind, subject, chain, _finality(store, header), entries, outcome)
+    proof = ProofFile(stamp, statement, kind, subject, chain, proven_finality(store, header), entries, outcome)
     verified(proof, say, scheme)
     return proof
 
 
-def _finality(store: Store, header: Header) -> Finality:
+def proven_finality(store: Store, header: Header) -> Finality:
+    """Return the proof that a stored header is final."""
     certificate, certified, history = prove_finality(store, header.height)
     changes = (
         NewValidators(one.header.encode(), one.certificate.encode(), one.next_validators)
@@ -342,7 +349,8 @@ def _finality(store: Store, header: Header) -> Finality:
     return Finality(tuple(changes), certificate.encode(), certified.encode(), history, header.encode())
 
 
-def _entry(tree: StateTree, key: bytes, value: bytes) -> Entry:
+def proven_entry(tree: StateTree, key: bytes, value: bytes) -> Entry:
+    """Return an entry with its path in the tree."""
     path = tree.prove(key)
     return Entry(key, value, path.salt, path.bits, path.siblings)
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor
 from typing import Generic, Protocol, TypeVar
@@ -23,7 +24,7 @@ _Index = TypeVar("_Index", bound=Index)
 
 
 class StoreThread(Generic[_Index]):
-    """Reads the ledger. All methods except `submit` and `close` run in the thread."""
+    """Reads the ledger. All methods except `submit`, `read` and `close` run in the thread."""
 
     _store: Store
     _index: _Index
@@ -36,6 +37,10 @@ class StoreThread(Generic[_Index]):
     def submit(self, call: Callable[..., _T], *arguments: object) -> Future[_T]:
         """Run a method in the thread."""
         return self._thread.submit(call, *arguments)
+
+    async def read(self, call: Callable[..., _T], *arguments: object) -> _T:
+        """Call a function in the thread, with the ledger as its first argument."""
+        return await asyncio.wrap_future(self.submit(lambda: call(self._now(), *arguments)))
 
     def open(self) -> None:
         """Open the ledger and its index. Raises StoreError."""

@@ -36,7 +36,7 @@ _TLS_VERSION = b"TLSv1.3"
 _CALLS_PER_S, _CALLS_BURST = 5_000.0, 10_000.0
 _CONCURRENT_CALLS = 2_048
 _UNARY_DEADLINE_S = 10.0
-_DEADLINES_S = {SUBMIT: 60.0, SUBMIT_READINGS: 300.0}
+_DEADLINES_S = {SUBMIT: 60.0, LEDGER + "SubmitOwn": 60.0, SUBMIT_READINGS: 300.0}
 _IDENTITIES_MAX = 1_024
 _LINES_PER_S, _LINES_BURST = 10.0, 200.0
 
@@ -80,8 +80,8 @@ class Trust:
         """Raise PeerRefused unless a certificate is valid now."""
         check_current(identity, self.revoked, datetime.datetime.now(datetime.UTC))
 
-    def server_credentials(self) -> grpc.ServerCredentials:
-        """Return server credentials. Each handshake uses the current certificate and requires one from the client."""
+    def server_credentials(self, needs_certificate: bool = True) -> grpc.ServerCredentials:
+        """Return server credentials. Each handshake uses the current certificate. By default, clients need one too."""
         served = self.credentials
 
         def changed() -> Any:
@@ -91,7 +91,9 @@ class Trust:
             served = self.credentials
             return _configuration(served)
 
-        return grpc.dynamic_ssl_server_credentials(_configuration(served), changed, require_client_authentication=True)
+        return grpc.dynamic_ssl_server_credentials(
+            _configuration(served), changed, require_client_authentication=needs_certificate
+        )
 
     def channel_credentials(self) -> grpc.ChannelCredentials:
         """Return credentials for a client."""

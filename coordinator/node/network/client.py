@@ -37,7 +37,9 @@ class Client:
     """A connection to one node. `credentials` identify the caller. The node's certificate must contain `name`."""
 
     def __init__(self, address: str, credentials: Credentials, name: str = ANY_NODE) -> None:
-        mine = grpc.ssl_channel_credentials(credentials.authority, credentials.key, credentials.certificate)
+        mine = grpc.ssl_channel_credentials(
+            credentials.authority, credentials.key or None, credentials.certificate or None
+        )
         options = (
             ("grpc.ssl_target_name_override", name),
             ("grpc.max_receive_message_length", _MESSAGE_BYTES),

@@ -281,6 +281,7 @@ def _write_settings(
         organization=organization.name,
         listen=organization.listen or organization.address,
         metrics=organization.metrics,
+        parties=organization.parties,
         chains=tuple(ChainSettings(name=chain.name, pace=chain.pace, readers=chain.readers) for chain in seats),
         follows=tuple(ChainSettings(name=chain.name, pace=chain.pace) for chain in follows),
         peers=tuple(other.peer for other in members.values() if other.name != organization.name),

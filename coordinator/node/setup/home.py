@@ -131,6 +131,8 @@ class NodeSettings(Strict):
     follows: tuple[ChainSettings, ...] = ()
     """Chains that the node reads but does not validate. For example, a region's validator may follow the hub."""
     peers: tuple[PeerSettings, ...] = ()
+    parties: str = ""
+    """HOST:PORT at which households read their own bills and contracts without a certificate, or empty for none."""
 
     @model_validator(mode="after")
     def _check_chains(self) -> Self:

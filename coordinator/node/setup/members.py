@@ -74,6 +74,8 @@ class Organization(Strict):
     listen: str = ""
     """The address on which the node listens, if it differs from `address`."""
     metrics: str = ""
+    parties: str = ""
+    """HOST:PORT at which households read their own bills and contracts without a certificate, or empty for none."""
 
     @field_validator("name")
     @classmethod
@@ -208,6 +210,7 @@ def write_first_files(home: Home, member: Member, seats: Collection[str], output
         organization=member.name,
         listen=member.listen or member.address,
         metrics=member.metrics,
+        parties=member.parties,
         chains=chains,
         follows=follows,
         peers=(own.peer, *(peer for peer in settings.peers if peer.organization != member.name)),

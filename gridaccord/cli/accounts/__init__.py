@@ -1,6 +1,7 @@
 """Commands for payments, bills and contracts.
 
 pay       `gridaccord pay`, `outcome`
+party     `gridaccord party`, and the way to a region whose ledger is elsewhere
 bills     `gridaccord bills`
 contract  `gridaccord contract`
 origin    `gridaccord origin`

@@ -6,6 +6,24 @@ from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
+class PartyRequest(_message.Message):
+    __slots__ = ("chain_id", "signed")
+    CHAIN_ID_FIELD_NUMBER: _ClassVar[int]
+    SIGNED_FIELD_NUMBER: _ClassVar[int]
+    chain_id: bytes
+    signed: bytes
+    def __init__(self, chain_id: _Optional[bytes] = ..., signed: _Optional[bytes] = ...) -> None: ...
+
+class PartyReply(_message.Message):
+    __slots__ = ("proof", "next_page", "detail")
+    PROOF_FIELD_NUMBER: _ClassVar[int]
+    NEXT_PAGE_FIELD_NUMBER: _ClassVar[int]
+    DETAIL_FIELD_NUMBER: _ClassVar[int]
+    proof: str
+    next_page: bytes
+    detail: str
+    def __init__(self, proof: _Optional[str] = ..., next_page: _Optional[bytes] = ..., detail: _Optional[str] = ...) -> None: ...
+
 class Frame(_message.Message):
     __slots__ = ("challenge", "answer", "messages", "chunk", "batch_request", "batch_part")
     CHALLENGE_FIELD_NUMBER: _ClassVar[int]

@@ -1,0 +1,12 @@
+"""Access by key alone: a household, or a member without a seat, reads its own data and accepts its own contracts.
+
+The party needs no certificate and no ledger, and checks every answer against the chain's id. Only `service` and
+`remote` know gRPC. Another front end, such as a web server, can use `requests` and `excerpts` directly.
+
+requests  what a party signs, and how a node finds out who signed it
+entries   selects what a party may read
+excerpts  a party's entries with their proofs, page by page
+service   the node's side: two methods, and a port that needs no client certificate
+remote    the party's side
+folder    a party's key, and the card that says where to call
+"""

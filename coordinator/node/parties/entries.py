@@ -1,0 +1,60 @@
+"""Selects the entries of a region's state that a party may read. Nothing else decides what a party gets to see.
+
+They are the market's parameters and last gate, and the party's registration, account, schedules, bills, contracts with
+their payments, and the proposals that need its consent. A bill belongs to whoever owned the resource in that interval.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from coordinator.economy.contracts import books as contracts
+from coordinator.economy.terms import RENT
+from coordinator.interval.chain.region import books as region
+from coordinator.interval.chain.region_records import Position
+from coordinator.interval.statements.topics import Interval
+from coordinator.ledger.formats.records import Account, Participant
+from coordinator.ledger.machine.agreements import AGREEMENT, Proposal
+from coordinator.ledger.machine.registry import former_names
+from coordinator.ledger.machine.view import View
+
+_SCHEDULE = region.PREFIX + region.SCHEDULE_KEY
+_CONTRACT, _PAID = contracts.PREFIX + contracts.CONTRACT, contracts.PREFIX + contracts.PAID
+
+
+def own_keys(view: View, party: str, last: int, first_part: int = 0) -> Iterator[list[bytes]]:
+    """Yield the keys of a party's entries in parts, from `first_part` on.
+
+    Part 0 has all that belongs to no interval. Then there is one part for each of the `last` intervals.
+    """
+    parameters, names = region.RegionIntervals.of(view).parameters, {party, *former_names(view, party)}
+    sides = names | {RENT} if party == parameters.operator else names
+    terms = ((key, contracts.Contract.decode(value).terms) for key, value in _mentioning(view, _CONTRACT, sides))
+    agreed = [key for key, one in terms if sides & {one.payer, one.payee}]
+    if first_part == 0:
+        public = [region.PREFIX + region.PARAMETERS_KEY, region.PREFIX + region.GATE_KEY]
+        waiting = _mentioning(view, AGREEMENT, names)
+        proposed = [key for key, value in waiting if names & {*Proposal.decode(value).agreement.parties}]
+        own = [Participant.key(party), Account.key(party, parameters.asset), *agreed, *proposed]
+        yield [key for key in (*public, *own) if view.get(key) is not None]
+    intervals = list(_scheduled(view))[-last:] if last else []
+    for interval in intervals[max(0, first_part - 1) :]:
+        positions = _mentioning(view, _SCHEDULE + interval, names)
+        billed = [key for key, value in positions if Position.decode(value).owner in names]
+        paid = (_PAID + interval + key.removeprefix(_CONTRACT) for key in agreed)
+        yield billed + [key for key in paid if view.get(key) is not None]
+
+
+def _mentioning(view: View, prefix: bytes, names: set[str]) -> Iterator[tuple[bytes, bytes]]:
+    """Yield the entries that contain one of these names. Only those are worth decoding."""
+    wanted = [name.encode() for name in names]
+    return ((key, value) for key, value in view.items(prefix) if any(name in value for name in wanted))
+
+
+def _scheduled(view: View) -> Iterator[bytes]:
+    """Yield the encoded intervals that have a schedule, reading only one entry of each."""
+    after = None
+    while found := next(view.items(_SCHEDULE, after), None):
+        interval = Interval.of_key(found[0].removeprefix(_SCHEDULE)).encode()
+        yield interval
+        after = _SCHEDULE + interval + b"\xff"

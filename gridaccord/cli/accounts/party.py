@@ -1,0 +1,129 @@
+"""`gridaccord party`: the folder of a household, and how commands reach a region whose ledger they do not have."""
+
+from __future__ import annotations
+
+import asyncio
+import shutil
+from dataclasses import replace
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import Annotated
+
+import typer
+from google.protobuf.json_format import MessageToJson
+
+from coordinator.interval.chain.hub_books import NAME as HUB_MODULE
+from coordinator.interval.chain.hub_books import HubIntervals
+from coordinator.interval.chain.region import NAME as REGION_MODULE
+from coordinator.ledger.formats.envelope import ANY_CHAIN, Holder, KeyClaim, prove_possession
+from coordinator.ledger.machine.registry import pseudonym
+from coordinator.ledger.storage.keys import create_key, load_key
+from coordinator.node.parties.excerpts import Excerpt
+from coordinator.node.parties.folder import CARD, KEY, Card, CardNode, open_party
+from coordinator.node.parties.remote import RemoteRegion
+from coordinator.node.setup.errors import ConfigurationError
+from coordinator.node.setup.home import Home, is_address, read_settings
+from coordinator.node.setup.members import write_settings
+from gridaccord.cli.consortium.serve import ChainName, HomePath, view_of
+from protos.gridaccord.v1 import ledger_pb2 as pb
+
+
+def party() -> None:
+    """Let a household read its bills and accept its contracts with its key alone, without a node."""
+
+
+commands = typer.Typer(callback=party, no_args_is_help=True, add_completion=False)
+OwnFolder = Annotated[Path, typer.Argument(metavar="HOME", help="The folder of a node, or of a party.")]
+_REGISTRATION = "registration.json"
+
+
+@commands.command()
+def card(
+    home: HomePath,
+    output: Annotated[Path, typer.Option("-o", "--output", metavar="FILE", help="Write the card here.")],
+    chain: ChainName = "",
+    address: Annotated[str, typer.Option(help="HOST:PORT that parties call. Default: `parties` in node.yaml.")] = "",
+) -> None:
+    """Write the public card that tells the parties of a region how to reach your node."""
+    opened = Home(home)
+    genesis, address = opened.genesis(own_region(opened, chain)), address or opened.settings.parties
+    if not opened.settings.parties:
+        raise ConfigurationError(f"{home / 'node.yaml'}: add `parties: HOST:PORT`, and restart the node")
+    if not is_address(address) or address.startswith(("0.0.0.0:", "[::]:")):
+        raise ConfigurationError(f"parties cannot call {address}; give the node's public HOST:PORT with --address")
+    node = CardNode(address=address, public_key=load_key(opened.validator_key).public_key.hex())
+    authority = opened.credentials().authority.decode()
+    write_settings(
+        output, Card(chain=genesis.name, chain_id=genesis.chain_id.hex(), nodes=(node,), authority=authority)
+    )
+    typer.echo(f"{output}: parties of {genesis.name} call {address}")
+
+
+@commands.command()
+def new(
+    folder: Annotated[Path, typer.Argument(metavar="DIR", help="A new folder.")],
+    card: Annotated[Path, typer.Argument(metavar="CARD", help="The file from `gridaccord party card`.")],
+    name: Annotated[str, typer.Option(help="Your name on the chain. Default: a pseudonym.")] = "",
+    key: Annotated[Path | None, typer.Option(metavar="FILE", help="Use this key instead of a new one.")] = None,
+) -> None:
+    """Create the folder of a party. The commands `bills`, `contract` and `prove` take it in place of a node's."""
+    region, signer = read_settings(card, Card), None if key is None else load_key(key)
+    if folder.exists():
+        raise ConfigurationError(f"{folder}: exists already; keys are never overwritten, choose another folder")
+    (folder / KEY).parent.mkdir(parents=True, mode=0o700)
+    if key is not None:
+        shutil.copy(key, folder / KEY)
+    signer = signer or create_key(folder / KEY)
+    write_settings(folder / CARD, region)
+    name = name or pseudonym(signer.public_key)
+    possession = prove_possession(signer, ANY_CHAIN, KeyClaim(Holder.PARTICIPANT, name))
+    registration = pb.NewParticipant(participant=name, public_key=signer.public_key, possession=possession)
+    (folder / _REGISTRATION).write_text(MessageToJson(registration, preserving_proto_field_name=True), "utf-8")
+    typer.echo(name)
+    typer.echo(f"to register this key, send {folder / _REGISTRATION} to a validator of {region.chain}", err=True)
+
+
+def own_region(home: Home, chain: str) -> str:
+    """Return the name of a region's chain on the node. The default is the node's first region."""
+    regions = [one.name for one in home.settings.chains if home.genesis(one.name).has_module(REGION_MODULE)]
+    if not regions:
+        raise ConfigurationError(f"{home.path}: contracts are kept on regional chains, but this node validates none")
+    if chain and chain not in regions:
+        raise ConfigurationError(f"--chain {chain}: the node validates no such region; use {' or '.join(regions)}")
+    return chain or regions[0]
+
+
+def remote_region(path: Path, chain: str, address: str) -> RemoteRegion | None:
+    """Return the region to call, if the folder is that of a party, or of a member without a seat in `chain`."""
+    if (path / CARD).exists() and not (path / "node.yaml").exists():
+        if chain not in ("", named := read_settings(path / CARD, Card).chain):
+            raise ConfigurationError(f"--chain {chain}: {path / CARD} is for {named}; leave out --chain")
+        region = open_party(path)
+    elif chain and (chain_id := _foreign_region(home := Home(path), chain)):
+        nodes = [(peer.address, bytes.fromhex(peer.public_key)) for peer in home.settings.peers]
+        region = RemoteRegion(chain_id, nodes, home.credentials("gateway"), load_key(path / KEY))
+    else:
+        return None
+    known = [node for node in region.nodes if address in ("", node[0])]
+    return replace(region, nodes=known or [(address, key) for _, key in region.nodes])
+
+
+def _foreign_region(home: Home, chain: str) -> bytes | None:
+    """Return the id of a region that the node does not validate, from its genesis file or else from the hub."""
+    own = [one.name for one in (*home.settings.chains, *home.settings.follows)]
+    if chain in own:
+        return None
+    if (home.chain_folder(chain) / "genesis.json").exists():
+        return home.genesis(chain).chain_id
+    hubs = (HubIntervals.of(view_of(home, name)) for name in own if home.genesis(name).has_module(HUB_MODULE))
+    return next((found.chain_id for hub in hubs if (found := hub.escrow.region(chain))), None)
+
+
+def read_excerpt(region: RemoteRegion, last: int = 0) -> Excerpt:
+    """Read a party's entries, and say on standard error how recent they are."""
+    excerpt = asyncio.run(region.read(last))
+    when = f"{datetime.fromtimestamp(excerpt.header.time_ms // 1000, UTC):%Y-%m-%d %H:%M:%S} UTC"
+    typer.echo(
+        f"each entry is proven for {excerpt.whole.chain.name} at height {excerpt.header.height}, {when}", err=True
+    )
+    return excerpt
