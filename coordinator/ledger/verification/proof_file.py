@@ -196,12 +196,6 @@ Say = Callable[[Shown], str]
 
 def verified(proof: ProofFile, say: Say, scheme: Scheme) -> str:
     """Verify a proof, and return its statement. Raises InvalidProof with the name of the check that failed."""
-    salt_size = len(NO_SALT)
-    if isinstance(proof.chain, Format2Identity):
-        salt_size = 0
-        with _named("chain"):
-            if Format2Genesis.decode(proof.chain.genesis).identity != proof.chain:
-                raise InvalidProof("chain: its id and validators do not follow from its genesis document")
     header = proven_header(proof, scheme)
     known = {entry.key: entry.value for entry in proof.entries}
     state = PartialState(lambda key: _shown_entry(known, key))
@@ -216,6 +210,12 @@ def verified(proof: ProofFile, say: Say, scheme: Scheme) -> str:
 
 def proven_header(proof: ProofFile, scheme: Scheme) -> Header:
     """Return the final header to which all entries and the receipt of a proof lead. Raises InvalidProof."""
+    salt_size = len(NO_SALT)
+    if isinstance(proof.chain, Format2Identity):
+        salt_size = 0
+        with _named("chain"):
+            if Format2Genesis.decode(proof.chain.genesis).identity != proof.chain:
+                raise InvalidProof("chain: its id and validators do not follow from its genesis document")
     with _named("finality"):
         header = _final_header(proof.chain, proof.finality, scheme)
     for entry in proof.entries:
