@@ -10,7 +10,7 @@ import mmap
 import sys
 from contextlib import ExitStack
 from pathlib import Path
-from time import time_ns
+from time import sleep, time_ns
 from types import SimpleNamespace
 from unittest.mock import patch
 
@@ -42,7 +42,9 @@ def main() -> None:
     with ExitStack() as stack:
         stack.enter_context(patch.multiple("time", time=clock.now_s, time_ns=clock.now_ns))
         if sys.argv[1] == "gateway":
-            stack.enter_context(patch("gridaccord.gateway.mqtt.time", SimpleNamespace(monotonic=clock.now_s)))
+            skipping = SimpleNamespace(monotonic=clock.now_s, sleep=sleep)
+            for module in ("gridaccord.gateway.mqtt", "gridaccord.gateway.mqtt_broker"):
+                stack.enter_context(patch(f"{module}.time", skipping))
         cli.main()
 
 

@@ -12,6 +12,8 @@ from coordinator.node.setup.errors import ConfigurationError
 from coordinator.node.setup.home import is_address
 from gridaccord_base.errors import GridAccordError
 
+REPEAT_S = 30
+"""Seconds after which a set point is sent again, because the device may have restarted."""
 Unit = Literal["Wh", "kWh"]
 _WH = {"Wh": 1, "kWh": 1000}
 
@@ -75,5 +77,5 @@ def imported(module: str) -> Any:
     try:
         return import_module(module)
     except ModuleNotFoundError as error:
-        remedy = "use the environment that `make install` creates, or add paho-mqtt and pymodbus to your own"
+        remedy = "run `pip install paho-mqtt pymodbus pysunspec2`"
         raise ConfigurationError(f"this connection needs the library {error.name}; {remedy}") from None

@@ -5,7 +5,8 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Collection, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
+from threading import Lock
 
 from actors.fleet.orders import DispatchOrder, InstructionRefused, make_order, verified_dispatch, verified_setpoint
 from coordinator.consensus.signing import Ed25519Scheme
@@ -18,14 +19,14 @@ from coordinator.ledger.formats.receipt import Receipt
 from coordinator.ledger.machine.genesis import Genesis
 from coordinator.node.network.node_calls import event_proof
 from coordinator.node.setup.log import Log
-from gridaccord.gateway.adapter import Adapter, problem_of
+from gridaccord.gateway.adapter import REPEAT_S, Adapter, problem_of
 from gridaccord.gateway.ledger import interval_at
 from gridaccord.gateway.settings import Control
 from gridaccord.gateway.store import Store
 from protos.gridaccord.v1 import service_pb2 as pb
 
-_REPEAT_S = 30
-"""Seconds after which a set point is sent again, because the device may have restarted."""
+_STOP_PAUSES_S = (0, 1, 2)
+"""The pause before each attempt to reach the safe states when the gateway stops."""
 
 
 def order_of(
@@ -52,6 +53,13 @@ class Controlled:
     power_w: int | None = None
     written_s: float = 0.0
     problem: str = ""
+    wanted_w: int = 0
+    _writing: Lock = field(default_factory=Lock, compare=False)
+
+    def write(self) -> None:
+        """Send `wanted_w`. A thread outlives its cancelled task, and must not overwrite a later set point."""
+        with self._writing:
+            self.adapter.write(self.wanted_w)
 
 
 class Dispatching:
@@ -104,21 +112,29 @@ class Dispatching:
 
     async def stop(self, log: Log) -> None:
         """Put all devices into their safe states, because the gateway is about to stop controlling them."""
-        await asyncio.gather(*(self._set(name, None, log) for name in self._devices))
+        for pause_s in _STOP_PAUSES_S:
+            await asyncio.sleep(pause_s)
+            await asyncio.gather(*(self._set(name, None, log) for name in self._devices))
+            unsafe = {name: device.problem for name, device in self._devices.items() if device.power_w is None}
+            if not unsafe:
+                return
+        for name, problem in unsafe.items():
+            log.error("safe state not reached", resource=name, reason=problem)
 
     async def _set(self, resource: str, instruction_w: int | None, log: Log) -> None:
         device = self._devices[resource]
         power_w = device.control.safe_w if instruction_w is None else instruction_w
         is_new = power_w != device.power_w
-        if not is_new and time.monotonic() < device.written_s + _REPEAT_S:
+        if not is_new and time.monotonic() < device.written_s + REPEAT_S:
             return
+        device.power_w, device.wanted_w = None, power_w
         try:
-            await asyncio.to_thread(device.adapter.write, power_w)
+            await asyncio.to_thread(device.write)
         except Exception as error:
             problem = problem_of(error)
             if device.problem != problem:
                 log.warning("device not set", resource=resource, power_w=power_w, reason=problem)
-            device.power_w, device.problem = None, problem
+            device.problem = problem
             return
         device.power_w, device.written_s, device.problem = power_w, time.monotonic(), ""
         if is_new:

@@ -17,7 +17,7 @@ from coordinator.node.setup.home import ChainName, File, Key, Name, Strict
 from gridaccord.gateway.adapter import Adapter, MessageSource
 from gridaccord.gateway.csv_file import CsvSettings
 from gridaccord.gateway.mqtt import MqttSettings
-from gridaccord.gateway.sunspec import SunSpecSettings
+from gridaccord.gateway.sunspec import Inverter, SunSpecSettings
 
 
 class Connection(Strict):
@@ -54,6 +54,13 @@ class MeterConnection(Connection):
             raise ValueError("an inverter cannot sign its readings; leave out public_key, or use csv or mqtt")
         return self
 
+    def of_register(self, register: str) -> Self:
+        """Return these settings with the SunSpec counter that suits a register, unless the user has chosen one."""
+        if self.sunspec is None or self.sunspec.direction is not None:
+            return self
+        direction = "injected" if register.startswith("injected") else "withdrawn"
+        return self.model_copy(update={"sunspec": self.sunspec.model_copy(update={"direction": direction})})
+
     def messages(self, folder: Path) -> MessageSource:
         """Return the connection to a meter that signs readings. Raises ConfigurationError if its library is missing."""
         settings = self.csv or self.mqtt
@@ -73,7 +80,15 @@ class Control(Connection):
     def _check_limits(self) -> Self:
         if not self.lowest_w <= self.safe_w <= self.highest_w:
             raise ValueError("safe_w must be between lowest_w and highest_w")
+        if self.mqtt is not None and len(self.mqtt.field) > 1:
+            raise ValueError("a set point is one number; give one field")
         return self
+
+    def connect(self, folder: Path) -> Adapter:
+        """Return the adapter. Raises ConfigurationError if its library is missing."""
+        if self.sunspec is not None:
+            return Inverter(self.sunspec, self.safe_w, absorbs=self.lowest_w < 0)
+        return super().connect(folder) if self.mqtt is None else self.mqtt.connect(folder, listens=False)
 
 
 class OfferStep(Strict):
@@ -123,7 +138,7 @@ class DeviceSettings(Strict):
             parsed = parse_register_name(f"resource.{register}".removesuffix(CHECK))
             if f".{register}" != FEEDER and (parsed is None or parsed[0] != "resource"):
                 raise ValueError(f"{register} is not a register; use injected, withdrawn, withdrawn.POINT, or feeder")
-        return meters
+        return {register: connection.of_register(register) for register, connection in meters.items()}
 
 
 class GatewaySettings(Strict):

@@ -1,125 +1,194 @@
-"""Inverters with SunSpec registers over Modbus TCP.
-
-SunSpec groups an inverter's Modbus registers into numbered blocks, called models. The gateway needs these models:
-
-Model         Registers
-101, 102, 103 the energy that the inverter has produced, `WH`
-121           the power at 100 %, `WMax`
-123           the limit in percent, `WMaxLimPct`, and whether it applies, `WMaxLim_Ena`
-"""
+"""Inverters, batteries and meters with SunSpec models over Modbus TCP."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from functools import cache
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
+from fractions import Fraction
 from pathlib import Path
-from threading import Lock
-from typing import Annotated
+from typing import Annotated, Literal, TypeVar
 
-from pydantic import Field
+from pydantic import Field, field_validator
 
 from coordinator.node.setup.home import Strict
-from gridaccord.gateway.adapter import Address, DeviceError, host_and_port, imported
+from gridaccord.gateway.adapter import REPEAT_S, Address, DeviceError, imported
+from gridaccord.gateway.modbus import Registers, endpoint
+from gridaccord.gateway.sunspec_models import Model, Place, find_models
 
-_START, _MARK, _END = 40_000, [0x5375, 0x6E53], 0xFFFF
-_INVERTERS, _SETTINGS, _CONTROLS = (101, 102, 103), 121, 123
-_WH, _WH_SF, _WMAX, _WMAX_SF, _LIMIT, _LIMIT_ENABLED, _LIMIT_SF = 24, 26, 2, 22, 5, 9, 23
-"""Offsets of registers, counted from the start of their model."""
-_TIMEOUT_S = 3.0
-_EXPONENT_MAX = 10
-"""Valid scale factors are -10 to 10. An inverter reports -32768 for a value that it does not support."""
+_COUNTERS: Mapping[int, Mapping[str, str]] = {
+    **{model: {"injected": "WH"} for model in (101, 102, 103)},
+    701: {"injected": "TotWhInj", "withdrawn": "TotWhAbs"},
+    **{model: {"injected": "WH"} for model in (111, 112, 113)},
+    **{model: {"injected": "TotWhExp", "withdrawn": "TotWhImp"} for model in (201, 202, 203, 204, 211, 212, 213, 214)},
+}
+"""The energy counters of each model. The gateway reads the first of these models that a device has."""
+_FULL_POWER = {
+    123: ((121, "WMax"), (120, "WRtg"), (702, "WMax"), (702, "WMaxRtg")),
+    704: ((702, "WMax"), (702, "WMaxRtg"), (121, "WMax"), (120, "WRtg")),
+}
+"""For each model of controls, the points that give the power at 100 %. A setting overrides the rating."""
+_REVERT_S = 4 * REPEAT_S
+_ENABLED = _IN_WATTS = 1
+_T = TypeVar("_T")
+
+
+@dataclass(frozen=True, slots=True)
+class _Function:
+    """The points of one way to control power. The last two take the place of the first two when `timer` runs out."""
+
+    value: str
+    switch: str
+    timer: str
+    later_value: str = ""
+    later_switch: str = ""
+
+
+_LIMIT_123 = _Function("WMaxLimPct", "WMaxLim_Ena", "WMaxLimPct_RvrtTms")
+_LIMIT_704 = _Function("WMaxLimPct", "WMaxLimPctEna", "WMaxLimPctRvrtTms", "WMaxLimPctRvrt", "WMaxLimPctEnaRvrt")
+_SET_POINT_704 = _Function("WSet", "WSetEna", "WSetRvrtTms", "WSetRvrt", "WSetEnaRvrt")
 
 
 class SunSpecSettings(Strict):
-    """The address of an inverter."""
+    """The address of an inverter or a meter, and which of its counters to read."""
 
     address: Address
     device_id: Annotated[int, Field(ge=0, le=255)] = 1
+    model: int | None = None
+    """The model whose energy is read, such as 203 for a meter behind an inverter."""
+    instance: Annotated[int, Field(ge=1)] | None = None
+    """Which one to read if the device has that model several times, counted from 1."""
+    direction: Literal["injected", "withdrawn"] | None = None
+    """The counter to read, as the device sees it. By default, the name of the register decides."""
+    revert_s: Annotated[int, Field(ge=2 * REPEAT_S, lt=2**16 - 1)] | None = None
+    """Seconds without the gateway after which the device drops an instruction."""
+
+    @field_validator("model")
+    @classmethod
+    def _check_model(cls, model: int | None) -> int | None:
+        if model is not None and model not in _COUNTERS:
+            raise ValueError(f"no energy is read from model {model}; choose one of {sorted(_COUNTERS)}")
+        return model
 
     def connect(self, folder: Path) -> Inverter:
-        """Return the adapter. Metering and control share it, because many inverters accept only one connection."""
-        return _inverter(self)
+        """Return the adapter."""
+        return Inverter(self)
 
 
 class Inverter:
-    """Reads the energy that an inverter has produced, and limits its power."""
+    """Reads the energy of a SunSpec device, and controls its power.
 
-    def __init__(self, settings: SunSpecSettings) -> None:
-        self._settings = settings
-        client = imported("pymodbus.client").ModbusTcpClient
-        host, port = host_and_port(settings.address)
-        self._client = client(host, port=port, timeout=_TIMEOUT_S, retries=1)
-        self._error = imported("pymodbus").ModbusException
-        self._lock = Lock()
-        self._models: dict[int, int] = {}
-        """The first register of each model."""
+    A device that `absorbs` power, such as a battery, gets a set point. Others get an upper limit. `safe_w` is the power
+    that the device should fall back to if the gateway goes silent.
+    """
+
+    def __init__(self, settings: SunSpecSettings, safe_w: int | None = None, *, absorbs: bool = False) -> None:
+        """Raises ConfigurationError if a library is missing."""
+        imported("sunspec2")
+        self._settings, self._safe_w, self._absorbs = settings, safe_w, absorbs
+        self._endpoint = endpoint(settings.address)
+        self._places: Sequence[Place] = ()
+        self.rollover_wh: int | None = None
+        """The energy at which the counter of the last reading returns to zero, if it ever does."""
 
     def read(self) -> int:
-        """Return the energy that the inverter has produced."""
-        with self._lock:
-            start = self._start(*_INVERTERS)
-            high, low, exponent = self._read(start + _WH, _WH_SF - _WH + 1)
-            return int(_scaled(high << 16 | low, exponent))
+        """Return the device's energy counter in Wh."""
+        return self._exchange(self._read)
 
     def write(self, power_w: int) -> None:
-        """Limit the power. The limit is rounded down to the inverter's resolution."""
-        with self._lock:
-            settings, controls = self._start(_SETTINGS), self._start(_CONTROLS)
-            (most,), (most_exponent,) = self._read(settings + _WMAX, 1), self._read(settings + _WMAX_SF, 1)
-            (exponent,) = self._read(controls + _LIMIT_SF, 1)
-            most_w = _scaled(most, most_exponent)
-            if not power_w >= 0 or not most_w:
-                raise DeviceError(f"an inverter of {most_w:.0f} W cannot be set to {power_w} W")
-            limit = min(power_w / most_w, 1.0) * 100 / _scaled(1, exponent)
-            self._write(controls + _LIMIT, int(limit + 1e-9))
-            self._write(controls + _LIMIT_ENABLED, 1)
+        """Set or limit the power, rounded towards zero to the device's resolution."""
+        self._exchange(lambda registers: self._write(registers, power_w))
 
-    def _start(self, *models: int) -> int:
-        """Find the first of these models that the inverter supports, and return its start address."""
-        if not self._models:
-            self._models = self._find_models()
-        found = [self._models[model] for model in models if model in self._models]
-        if not found:
-            raise DeviceError(f"{self._settings.address}: the inverter has no SunSpec model {models[0]}")
-        return found[0]
+    def _exchange(self, work: Callable[[Registers], _T]) -> _T:
+        def with_models(registers: Registers) -> _T:
+            self._places = self._places or find_models(registers)
+            try:
+                return work(registers)
+            except DeviceError:
+                self._places = ()  # The device may have been updated or exchanged.
+                raise
 
-    def _find_models(self) -> dict[int, int]:
-        if self._read(_START, 2) != _MARK:
-            raise DeviceError(f"{self._settings.address}: there is no SunSpec device")
-        models, place = dict[int, int](), _START + 2
-        while place < _END:
-            model, length = self._read(place, 2)
-            if model == _END:
-                break
-            models[model] = place
-            place += 2 + length
-        return models
-
-    def _read(self, address: int, count: int) -> Sequence[int]:
         try:
-            reply = self._client.read_holding_registers(address, count=count, device_id=self._settings.device_id)
-        except (self._error, OSError) as error:
+            return self._endpoint.exchange(self._settings.device_id, with_models)
+        except DeviceError as error:
             raise DeviceError(f"{self._settings.address}: {error}") from None
-        if reply.isError():
-            raise DeviceError(f"{self._settings.address}: register {address}: {reply}")
-        registers: list[int] = reply.registers
-        return registers
 
-    def _write(self, address: int, value: int) -> None:
+    def _model(self, registers: Registers, number: int) -> Model | None:
+        places, instance = [place for place in self._places if place.model == number], self._settings.instance
+        if not places:
+            return None
+        if (instance is None and len(places) > 1) or (instance or 1) > len(places):
+            raise DeviceError(f"the device has {len(places)} of model {number}; choose one with `instance`")
+        return Model(registers, places[(instance or 1) - 1])
+
+    def _lacks(self, what: str) -> DeviceError:
+        return DeviceError(f"the device has no {what}; its models are {[place.model for place in self._places]}")
+
+    def _read(self, registers: Registers) -> int:
+        wanted, direction = self._settings.model, self._settings.direction or "injected"
+        # No other model stands in for a counter that fails, because two counters never show the same total.
+        models = (self._model(registers, number) for number in ([wanted] if wanted else _COUNTERS))
+        model = next(filter(None, models), None)
+        if model is None:
+            raise self._lacks(f"model {wanted or 'with an energy counter'}")
+        counter = _COUNTERS[model.number].get(direction)
+        if counter is None:
+            raise self._lacks(f"{direction} energy in model {model.number}, so give `model` or `direction`")
+        energy_wh, self.rollover_wh = int(model.value(counter)), model.rollover(counter)
+        return energy_wh
+
+    def _write(self, registers: Registers, power_w: int) -> None:
+        controls = self._model(registers, 704)
+        if self._absorbs and controls is not None and controls.has("WSet_SF"):
+            controls.ensure("WSetMod", _IN_WATTS)
+            self._apply(controls, _SET_POINT_704, power_w, self._safe_w, is_release_safe=False)
+            return
+        if power_w < 0:
+            raise DeviceError(f"an inverter cannot be set to {power_w} W; that needs WSet of model 704")
+        function = _LIMIT_704
+        if controls is None or not controls.has("WMaxLimPct_SF"):
+            controls, function = self._model(registers, 123), _LIMIT_123
+        if controls is None:
+            raise self._lacks("power limit in model 123 or 704")
+        full_w = self._full_power_w(registers, controls)
+        safe = None if self._safe_w is None else 100 * min(self._safe_w / full_w, 1)
+        self._apply(controls, function, 100 * min(power_w / full_w, 1), safe, is_release_safe=safe == 100)
+
+    def _full_power_w(self, registers: Registers, controls: Model) -> Fraction:
+        for number, name in _FULL_POWER[controls.number]:
+            model = self._model(registers, number)
+            if model is not None and model.has(name):
+                if not model.value(name):
+                    raise DeviceError(f"{name} of model {number} is 0 W, so no limit can be given in percent")
+                return model.value(name)
+        raise self._lacks("implemented maximum power in model 120, 121 or 702")
+
+    def _apply(
+        self,
+        controls: Model,
+        function: _Function,
+        value: Fraction | int,
+        safe: Fraction | int | None,
+        *,
+        is_release_safe: bool,
+    ) -> None:
+        """Write a value, and set the revert timer so that it never leads away from the safe state.
+
+        A device that takes no later value is released from control when the timer runs out.
+        """
+        revert_s, reverts_safely = self._settings.revert_s, is_release_safe
         try:
-            reply = self._client.write_register(address, value, device_id=self._settings.device_id)
-        except (self._error, OSError) as error:
-            raise DeviceError(f"{self._settings.address}: {error}") from None
-        if reply.isError():
-            raise DeviceError(f"{self._settings.address}: register {address}: {reply}")
-
-
-_inverter = cache(Inverter)
-
-
-def _scaled(value: int, exponent: int) -> float:
-    """Return `value * 10**exponent`. The register `exponent` is read as a signed 16-bit number."""
-    signed = exponent - 2**16 if exponent >= 2**15 else exponent
-    if abs(signed) > _EXPONENT_MAX:
-        raise DeviceError(f"the inverter reports the scale factor {signed}; check that it supports this SunSpec value")
-    return float(value * 10.0**signed)
+            if safe is not None and controls.has(function.later_value, function.later_switch):
+                controls.ensure(function.later_value, safe)
+                controls.ensure(function.later_switch, _ENABLED)
+                reverts_safely = True
+            if reverts_safely:
+                revert_s = revert_s or _REVERT_S
+            elif value == safe:
+                revert_s = None
+            if controls.has(function.timer):
+                controls.ensure(function.timer, revert_s or 0)
+            elif self._settings.revert_s:
+                raise DeviceError(f"the device does not implement {function.timer}; leave out revert_s")
+        finally:  # A device that refuses the timer must still get its power.
+            controls.set(function.value, value)
+            controls.set(function.switch, _ENABLED)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import getpass
 import os
 import shutil
 import subprocess
@@ -24,10 +25,12 @@ def mosquitto() -> str:
 
 
 @contextmanager
-def broker(folder: Path, port: int, *, is_open: bool = True) -> Iterator[subprocess.Popen[str]]:
+def broker(folder: Path, port: int, *, is_open: bool = True, more: str = "") -> Iterator[subprocess.Popen[str]]:
     """Run a broker, and kill it at the end. It accepts clients without a password if it `is_open`."""
     settings = folder / "mosquitto.conf"
-    settings.write_text(f"listener {port} 127.0.0.1\nallow_anonymous {str(is_open).lower()}\n", encoding="utf-8")
+    # Started by root, the broker would change to a user who cannot read the test's files.
+    lines = f"user {getpass.getuser()}", f"listener {port} 127.0.0.1", f"allow_anonymous {str(is_open).lower()}", more
+    settings.write_text("\n".join(lines) + "\n", encoding="utf-8")
     with subprocess.Popen([mosquitto(), "-c", settings], stderr=subprocess.PIPE, text=True) as process:
         try:
             assert any("running" in line for line in process.stderr or ()), "the broker did not start"

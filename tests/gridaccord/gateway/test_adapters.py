@@ -85,7 +85,7 @@ def test_mqtt_reads_fresh_messages_only_and_survives_a_lost_broker(
         assert soon(meter.read) == 12_500
         process.send_signal(signal.SIGSTOP)
         with monkeypatch.context() as patch, pytest.raises(DeviceError, match="did not confirm"):
-            patch.setattr("gridaccord.gateway.mqtt._PUBLISHED_WITHIN_S", 0.2)
+            patch.setattr("gridaccord.gateway.mqtt_broker._PUBLISHED_WITHIN_S", 0.2)
             expired.write(1)
     with broker(tmp_path, port):
         soon(lambda: power.write(7))

@@ -94,7 +94,7 @@ def test_a_missing_library_is_named(consortium: Path, monkeypatch: pytest.Monkey
     monkeypatch.setitem(sys.modules, "pymodbus.client", None)
     code, line = check(consortium, "7502", "7503", is_start=True)
     assert code == 1
-    assert "use the environment that `make install` creates, or add paho-mqtt and pymodbus to your own" in line
+    assert "run `pip install paho-mqtt pymodbus pysunspec2`" in line
 
 
 def test_only_one_gateway_uses_a_folder(consortium: Path) -> None:

@@ -7,6 +7,7 @@ import io
 import time
 from dataclasses import dataclass, field, replace
 from pathlib import Path
+from threading import Event
 
 import pytest
 
@@ -105,3 +106,28 @@ def test_a_lost_device_is_set_when_it_is_back(site: Site, monkeypatch: pytest.Mo
     assert '"device not set"' in site.log.getvalue()
     asyncio.run(site.dispatching.stop(Log(site.log)))
     assert site.device.set_w == [POWER_W, 0]
+
+
+def test_the_safe_state_comes_last_if_the_gateway_stops_during_a_write(site, monkeypatch):
+    log, write, is_writing = Log(site.log), site.device.write, Event()
+    site.control(monkeypatch, 0)
+    site.dispatching.accept(site.order(POWER_W), log)
+    failures = [DeviceError("busy")]
+
+    def slow_and_unreliable(power_w):
+        is_writing.set()
+        if power_w:
+            time.sleep(0.2)
+        elif failures:
+            raise failures.pop()
+        write(power_w)
+
+    async def interrupt():
+        controlling = asyncio.create_task(site.dispatching.control(log))
+        await asyncio.to_thread(is_writing.wait)
+        controlling.cancel()
+        await site.dispatching.stop(log)
+
+    site.device.write = slow_and_unreliable
+    asyncio.run(interrupt())
+    assert site.device.set_w == [0, POWER_W, 0]
