@@ -7,6 +7,6 @@ prices    presents a region's prices as an OpenADR program with events
 journal   stores the clients' reports, VENs and resources as JSON lines
 clients   the clients' secrets and access tokens
 vtn       answers each request of a client
-server    HTTP and HTTPS
+server    checks access tokens, and connects the VTN to HTTP
 command   the command `gridaccord openadr`
 """

@@ -11,11 +11,13 @@ from typing import Annotated
 
 from pydantic import Field, field_validator
 
+from coordinator.ledger.storage.files import create_private
 from coordinator.node.setup.errors import ConfigurationError
 from coordinator.node.setup.home import Name, Strict, read_settings
 
 LIFETIME_S = 3600
 _SHORTEST = 16
+_KEY_SIZE = 32
 
 
 class Client(Strict):
@@ -51,14 +53,27 @@ def read_clients(path: Path) -> Mapping[str, Client]:
     return read_settings(path, Clients).clients
 
 
+def token_key(path: Path) -> bytes:
+    """Read the key that signs access tokens. The first call creates it. Raises ConfigurationError."""
+    if not path.exists():
+        create_private(path, secrets.token_bytes(_KEY_SIZE))
+    key = path.read_bytes()
+    if len(key) != _KEY_SIZE or path.stat().st_mode & 0o077:
+        problem = "the key is damaged, or other users can read it"
+        raise ConfigurationError(f"{path}: {problem}; delete it, and clients will get new tokens")
+    return key
+
+
 class Tokens:
     """Issues and checks access tokens.
 
-    A token holds the client's name and an expiry time, and works only on the server that issued it.
+    A token holds the client's name and an expiry time. It works on a server with the same key, as long as the client's
+    secret is unchanged.
     """
 
-    def __init__(self) -> None:
-        self._key = secrets.token_bytes(32)
+    def __init__(self, key: bytes | None = None, clients: Mapping[str, Client] | None = None) -> None:
+        self._key = key or secrets.token_bytes(_KEY_SIZE)
+        self._clients = clients or {}
 
     def issue(self, client: str, now_s: float) -> str:
         """Return a new token for a client."""
@@ -74,4 +89,6 @@ class Tokens:
         return name if now_s < int(end_s) else None
 
     def _sign(self, content: str) -> str:
-        return hmac.new(self._key, content.encode(), hashlib.sha256).hexdigest()
+        client = self._clients.get(content.rpartition(".")[0])
+        signed = f"{content}\n{client.secret if client else ''}"
+        return hmac.new(self._key, signed.encode(), hashlib.sha256).hexdigest()

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
-from ipaddress import ip_address
 from pathlib import Path
 from typing import Annotated
 
@@ -12,12 +12,14 @@ import typer
 
 from coordinator.node.setup.errors import ConfigurationError
 from coordinator.node.setup.home import Home
-from gridaccord.openadr.clients import Client, read_clients
+from coordinator.node.setup.identity import suits_strict_clients
+from gridaccord.openadr.clients import Client, Tokens, read_clients, token_key
 from gridaccord.openadr.prices import Program
 from gridaccord.openadr.server import Server
 from gridaccord.openadr.vtn import Vtn
 from gridaccord.results.run_ledgers import LEDGER, is_region
 from gridaccord.runner.locking import locked_folder
+from gridaccord.serving.server import listening_address
 
 
 def openadr(
@@ -30,6 +32,8 @@ def openadr(
     tls: Annotated[bool, typer.Option("--tls", help="Use HTTPS with the node's certificate.")] = False,
 ) -> None:
     """Run an OpenADR 3.1 server, where devices read prices and report their usage. It runs beside the node."""
+    logging.basicConfig(format="%(asctime)s %(message)s")
+    logging.getLogger("uvicorn.access").setLevel(logging.INFO)
     with opened_server(home, listen, key_file, last, tls=tls) as server:
         typer.echo(f"OpenADR 3.1 at {'https' if tls else 'http'}://{listen}", err=True)
         try:
@@ -41,33 +45,31 @@ def openadr(
 @contextmanager
 def opened_server(home: Path, listen: str, key_file: Path | None, last: int, *, tls: bool) -> Iterator[Server]:
     """Open a server that listens but does not reply yet. Raises ConfigurationError."""
-    folder, address = home / "openadr", _address(listen, tls=tls)
+    folder, address = home / "openadr", listening_address(listen, tls=tls)
     clients = read_clients(key_file or folder / "clients.yaml")
     programs = _programs(home, clients)
     if tls:
-        Home(home).credentials()  # This fails if other users can read the key.
+        _check_certificates(Home(home))
     with locked_folder(folder, create=True):
-        vtn = Vtn.of(programs, folder, last)
+        vtn, tokens = Vtn.of(programs, folder, last), Tokens(token_key(folder / "token.key"), clients)
         try:
-            server = Server(address, vtn, clients, home / "tls" if tls else None)
+            server = Server(address, vtn, clients, home / "tls" if tls else None, tokens)
         except OSError as error:
             raise ConfigurationError(f"--listen {listen}: {error.strerror}; choose another address") from None
         with server:
             yield server
 
 
-def _address(listen: str, *, tls: bool) -> tuple[str, int]:
-    host, _, port = listen.rpartition(":")
-    try:
-        is_loopback, number = ip_address(host).is_loopback, int(port)
-    except ValueError:
-        is_loopback, number = False, -1
-    if not 0 <= number < 2**16:
-        raise ConfigurationError(f"--listen {listen} is not an address; write it like 127.0.0.1:7300")
-    if not is_loopback and not tls:
-        problem = "without encryption, others in the network can read the secrets"
-        raise ConfigurationError(f"--listen {listen}: {problem}; add --tls, or use a loopback address")
-    return host, number
+def _check_certificates(home: Home) -> None:
+    """Warn of certificates that strict clients reject. Raises ConfigurationError if other users can read the key."""
+    credentials = home.credentials()
+    for file, certificate, remedy in (
+        ("authority.pem", credentials.authority, "run `gridaccord extend`, and give nodes and clients the new file"),
+        ("node.pem", credentials.certificate, "renew it, beginning with `gridaccord request`"),
+    ):
+        if not suits_strict_clients(certificate):
+            problem = "strict clients, such as Python 3.13, reject this certificate of an earlier release"
+            typer.echo(f"warning: {home.path / 'tls' / file}: {problem}; {remedy}", err=True)
 
 
 def _programs(home: Path, clients: Mapping[str, Client]) -> list[Program]:

@@ -15,8 +15,11 @@ from coordinator.ledger.storage.files import sync_file
 from coordinator.node.api.alerts import FREE_BYTES
 from coordinator.node.setup.errors import ConfigurationError
 from gridaccord.openadr.requests import Json, Problem
+from gridaccord_base.stamps import KEY, Format, FormatError
 
 DELETED = "deleted"
+_FORMAT = Format("openadr-journal")
+"""Lines of format 1 have no stamp, so that other programs read plain OpenADR objects."""
 
 
 class Journal:
@@ -36,8 +39,12 @@ class Journal:
                 if not line.endswith(b"\n"):
                     break  # The computer failed while this line was written, so its client got no reply.
                 try:
-                    self._apply(json.loads(line))
-                except (ValueError, KeyError, TypeError):
+                    change = json.loads(line)
+                    _FORMAT.check(change.get(KEY), f"{path}: line {number}")
+                    self._apply(change)
+                except FormatError:
+                    raise
+                except (ValueError, KeyError, TypeError, AttributeError):
                     problem = f"line {number} is damaged; correct or delete this line"
                     raise ConfigurationError(f"{path}: {problem}") from None
                 self._size += len(line)

@@ -2,11 +2,22 @@
 
 from __future__ import annotations
 
+import re
+from contextlib import suppress
 from datetime import datetime, timedelta
 from http import HTTPStatus
 from typing import Annotated, Any, Self
 
-from pydantic import BaseModel, ConfigDict, Field, ValidationError, model_validator
+from pydantic import (
+    BaseModel,
+    BeforeValidator,
+    ConfigDict,
+    Field,
+    TypeAdapter,
+    ValidationError,
+    field_validator,
+    model_validator,
+)
 
 from coordinator.node.setup.setting_errors import explain
 from gridaccord_base.errors import GridAccordError
@@ -14,6 +25,22 @@ from gridaccord_base.errors import GridAccordError
 Json = dict[str, Any]
 Text = Annotated[str, Field(min_length=1, max_length=128)]
 USAGE = "USAGE"
+REPORT_DESCRIPTOR = "REPORT_PAYLOAD_DESCRIPTOR"
+_DURATION = re.compile(r"-?P(?=T?\d)(\d+Y)?(\d+M)?(\d+[DW])?(T(\d+H)?(\d+M)?(\d+(\.\d+)?S)?)?", re.ASCII)
+_FIXED_LENGTH = TypeAdapter(timedelta)
+
+
+def _duration(given: object) -> str:
+    """Keep an ISO 8601 duration as it was written, because days, months and years have no fixed length."""
+    if isinstance(given, str) and _DURATION.fullmatch(given):
+        return given
+    if not re.match(r"[-+]?P[^T]*[YM]", str(given)):
+        with suppress(ValidationError):  # Some clients send seconds, or forms such as PT0.5H.
+            return str(_FIXED_LENGTH.dump_python(_FIXED_LENGTH.validate_python(given), mode="json"))
+    raise ValueError("is not a duration; write it like PT15M or P1M")
+
+
+Duration = Annotated[str, BeforeValidator(_duration)]
 
 
 class Problem(GridAccordError):
@@ -67,9 +94,9 @@ class ValuesMap(Sent):
 class Period(Sent):
     """The time of one interval, or of all intervals of a report."""
 
-    start: datetime
-    duration: timedelta | None = None
-    randomizeStart: timedelta | None = None
+    start: datetime | None = None
+    duration: Duration | None = None
+    randomizeStart: Duration | None = None
 
 
 class ReportInterval(Sent):
@@ -96,6 +123,13 @@ class PayloadDescriptor(Sent):
     units: str | None = None
     accuracy: float | None = None
     confidence: int | None = None
+    objectType: str = REPORT_DESCRIPTOR
+
+    @field_validator("objectType", mode="before")
+    @classmethod
+    def _only_type(cls, given: object) -> str:
+        """OpenADR 3.0 lets clients send any text here, but 3.1 demands this one in replies."""
+        return REPORT_DESCRIPTOR
 
 
 class Report(Sent):

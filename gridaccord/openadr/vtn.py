@@ -11,7 +11,7 @@ from threading import Lock
 
 from gridaccord.openadr.journal import DELETED, Journal
 from gridaccord.openadr.prices import Program, metadata
-from gridaccord.openadr.requests import Json, Problem, Report, Resource, Sent, Ven
+from gridaccord.openadr.requests import REPORT_DESCRIPTOR, Json, Problem, Report, Resource, Sent, Ven
 
 _KINDS: Mapping[str, tuple[str, type[Sent], int]] = {
     "reports": ("REPORT", Report, 1_000),
@@ -68,6 +68,9 @@ class Vtn:
     def of(programs: Sequence[Program], folder: Path, last: int) -> Vtn:
         """Open the files of the clients' objects in a folder. Raises ConfigurationError."""
         journals = {kind: Journal(folder / f"{kind}.jsonl", kept) for kind, (_, _, kept) in _KINDS.items()}
+        for report in journals["reports"].all():
+            for descriptor in report.get("payloadDescriptors", ()):
+                descriptor.setdefault("objectType", REPORT_DESCRIPTOR)  # Earlier releases did not store it.
         return Vtn(programs, journals, last)
 
     def answer(self, request: Request) -> tuple[int, object]:

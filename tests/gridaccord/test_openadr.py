@@ -17,16 +17,19 @@ from unittest.mock import Mock
 from urllib.parse import urlencode
 
 import pytest
+from cryptography import x509
 
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.market.fixed_point import PRICE_BITS
 from coordinator.market.offers import MICRO
+from coordinator.node.setup.certificates import extend, renew
 from coordinator.node.setup.consortium import Consortium, create_consortium
 from coordinator.node.setup.errors import ConfigurationError
 from gridaccord.openadr.clients import Tokens
 from gridaccord.openadr.command import opened_server
 from gridaccord.openadr.journal import Journal
 from gridaccord.results.run_ledgers import read_ledger
+from gridaccord_base.stamps import FormatError
 
 SECRET = "a secret of more than 16 characters"
 CLIENTS = f"""clients:
@@ -277,6 +280,9 @@ def test_a_journal_continues_after_a_crash(tmp_path: Path) -> None:
     path.write_text("[]\n")
     with pytest.raises(ConfigurationError, match="line 1 is damaged"):
         Journal(path, 2)
+    path.write_text('{"format": "gridaccord-openadr-journal-2"}\n')
+    with pytest.raises(FormatError, match="a later release"):
+        Journal(path, 2)
 
 
 def test_a_report_that_is_not_on_the_disk_leaves_no_trace(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -284,27 +290,88 @@ def test_a_report_that_is_not_on_the_disk_leaves_no_trace(tmp_path: Path, monkey
     journal = Journal(path, 2)
     journal.write({"id": "a", "clientID": "x"})
     with monkeypatch.context() as broken:
-        broken.setattr("os.fsync", Mock(side_effect=OSError("full")))
+        broken.setattr("gridaccord.openadr.journal.sync_file", Mock(side_effect=OSError("full")))
         with pytest.raises(OSError, match="full"):
             journal.write({"id": "b", "clientID": "x"})
     journal.write({"id": "c", "clientID": "x"})
     assert list(journal.of("x")) == list(Journal(path, 2).of("x")) == ["a", "c"]
 
 
-def test_https_uses_the_certificate_of_the_node(home: Path, tmp_path: Path) -> None:
+def node_with_certificates(home: Path, folder: Path) -> Path:
     organizations = [{"name": name, "address": f"127.0.0.1:{port}"} for port, name in enumerate("abcd", 1)]
     settings = Consortium.model_validate({"name": "x", "organizations": organizations, "chains": [{"name": "x"}]})
-    create_consortium(settings, tmp_path / "x", datetime.now(UTC), tmp_path)
-    node = tmp_path / "x" / "a"
+    create_consortium(settings, folder / "x", datetime.now(UTC), folder)
+    node = folder / "x" / "a"
     (node / "chains").rename(node / "others")
     (node / "chains").symlink_to(home / "chains")
+    return node
+
+
+def ask_strictly(address: tuple[str, int], node: Path) -> str:
+    """Connect with the default settings of Python 3.13."""
     context = ssl.create_default_context(cafile=node / "tls" / "authority.pem")
+    context.verify_flags |= ssl.VERIFY_X509_STRICT | ssl.VERIFY_X509_PARTIAL_CHAIN
+    with context.wrap_socket(socket.create_connection(address), server_hostname="node.gridaccord") as connection:
+        connection.sendall(b"GET /auth/server HTTP/1.0\r\nHost: node.gridaccord:1\r\n\r\n")
+        return connection.makefile().read()
+
+
+def test_https_uses_the_certificate_of_the_node(home: Path, tmp_path: Path) -> None:
+    node = node_with_certificates(home, tmp_path)
     with serving(node, write_clients(tmp_path / "clients.yaml"), tls=True) as address:
         silent = socket.create_connection(address)  # It does not hold up the next client.
-        with context.wrap_socket(socket.create_connection(address), server_hostname="node.gridaccord") as connection:
-            connection.sendall(b"GET /auth/server HTTP/1.0\r\nHost: node.gridaccord:1\r\n\r\n")
-            assert connection.makefile().read().endswith('{"tokenURL": "https://node.gridaccord:1/auth/token"}')
+        assert ask_strictly(address, node).endswith('{"tokenURL": "https://node.gridaccord:1/auth/token"}')
+        (node / "tls" / "node.pem").write_text("half a renewal")
+        assert "tokenURL" in ask_strictly(address, node)
         silent.close()
+
+
+def test_an_earlier_consortium_gets_strict_certificates_while_the_server_runs(home, tmp_path, monkeypatch, capsys):
+    add, new = x509.CertificateBuilder.add_extension, x509.KeyUsage | x509.SubjectKeyIdentifier
+
+    def add_as_before(builder, extension, critical):
+        return (
+            builder if isinstance(extension, new | x509.AuthorityKeyIdentifier) else add(builder, extension, critical)
+        )
+
+    with monkeypatch.context() as earlier:
+        earlier.setattr(x509.CertificateBuilder, "add_extension", add_as_before)
+        node = node_with_certificates(home, tmp_path)
+    with serving(node, write_clients(tmp_path / "clients.yaml"), tls=True) as address:
+        assert capsys.readouterr().err.count("such as Python 3.13, reject") == 2
+        with pytest.raises(ssl.SSLCertVerificationError):
+            ask_strictly(address, node)
+        extend(node.parent, datetime.now(UTC), 10)
+        renew(node.parent, "a", datetime.now(UTC), 10)
+        assert "tokenURL" in ask_strictly(address, node)
+
+
+def test_tokens_survive_a_restart_unless_the_client_has_changed(home, tmp_path):
+    with serving(home, write_clients(tmp_path / "clients.yaml")) as address:
+        tokens = [token_of(address, name) for name in ("heat-pumps", "school", "mill")]
+    changed = CLIENTS.replace("school: {secret: a", "school: {secret: another").replace("mill", "farm")
+    with serving(home, write_clients(tmp_path / "clients.yaml", changed)) as address:
+        assert [call(address, "GET", "/programs", token=token)[0] for token in tokens] == [200, 401, 401]
+
+
+def test_a_report_comes_back_as_it_was_sent(home, tmp_path):
+    clients = write_clients(tmp_path / "clients.yaml")
+    with serving(home, clients) as address:
+        token = token_of(address)
+        sent = report(call(address, "GET", "/events", token=token)[1][0]["id"], 1)
+        sent["payloadDescriptors"] = [{"objectType": "REPORT_PAYLOAD_DESCRIPTOR", "payloadType": "USAGE"}]
+        kept = {one: one for one in ("P1M", "P30D", "P1W", "PT24H", "P9999Y", "-PT0.5S")}
+        for given, stored in {"P": None, "P1.5M": None, "soon": None, 900: "PT15M", **kept}.items():
+            sent["resources"][0]["intervalPeriod"] = {"duration": given}
+            status, reply = call(address, "POST", "/reports", sent, token)
+            assert status == (201 if stored else 400), given
+            if stored:
+                assert reply["resources"][0]["intervalPeriod"] == {"duration": stored}
+                assert reply["payloadDescriptors"] == sent["payloadDescriptors"]
+    file = home / "openadr" / "reports.jsonl"
+    file.write_text(json.dumps(reply | {"payloadDescriptors": [{"payloadType": "USAGE"}]}) + "\n")
+    with serving(home, clients) as address:
+        assert call(address, "GET", "/reports", token=token)[1] == [reply]
 
 
 def test_only_the_client_of_a_resource_sees_the_call_to_use_less(address: tuple[str, int]) -> None:
