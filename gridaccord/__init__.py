@@ -7,6 +7,8 @@ results/   tables and checks from the ledgers of a run
 report/    the report of a run, as a web page
 sweep/     runs a scenario with many combinations of parameters
 gateway/   connects meters and devices to a node
+backup/    backs up and restores the folder of a node
+serving/   serves an application over HTTP, with TLS and limits
 openadr/   serves prices to devices, and receives their usage reports
 api/       the functions that this package exports
 cli/       the command `gridaccord`

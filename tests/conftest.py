@@ -47,6 +47,7 @@ _SLOW = (
     "coordinator/node/test_versions.py",
     "coordinator/node/network/test_failover.py",
     "coordinator/node/test_different_seats.py",
+    "gridaccord/backup/test_live_nodes.py",
     "benchmarks/test_whole_run.py",
     "examples/test_notebooks.py",
     "test_wheel.py",

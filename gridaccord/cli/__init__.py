@@ -43,6 +43,8 @@ COMMANDS = {
     "init": (OPERATE, "gridaccord.cli.consortium.serve"),
     "serve": (OPERATE, "gridaccord.cli.consortium.serve"),
     "status": (OPERATE, "gridaccord.cli.consortium.serve"),
+    "backup": (OPERATE, "gridaccord.backup.command"),
+    "restore": (OPERATE, "gridaccord.backup.command"),
     "submit": (OPERATE, "gridaccord.cli.consortium.serve"),
     "outcome": (OPERATE, "gridaccord.cli.accounts.pay"),
     "keys": (OPERATE, "gridaccord.cli.consortium.members"),

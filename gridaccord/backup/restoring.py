@@ -1,0 +1,110 @@
+"""Restores a node's folder, or one of its ledgers, from a backup.
+
+A restored node has forgotten the votes that it cast after the backup. So the restore writes into each journal what a
+node writes there when it begins to rejoin (`consensus.core.rejoin`). However the node is then started, and however
+often, it votes only after the chain has passed every view in which it may have voted.
+"""
+
+from __future__ import annotations
+
+import secrets
+import tempfile
+from pathlib import Path
+
+from coordinator.consensus.core.rejoin import NEVER
+from coordinator.consensus.journal import FloorRecord, VoteRecord, decode_record, encode_record
+from coordinator.consensus.validators import max_faulty
+from coordinator.ledger.machine.genesis import decode_genesis
+from coordinator.ledger.machine.registry import CURRENT, committee
+from coordinator.ledger.storage.files import sync_folder
+from coordinator.ledger.storage.journal_file import JournalFile
+from coordinator.ledger.storage.keys import load_key
+from coordinator.ledger.storage.sign_guard import SignGuard
+from coordinator.ledger.storage.store import Store
+from coordinator.node.setup.home import Home, NodeSettings, read_settings
+from gridaccord.backup.folder import (
+    GUARD,
+    INDICES,
+    JOURNAL,
+    LEDGER,
+    SAVED_SETTINGS,
+    SETTINGS,
+    BackupError,
+    Manifest,
+    copy_private,
+    durable_checksum,
+    is_occupied,
+    new_folder,
+    read_manifest,
+)
+from gridaccord.results.run_ledgers import open_view
+
+
+def restore_node(backup: Path, home: Path) -> Manifest:
+    """Create a node's folder from a backup. Raises GridAccordError or OSError, and then leaves nothing behind."""
+    manifest = read_manifest(backup)
+    if is_occupied(home):
+        raise BackupError(f"{home}: exists already; give a new folder, or replace one ledger with --chain")
+    with new_folder(home) as folder:
+        for name in manifest.sha256:
+            _copy_checked(backup, manifest, name, folder / name)
+        key = load_key(folder / "keys" / "validator.key").public_key
+        settings = read_settings(folder / SAVED_SETTINGS, NodeSettings)
+        for chain in (folder / "chains" / one.name for one in settings.chains):
+            chain_id = decode_genesis((chain / "genesis.json").read_bytes()).chain_id
+            SignGuard.create(chain / GUARD, chain_id, key).close()
+            _demand_rejoin(chain / JOURNAL, chain_id, key)
+        (folder / SAVED_SETTINGS).rename(folder / SETTINGS)
+    return manifest
+
+
+def restore_ledger(backup: Path, home: Home, chain: str) -> Path:
+    """Replace one ledger of a stopped node, and return the folder that keeps the replaced files.
+
+    Raises GridAccordError or OSError.
+    """
+    manifest, folder = read_manifest(backup), home.chain_folder(chain)
+    choice = [one.name for one in home.settings.chains if one.name in manifest.heights]
+    if chain not in choice:
+        problem = "the node does not validate it, or the backup lacks its ledger"
+        raise BackupError(f"--chain {chain}: {problem}; choose from: {', '.join(choice) or 'none'}")
+    chain_id, key = home.genesis(chain).chain_id, load_key(home.validator_key).public_key
+    # The guard's lock fails if the node runs, and keeps it from starting.
+    with SignGuard(folder / GUARD, chain_id, key), tempfile.TemporaryDirectory(".new", f"{LEDGER}.", folder) as place:
+        copy = Path(place) / LEDGER
+        _copy_checked(backup, manifest, f"chains/{chain}/{LEDGER}", copy)
+        with Store.open(copy, read_only=True) as store:
+            if store.genesis.chain_id != chain_id:
+                raise BackupError(f"{backup}: its chain {chain} belongs to another consortium; use another backup")
+        if not can_rejoin(copy):
+            raise BackupError(
+                f"--chain {chain}: with fewer than 4 validators, the node could never vote again; nothing was changed"
+            )
+        _demand_rejoin(folder / JOURNAL, chain_id, key)
+        replaced = Path(tempfile.mkdtemp(prefix=f"{LEDGER}.replaced-", dir=folder))
+        for name in (file + end for file in (*INDICES, LEDGER) for end in ("-shm", "-wal", "")):
+            if (folder / name).exists():
+                (folder / name).rename(replaced / name)
+        sync_folder(replaced)  # SQLite would apply a log that is left over to the restored file.
+        sync_folder(copy.rename(folder / LEDGER))
+    return replaced
+
+
+def can_rejoin(ledger: Path) -> bool:
+    """Return whether a chain goes on without one validator. Only then can that validator recover from lost votes."""
+    with open_view(ledger) as view:
+        return max_faulty(len(committee(view, CURRENT).public_keys)) > 0
+
+
+def _copy_checked(backup: Path, manifest: Manifest, name: str, target: Path) -> None:
+    target.parent.mkdir(parents=True, exist_ok=True)
+    copy_private(backup / name, target)
+    if durable_checksum(target) != manifest.sha256.get(name):
+        raise BackupError(f"{backup / name}: has changed since the backup was made; use another backup")
+
+
+def _demand_rejoin(path: Path, chain_id: bytes, key: bytes) -> None:
+    """Note the loss in a journal. Keep only its votes: other records may build on blocks that the ledger lacks."""
+    with (JournalFile if path.exists() else JournalFile.create)(path, chain_id, key) as journal:
+        votes = [record for record in journal.found.records if isinstance(decode_record(record), VoteRecord)]
+        journal.rewrite([*votes, encode_record(FloorRecord(0, NEVER, secrets.randbits(63)))])

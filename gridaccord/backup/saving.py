@@ -1,0 +1,78 @@
+"""Makes a backup of a node's folder. The node, its gateways and its OpenADR server may keep running."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable, Iterator
+from fnmatch import fnmatchcase
+from pathlib import Path
+
+from coordinator.ledger.errors import StoreError
+from coordinator.ledger.storage.database import copy_database
+from coordinator.ledger.storage.files import create_private
+from coordinator.ledger.storage.store import Store
+from coordinator.node.setup.home import Home
+from gridaccord.backup.folder import (
+    FORMAT,
+    GUARD,
+    INDICES,
+    JOURNAL,
+    LEDGER,
+    MANIFEST,
+    SAVED_SETTINGS,
+    SETTINGS,
+    BackupError,
+    Manifest,
+    copy_private,
+    durable_checksum,
+    is_occupied,
+    new_folder,
+)
+from gridaccord.runner.locking import now_iso
+
+_LEFT_OUT = (f"{JOURNAL}*", f"{GUARD}*", *INDICES, "batches.sqlite", "*.sqlite[-.]*", "lost+found")
+
+
+def save(home: Path, backup: Path, on_database: Callable[[str], None] = lambda name: None) -> Manifest:
+    """Write a backup to a new folder. `on_database` reports progress. Raises GridAccordError or OSError."""
+    node = Home(home).settings.name
+    if is_occupied(backup):
+        raise BackupError(f"{backup}: exists already; give a new folder, for example with the date in its name")
+    if backup.resolve().is_relative_to(home.resolve()):
+        raise BackupError(f"{backup}: is inside the node's folder; choose another place, best on another disk")
+    manifest, sources = Manifest(node=node, created=now_iso(), heights={}, sha256={}), list(_files(home))
+    with new_folder(backup) as folder:
+        for source in sources:
+            name = SAVED_SETTINGS if source == home / SETTINGS else source.relative_to(home).as_posix()
+            copy = folder / name
+            copy.parent.mkdir(parents=True, exist_ok=True)
+            if source.suffix == ".sqlite":
+                on_database(name)
+                copy_database(source, copy)
+            else:
+                copy_private(source, copy)
+            if name == f"chains/{source.parent.name}/{LEDGER}":
+                manifest.heights[source.parent.name] = _checked_height(source, copy)
+            manifest.sha256[name] = durable_checksum(copy)
+        create_private(folder / MANIFEST, json.dumps(FORMAT.stamped(manifest.model_dump()), indent=1).encode())
+    return manifest
+
+
+def _files(folder: Path) -> Iterator[Path]:
+    """Yield the files to back up. Links are followed, because ledgers or keys may be on another disk."""
+    for path in sorted(folder.iterdir()):
+        if any(fnmatchcase(path.name, pattern) for pattern in _LEFT_OUT):
+            continue
+        if path.is_dir():
+            yield from _files(path)
+        elif path.is_file() or path.is_symlink():  # A broken link must fail the backup.
+            yield path
+
+
+def _checked_height(source: Path, copy: Path) -> int:
+    """Return the height of a copied ledger, after the checks that a node makes when it starts."""
+    try:
+        with Store.open(copy, read_only=True) as store:
+            return store.state.header.height
+    except StoreError as error:
+        raise BackupError(f"{source}: {str(error).removeprefix(f'{copy}: ')}") from None

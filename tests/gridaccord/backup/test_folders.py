@@ -1,0 +1,70 @@
+"""A backup is whole or absent, and a restore refuses whatever would lose or mix up data."""
+
+import json
+import sqlite3
+from contextlib import closing
+from datetime import UTC, datetime
+
+from coordinator.consensus.signing import Ed25519Scheme
+from coordinator.ledger.machine.genesis import machine_of
+from coordinator.ledger.storage.store import Store
+from coordinator.node.setup.consortium import Consortium, create_consortium
+from coordinator.node.setup.home import Home
+from coordinator.node.setup.modules import MODULES
+from tests.gridaccord.support import gridaccord
+
+LEDGER = "chains/x/ledger.sqlite"
+
+
+def node(folder, names="abcd"):
+    organizations = [{"name": name, "address": f"127.0.0.1:{port}"} for port, name in enumerate(names, 1)]
+    settings = Consortium.model_validate({"name": "x", "organizations": organizations, "chains": [{"name": "x"}]})
+    create_consortium(settings, folder, datetime.now(UTC), folder)
+    genesis = Home(folder / "a").genesis("x")
+    Store.create(folder / "a" / LEDGER, genesis, machine_of(genesis, MODULES, Ed25519Scheme())).close()
+    return folder / "a"
+
+
+def refused(problem, *arguments):
+    ran = gridaccord(*arguments, "--quiet")
+    assert (ran.code, len(ran.err.splitlines())) == (1, 1)
+    assert problem in ran.err
+
+
+def test_a_backup_has_the_committed_data_of_a_gateway_and_cannot_be_started(tmp_path):
+    home, backup, again = node(tmp_path / "x"), tmp_path / "it's 100% ?", tmp_path / "again"
+    (tmp_path / "disk").mkdir()
+    (home / "gateway").symlink_to(tmp_path / "disk")
+    with closing(sqlite3.connect(home / "gateway/gateway.sqlite")) as writer:
+        writer.executescript("PRAGMA journal_mode = WAL; CREATE TABLE t AS SELECT 1; BEGIN; INSERT INTO t VALUES (2)")
+        assert json.loads(gridaccord("backup", home, "-o", backup, "--json").out)["heights"] == {"x": 0}
+    assert not (backup / "node.yaml").exists()
+    assert gridaccord("restore", backup, again).code == 0
+    with closing(sqlite3.connect(again / "gateway/gateway.sqlite")) as reader:
+        assert reader.execute("SELECT * FROM t").fetchall() == [(1,)]
+    assert Home(again).credentials() == Home(home).credentials()
+    assert backup.stat().st_mode & 0o077 == again.stat().st_mode & 0o077 == 0
+
+
+def test_mistakes_and_damage_change_nothing(tmp_path):
+    home, backup, other, new = node(tmp_path / "x"), tmp_path / "backup", tmp_path / "other", tmp_path / "new"
+    gridaccord("backup", home, "-o", backup)
+    assert "never vote" in gridaccord("backup", node(tmp_path / "y", "abc"), "-o", other).err
+    assert "never vote" in gridaccord("restore", other, tmp_path / "small").err
+    before = set(tmp_path.iterdir())
+    refused("exists already", "backup", home, "-o", backup)
+    refused("inside the node's folder", "backup", home, "-o", home / "backup")
+    refused("exists already", "restore", backup, home)
+    refused("has no backup.json", "restore", home, new)
+    refused("choose from: x", "restore", backup, home, "--chain", "y")
+    refused("another consortium", "restore", backup, tmp_path / "small", "--chain", "x")
+    refused("never vote again", "restore", other, tmp_path / "small", "--chain", "x")
+    for folder in (home, backup):
+        with closing(sqlite3.connect(folder / LEDGER)) as connection:
+            connection.executescript("DELETE FROM state")
+    refused(f"{home / LEDGER}: table state", "backup", home, "-o", new)
+    refused("has changed since", "restore", backup, new)
+    manifest = other / "backup.json"
+    manifest.write_text(manifest.read_text().replace("member.yaml", "../member.yaml"))
+    refused("is damaged", "restore", other, new)
+    assert set(tmp_path.iterdir()) == before
