@@ -2,6 +2,7 @@
 
 errors             one class for each kind of failure
 fixed_point        exact arithmetic on 64-bit integers
+quadratic          the true curve of a quadratic cost, and where to cut it into steps
 offers             offers, and the order book of an interval
 sites              where offers are placed: buses, and converters between buses of different carriers
 costs              converts the cost curves of units into offers
@@ -11,6 +12,7 @@ component_balance  the constraints that balance supply and demand in each AC com
 flowgate_program   the clearing problem with constraints only for the line limits that matter
 certificate        proves that a clearing is feasible and nearly optimal
 central            central clearing with full information, the reference for the coupling
+refinement         places the steps of quadratic costs where the optimum lies
 alone              clearing of a single region without the others
 coupling/          clearing by regions that keep their networks and offers private
 """

@@ -2,7 +2,7 @@
 
 A linear cost converts exactly. A quadratic cost is divided into equal segments. Each segment is priced at its average
 marginal cost, so the offer matches the published cost at both ends of each segment. Prices are rounded to micro-units
-and powers to watts, half to even.
+and powers to watts, half to even. `coordinator.market.refinement` replaces equal segments by better ones.
 """
 
 from __future__ import annotations
@@ -14,6 +14,7 @@ from typing import NamedTuple
 
 from coordinator.market.errors import OfferError
 from coordinator.market.offers import MICRO, Offer, Step
+from coordinator.market.quadratic import QuadraticCost
 from topology.grid import CostRow, Resource
 from topology.plausibility import Point, lower_convex_envelope, slope
 from topology.units import watts
@@ -52,7 +53,12 @@ def offer_from_cost(
         for piece in pieces
         if watts(piece.right_mw) > watts(piece.left_mw)
     ]
-    return Offer(resource.id, resource.bus, watts(low), tuple(steps), round(start * MICRO))
+    true_cost = None
+    if cost is not None and any(cost.polynomial[2:]) and steps:
+        true_cost = QuadraticCost(*_coefficients(resource, cost.polynomial), low, high)
+        if relax_minimum:
+            true_cost = true_cost.relaxed(resource.min_mw, resource.max_mw)
+    return Offer(resource.id, resource.bus, watts(low), tuple(steps), round(start * MICRO), true_cost=true_cost)
 
 
 def offers_from_costs(

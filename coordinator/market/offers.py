@@ -11,7 +11,7 @@ Prices are in micro-units of the currency per MWh. If a price is positive, consu
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from enum import IntEnum
 from typing import NamedTuple
 
@@ -19,6 +19,7 @@ import numpy as np
 
 from coordinator.market.errors import OfferError
 from coordinator.market.fixed_point import PRICE_BITS, divide_half_even, dot, exact_sum
+from coordinator.market.quadratic import QuadraticCost
 from topology.arrays import IntArray
 
 MICRO = 1_000_000
@@ -88,6 +89,7 @@ class Offer:
     """One participant's curve at a bus for an interval. The steps start at `fixed_w`.
 
     `fixed_cost_micro_per_h` is the known cost of running at `fixed_w`. It is reported and does not affect the clearing.
+    `true_cost` is the curve that the steps approximate, if any. It stays with the owner (see `refinement`).
     """
 
     id: str
@@ -96,6 +98,7 @@ class Offer:
     steps: tuple[Step, ...]
     fixed_cost_micro_per_h: int = 0
     asset: str = "EUR"
+    true_cost: QuadraticCost | None = field(default=None, compare=False)
 
 
 def check_offer(offer: Offer, rules: MarketRules) -> None:
