@@ -18,6 +18,7 @@ from coordinator.consensus.effects import Broadcast, Effect
 from coordinator.consensus.inputs import Input
 from coordinator.consensus.messages import Message, Proposal, Vote
 from coordinator.consensus.signing import Signer, VoteKind, vote_bytes
+from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.metering.billing import Billing, DueBill
 from coordinator.interval.statements.schedules import Metered
 from coordinator.ledger.machine.view import View
@@ -70,7 +71,15 @@ class FalseBilling:
     def due(self, view: View, time_ms: int) -> DueBill | None:
         """Return the bill that is due, with falsified amounts of energy."""
         due = self._billing.due(view, time_ms)
-        return None if due is None else replace(due, rows=tuple(map(self._falsified, due.rows)))
+        if due is None:
+            return None
+        # The honest billing code wants to correct each false bill. Such corrections are dropped.
+        billed = RegionIntervals.of(view).positions(due.interval).items()
+        known = {
+            Metered(name, one.metered_wh, one.substituted, one.estimated_wh) for name, one in billed if one.version
+        }
+        rows = tuple(row for row in map(self._falsified, due.rows) if row not in known)
+        return replace(due, rows=rows) if rows else None
 
     def _falsified(self, row: Metered) -> Metered:
         # Leave estimates for missing readings unchanged. The honest billing code recomputes each estimate, and would

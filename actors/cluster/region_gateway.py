@@ -261,7 +261,7 @@ class RegionGateway:
         async for statement, proof, height in self._statements(Step.SCHEDULE, interval, from_height):
             kinds = [event.kind for event in Receipt.decode(proof.receipt).events]
             schedule = Schedule.decode(statement.message)
-            event = kinds.index(DISPATCH_EVENT) if DISPATCH_EVENT in kinds else None
+            event = kinds.index(DISPATCH_EVENT) if schedule.rows else None
             return _SignedSchedule(statement.topic, schedule, proof, event, height)
         raise AssertionError("the stream of blocks never ends")
 
@@ -329,7 +329,7 @@ class RegionGateway:
                 reply = await self._calls.deliver(MeterBatch(os.urandom(16), columns))
             except CallFailed as error:
                 # Each attempt has fewer columns than the last one, so the loop ends.
-                blamed = self._intake.blamed(columns, str(error))
+                blamed = self._intake.blamed(columns, error)
                 if not blamed:
                     raise IntervalRefused(f"region {self.region}: readings: {error}") from None
                 refused += blamed

@@ -1,18 +1,24 @@
 """Finds the next bill that is due in a region. Also reads the meters at this region's end of each tie-line.
 
-The result is cached. The search runs again if devices, resources, readings or schedules change, if a gate closes, or if
-a deadline passes.
+A bill is due whenever the energy that follows from today's readings and logs differs from the energy that was billed.
+An interval whose gate closed under protocol version 1 has no period. Only its estimates are corrected.
+
+The result is cached. An interval is examined again only if something has changed on which its bill depends.
 """
 
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, replace
+from itertools import takewhile
 
 from coordinator.interval.chain.region import BILLING_PREFIXES, RESOURCES_PREFIX, RegionIntervals
+from coordinator.interval.chain.region.books import PARAMETERS_PREFIX, Period
+from coordinator.interval.chain.region.ceilings import CEILINGS_PREFIX
 from coordinator.interval.chain.region_records import Position
 from coordinator.interval.conduct.meter_names import CHECK
+from coordinator.interval.metering.counting import AroundWh, Counted, Counting
 from coordinator.interval.metering.energy import (
     Meters,
     Point,
@@ -30,17 +36,19 @@ from coordinator.interval.statements.schedules import Metered
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.formats.records import DEVICE
 from coordinator.ledger.formats.state_tree import StateTree
+from coordinator.ledger.machine.meter_log import METER_LOG, Happened, MeterLog
+from coordinator.ledger.machine.readings import reading_rules
 from coordinator.ledger.machine.view import View
 from coordinator.ledger.storage.store import Finalized
 
 _RECENT = 4
 """Number of recent intervals whose tie-line readings the hub may still need."""
-_OLDER_AT_ONCE = 8
-"""Number of older intervals that are examined in one call.
+_OLDER_AT_ONCE, _METERS_AT_ONCE = 8, 20_000
+"""One call examines at most this many older intervals, and fewer if they have this many meters together.
 
 After a restart, many old intervals must be examined. Without this limit, they would delay the current interval.
 """
-_NEVER_MS = 2**63
+_NEVER = 2**62
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,125 +61,169 @@ class DueBill:
 
 
 class Billing:
-    """The billing of one region on a node."""
+    """The billing of one region on a node. Without `around_wh`, gaps between readings are not filled."""
 
-    def __init__(self, registers_wh: RegistersWh) -> None:
+    counting: Counting
+    """Counts energy as of the last call of `due`."""
+
+    def __init__(self, registers_wh: RegistersWh, around_wh: AroundWh | None = None) -> None:
         self._registers_wh = registers_wh
+        self._around_wh = around_wh
         self._recent: deque[Interval] = deque(maxlen=_RECENT)
-        self._unsettled: dict[Interval, bool] = {}
-        """Intervals that can still get a bill. The value is True if a new bill may be due."""
-        self._meters: Meters = {}
+        self._periods: dict[Interval, Period | None] = {}
+        """The intervals that may still get a bill."""
+        self._changed: set[Interval] = set()
+        """The intervals that must be examined."""
+        self._held: set[Interval] = set()
+        """The intervals that a higher ceiling may change."""
+        self._new_marks: dict[tuple[int, int], list[str]] = {}
+        """The devices with new readings, by the times of their first and last one."""
         self._by_owner: Mapping[tuple[str, str], Sequence[Point]] = {}
         self._feeders: frozenset[str] = frozenset()
         self._ties: Meters = {}
-        self._tie_increases_wh: dict[Interval, Mapping[str, int]] = {}
-        self._increases_wh: dict[Interval, Mapping[str, int]] = {}
+        self._counted: dict[Interval, Counted] = {}
+        self._counted_ties: dict[Interval, Counted] = {}
         self._last_tree: StateTree | None = None
-        self._has_new_readings = False
         self._due: DueBill | None = None
-        self._again_ms = _NEVER_MS
+        self._again_ms = _NEVER
         """From this time on, a bill can be due even if nothing has changed."""
 
     def on_block(self, final: Finalized) -> None:
         """Process the region's next final block: readings in the block can change the bills of past intervals."""
         for batch in final.batches.values():
-            self._has_new_readings = True
-            from_s = min(signed.column.start_s for signed in batch.columns)
-            until_s = max(signed.column.end_s for signed in batch.columns)
-            for interval in {*self._unsettled, *self._recent}:
-                if interval.start_s <= until_s and from_s <= interval.end_s:
-                    self._examine(interval)
-
-    def _examine(self, interval: Interval) -> None:
-        """Drop an interval's cached readings, so that the next search checks whether a new bill is due."""
-        self._increases_wh.pop(interval, None)
-        self._tie_increases_wh.pop(interval, None)
-        if interval in self._unsettled:
-            self._unsettled[interval] = True
+            for column in (signed.column for signed in batch.columns):
+                self._new_marks.setdefault((column.start_s + column.duration_s, column.end_s), []).append(column.device)
 
     def due(self, view: View, time_ms: int) -> DueBill | None:
         """Return a bill that is due at this time, or None. `view` is the latest final state of the region's chain."""
-        last_tree, self._last_tree = self._last_tree, view.tree
-        prefixes = (DEVICE, RESOURCES_PREFIX, *BILLING_PREFIXES)
-        is_same = [last_tree is not None and view.tree.shares(last_tree, prefix) for prefix in prefixes]
-        if not all(is_same[:2]):
-            books, metered_before = RegionIntervals.of(view), self._meters.keys()
-            self._by_owner, self._feeders = meters_by_owner(view), feeders(view)
-            all_meters, ties = meters_of_owners(books, self._by_owner), books.ties.owners()
-            self._ties = {name: points for name, points in all_meters.items() if name in ties}
-            self._meters = {name: points for name, points in all_meters.items() if name not in ties}
-            if self._meters.keys() - metered_before:
-                # Bills of resources without meters were treated as final. A new meter's readings may correct them.
-                self._unsettled = dict.fromkeys(books.scheduled(), True) | self._unsettled
-            for interval in {*self._unsettled, *self._recent}:
-                self._examine(interval)
-        if not all(is_same) or self._has_new_readings or time_ms >= self._again_ms:
-            self._has_new_readings = False
-            self._due = self._find(RegionIntervals.of(view), time_ms)
+        books, last_tree, self._last_tree = RegionIntervals.of(view), self._last_tree, view.tree
+
+        def differs(*prefixes: bytes) -> bool:
+            return last_tree is None or not all(view.tree.shares(last_tree, prefix) for prefix in prefixes)
+
+        if last_tree is None:
+            self.counting = Counting(view, self._registers_wh, self._around_wh)
+        elif differs(METER_LOG, CEILINGS_PREFIX):
+            self._follow_logs(view)
+        if differs(DEVICE, RESOURCES_PREFIX, PARAMETERS_PREFIX):
+            self._follow_meters(books)
+        if differs(*BILLING_PREFIXES):
+            self._follow_intervals(books)
+        for from_s, until_s in {self.counting.affected_s(names, *times) for times, names in self._new_marks.items()}:
+            self._examine_between(from_s, until_s)
+        self._new_marks.clear()
+        if time_ms >= self._again_ms:
+            self._due = self._find(books, time_ms)
         return self._due
 
+    def _examine(self, intervals: Iterable[Interval]) -> None:
+        """Drop the cached energy of intervals, so that the next search checks whether a new bill is due."""
+        for interval in intervals:
+            self._counted.pop(interval, None)
+            self._counted_ties.pop(interval, None)
+            self._changed.add(interval)
+            self._again_ms = 0
+
+    def _examine_between(self, from_s: int, until_s: int) -> None:
+        self._examine(
+            interval
+            for interval, period in self._periods.items()
+            if from_s <= interval.end_s and (interval.start_s if period is None else period.from_s) <= until_s
+        )
+
+    def _follow_logs(self, view: View) -> None:
+        known, self.counting = self.counting.logs, Counting(view, self._registers_wh, self._around_wh)
+        from_s = _NEVER
+        for name, log in self.counting.logs.items():
+            for event in (entry.event for entry in log.entries[len(known.get(name, MeterLog()).entries) :]):
+                changes_past = event.kind in (Happened.INSTALLED, Happened.CANCELLED)
+                from_s = min(from_s, 0 if changes_past else self.counting.affected_s([name], event.at_s, event.at_s)[0])
+        self._examine_between(from_s, _NEVER)
+        self._examine(self._held)
+
+    def _follow_meters(self, books: RegionIntervals) -> None:
+        view, feeders_before, ties = books.context.view, self._feeders, books.ties.owners()
+        self._by_owner, self._feeders = meters_by_owner(view), feeders(view)
+        self._ties = {name: points for name, points in meters_of_owners(books, self._by_owner).items() if name in ties}
+        self._examine(
+            interval
+            for interval, period in self._periods.items()
+            if period is None or interval in self._recent or self._feeders != feeders_before
+        )
+
+    def _follow_intervals(self, books: RegionIntervals) -> None:
+        gate, last = books.gate, self._recent[-1] if self._recent else None
+        for interval in dict.fromkeys((*books.scheduled(after=last), *([gate] if gate and gate != last else []))):
+            self._recent.append(interval)
+            self._periods[interval] = books.period(interval)
+            self._changed.add(interval)
+        self._counted_ties = {at: found for at, found in self._counted_ties.items() if at in self._recent}
+        for interval in list(takewhile(lambda one: one not in self._recent and books.is_settled(one), self._periods)):
+            del self._periods[interval]
+        self._again_ms = 0
+
     def _find(self, books: RegionIntervals, time_ms: int) -> DueBill | None:
-        """Return a due bill or None. Recent intervals come before older ones."""
-        self._again_ms = _NEVER_MS
-        self._add_intervals(books)
-        changed = [interval for interval, may_have_bill in self._unsettled.items() if may_have_bill]
-        older = [interval for interval in changed if interval not in self._recent]
-        for interval in (*(one for one in changed if one in self._recent), *older[:_OLDER_AT_ONCE]):
+        """Return a due bill or None. Recent intervals come first."""
+        self._again_ms = _NEVER
+        older = sorted(self._changed.difference(self._recent), key=self._rank)
+        at_once = max(1, min(_OLDER_AT_ONCE, _METERS_AT_ONCE // (1 + sum(map(len, self._by_owner.values())))))
+        for interval in (*(one for one in self._recent if one in self._changed), *older[:at_once]):
             bill = self._bill_of(interval, books, time_ms)
             if bill is not None:
                 return bill
-        if older[_OLDER_AT_ONCE:]:
+        if older[at_once:]:
             self._again_ms = 0
         return None
 
-    def _add_intervals(self, books: RegionIntervals) -> None:
-        gate = books.gate
-        if not self._unsettled and not self._recent:
-            self._unsettled = dict.fromkeys(books.scheduled(), True)
-            self._recent.extend(self._unsettled)
-        if gate is not None and gate not in self._recent:
-            self._recent.append(gate)
-            self._unsettled[gate] = True
-            self._tie_increases_wh = {at: found for at, found in self._tie_increases_wh.items() if at in self._recent}
+    def _rank(self, interval: Interval) -> int:
+        """Order older intervals newest first. Those without a period come oldest first, as in earlier releases."""
+        return -interval.start_s if self._periods.get(interval) else interval.start_s
 
     def _bill_of(self, interval: Interval, books: RegionIntervals, time_ms: int) -> DueBill | None:
         """Return an interval's next bill if it is due now, or None.
 
         The first version of a bill covers all resources. It is due once all meters have readings, or once the deadline
-        for readings has passed. Later versions cover only the resources whose readings came late.
+        for readings has passed. Later versions cover only the resources whose energy has changed.
         """
-        positions = books.positions(interval)
+        positions, period = books.positions(interval), books.period(interval)
         keys = {name: (name, position.owner) for name, position in positions.items()}
         own = {name: self._by_owner[key] for name, key in keys.items() if key in self._by_owner}
-        if not _is_open(positions, own):
-            if positions or interval != books.gate:
-                del self._unsettled[interval]
-                self._increases_wh.pop(interval, None)
-            return None
-        read, rows = self._rows(books.context.view, interval, own, positions)
-        first = [row for row in rows if positions[row.resource].version == 0]
-        if first:
-            lacks_readings = any(row.substituted and row.resource in own for row in read)
-            return None if self._waits(interval, books, time_ms, lacks_readings) else DueBill(interval, 1, tuple(first))
-        late = [row for row in rows if _is_better(row, positions[row.resource])]
-        if not late:
-            self._unsettled[interval] = False
-            del self._increases_wh[interval]
-            return None
-        version = min(positions[row.resource].version for row in late) + 1
-        following = (row for row in late if positions[row.resource].version + 1 == version)
-        return DueBill(interval, version, tuple(following))
+        self._held.discard(interval)
+        if any(position.version == 0 for position in positions.values()):
+            lacks_readings, rows = self._rows(books.context.view, interval, period, own, positions)
+            first = tuple(row for row in rows if positions[row.resource].version == 0)
+            return None if self._waits(interval, books, time_ms, lacks_readings) else DueBill(interval, 1, first)
+        if _can_correct(books, interval, [positions[name] for name in own], time_ms):
+            _, rows = self._rows(books.context.view, interval, period, own, positions)
+            if late := [row for row in rows if _corrects(row, positions[row.resource], period)]:
+                version = min(positions[row.resource].version for row in late) + 1
+                following = (row for row in late if positions[row.resource].version + 1 == version)
+                return DueBill(interval, version, tuple(following))
+        if positions or interval != books.gate:
+            self._changed.remove(interval)
+            self._counted.pop(interval, None)
+        return None
 
     def _rows(
-        self, view: View, interval: Interval, own: Meters, positions: Mapping[str, Position]
-    ) -> tuple[list[Metered], list[Metered]]:
-        """Return the metered energy and the energy to bill. The bill uses estimates for meters suspected of theft."""
+        self, view: View, interval: Interval, period: Period | None, own: Meters, positions: Mapping[str, Position]
+    ) -> tuple[bool, list[Metered]]:
+        """Return whether readings are missing, and the energy to bill, with estimates for meters suspected of theft."""
         areas = behind(self._feeders, own)
         found = suspicion(view, interval, areas)
-        others = [*areas, *(() if found is None else (name + CHECK for name in found.checked))]
-        increase_wh = self._register_increases(self._increases_wh, [*devices(own), *others], interval)
-        read = metered(increase_wh, own, interval, positions)
-        return read, read if found is None else estimated(increase_wh, own, interval, positions, areas, found)
+        if interval not in self._counted:
+            checks = () if found is None else (name + CHECK for name in found.checked)
+            self._counted[interval] = self.counting.count([*devices(own), *areas, *checks], interval, period)
+        counted = self._counted[interval]
+        if counted.held:
+            self._held.add(interval)
+        if period is not None:
+            own = self.counting.in_service(own, interval, period, counted.energy_wh)
+        rows = metered(counted.energy_wh, own, interval, positions)
+        lacks_readings = any(row.substituted and row.resource in own for row in rows)
+        if found is not None:
+            rows = estimated(counted.energy_wh, own, interval, positions, behind(self._feeders, own), found)
+        spread = {name for name in own if counted.spread and not counted.spread.isdisjoint(devices({name: own[name]}))}
+        return lacks_readings, [replace(row, substituted=True) if row.resource in spread else row for row in rows]
 
     def _waits(self, interval: Interval, books: RegionIntervals, time_ms: int, lacks_readings: bool) -> bool:
         """Return True if it is too early for the first bill: the interval is not over, or readings may still come.
@@ -199,8 +251,12 @@ class Billing:
         """
         if not self._ties:
             return None
-        increase_wh, rows = self._register_increases(self._tie_increases_wh, devices(self._ties), interval), []
-        for name, points in sorted(self._ties.items()):
+        if interval not in self._counted_ties:
+            self._counted_ties[interval] = self.counting.count(devices(self._ties), interval)
+        increase_wh, rows = self._counted_ties[interval].energy_wh, []
+        period = self._periods.get(interval)
+        ties = self._ties if period is None else self.counting.in_service(self._ties, interval, period, increase_wh)
+        for name, points in sorted(ties.items()):
             energies = point_energies_wh(increase_wh, points, interval)
             if len(energies) == len(points):
                 rows.append(Metered(name, sum(energies)))
@@ -212,27 +268,23 @@ class Billing:
 
         The result also includes all registers that are cached for this interval, even those not in `names`.
         """
-        known = self._increases_wh.get(interval, {})
+        known = self._counted.get(interval, Counted()).measured_wh
         others = [name for name in names if name not in known]
-        return {**known, **self._register_increases({}, others, interval)} if others else known
-
-    def _register_increases(
-        self, cache: dict[Interval, Mapping[str, int]], names: Sequence[str], interval: Interval
-    ) -> Mapping[str, int]:
-        """Return the increase of each register that was read at both ends of the interval, in Wh."""
-        if interval not in cache:
-            before, after = (self._registers_wh(names, at_s) for at_s in (interval.start_s, interval.end_s))
-            cache[interval] = {name: after[name] - before[name] for name in before.keys() & after.keys()}
-        return cache[interval]
+        return known | self.counting.count(others, interval).energy_wh if others else known
 
 
-def _is_open(positions: Mapping[str, Position], meters: Meters) -> bool:
-    """Return True if a bill is missing, or if late readings could still replace an estimate in a bill."""
-    return any(
-        position.version == 0 or (position.substituted and name in meters) for name, position in positions.items()
-    )
+def _can_correct(books: RegionIntervals, interval: Interval, with_meters: Sequence[Position], time_ms: int) -> bool:
+    """Return True if readings can still change an interval's bill. Later, nodes may have deleted some of them."""
+    period = books.period(interval)
+    if period is None:
+        return any(position.substituted for position in with_meters)
+    # With a stepper, the time of an interval says nothing about the age of its blocks.
+    ended_s = period.gate_time_s if books.parameters.stepper else interval.end_s
+    return bool(with_meters) and time_ms // 1000 <= ended_s + reading_rules(books.context.view).late_limit_s
 
 
-def _is_better(row: Metered, billed: Position) -> bool:
-    """Return True if readings have arrived that were missing in the last bill."""
-    return billed.substituted and not (row.substituted and row.energy_wh == billed.metered_wh)
+def _corrects(row: Metered, billed: Position, period: Period | None) -> bool:
+    """Return True if a row must replace a resource's last bill."""
+    if period is None:
+        return billed.substituted and not (row.substituted and row.energy_wh == billed.metered_wh)
+    return row != Metered(row.resource, billed.metered_wh, billed.substituted, billed.estimated_wh)

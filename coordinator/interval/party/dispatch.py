@@ -91,6 +91,14 @@ def scheduled(offers: Offered, clearing: Clearing) -> tuple[Scheduled, ...]:
     )
 
 
+def priced(resources: Mapping[str, Resource], network: DcNetwork, clearing: Clearing) -> tuple[Scheduled, ...]:
+    """Return a schedule of 0 and the price at its site for each resource whose site is in the region's grid."""
+    if not resources:
+        return ()
+    prices = dict(zip(network.site_ids, price_at_sites(network, clearing.price).tolist(), strict=True))
+    return tuple(Scheduled(name, 0, prices[one.bus]) for name, one in resources.items() if one.bus in prices)
+
+
 def _recourse_w(offers: Offered, accepted_w: IntArray) -> tuple[IntArray, IntArray]:
     """Return the shed demand and the curtailed fixed injection at each bus."""
     steps, buses = offers.table.steps, len(offers.table.book.injection_w)

@@ -12,7 +12,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
 from coordinator.interval.chain.region_records import Resource
-from coordinator.interval.party.dispatch import known_prices, offered, scheduled
+from coordinator.interval.party.dispatch import known_prices, offered, priced, scheduled
 from coordinator.interval.party.fallback import fixed_injection_w
 from coordinator.interval.statements.decisions import Agreed, Blamed, Committed, Computed, HubMessage, NextRound
 from coordinator.interval.statements.schedules import Curve, Schedule
@@ -76,11 +76,13 @@ class RegionParty:
         resources: Mapping[str, Resource],
         last_prices: Mapping[str, int],
         ties_out: tuple[str, ...] = (),
+        unoffered: Sequence[str] = (),
     ) -> None:
         """Begin an attempt with the final offers of the interval. `topic` is the attempt's COMMIT topic.
 
         `last_prices` are the prices of the previous interval, by resource. In the first round, the region publishes the
-        offers that are near these prices. `ties_out` are the tie-lines that are out of service.
+        offers that are near these prices. `ties_out` are the tie-lines that are out of service. `unoffered` are the
+        resources that get only a price.
         """
         assert topic.step is Step.COMMIT, "an attempt begins with commitments"
         self._messages, self._awaits, self.fault = {}, None, ""
@@ -88,6 +90,7 @@ class RegionParty:
         try:
             agent = self._agent_without(ties_out)
             self._offered = offered(offers, resources, known.grid.network, known.rules)
+            self._unoffered = {name: resources[name] for name in unoffered}
             agent.expect_prices(known_prices(last_prices, resources, known.grid.network.site_ids))
             commitment = agent.commit(message_interval(topic.interval), self._offered.table.steps, known.window)
         except UNUSABLE as error:
@@ -122,6 +125,7 @@ class RegionParty:
         resources: Mapping[str, Resource],
         held: bytes | None = None,
         ties_out: tuple[str, ...] = (),
+        unoffered: Sequence[str] = (),
     ) -> bytes | None:
         """Clear the market of an excluded region on its own, and return the schedule.
 
@@ -133,7 +137,7 @@ class RegionParty:
         for message in dict.fromkeys((held, None)):
             try:
                 injection_w = None if message is None else self._fixed_injection_w(message, ties_out)
-                return self._cleared_alone(offers, resources, injection_w)
+                return self._cleared_alone(offers, resources, injection_w, unoffered)
             except UNUSABLE as error:
                 self.fault = f"clearing alone: {error}"
         return None
@@ -143,12 +147,17 @@ class RegionParty:
         return fixed_injection_w(known.grid.index, known.public.without_ties(ties_out), known.asset, message)
 
     def _cleared_alone(
-        self, offers: Mapping[str, Curve], resources: Mapping[str, Resource], injection_w: IntArray | None
+        self,
+        offers: Mapping[str, Curve],
+        resources: Mapping[str, Resource],
+        injection_w: IntArray | None,
+        unoffered: Sequence[str],
     ) -> bytes:
         known = self._known
         own = offered(offers, resources, known.grid.network, known.rules)
         cleared = clear_alone(known.grid, own.table.steps, known.rules, injection_w)
-        return Schedule(0, scheduled(own, cleared.clearing)).encode()
+        others = priced({name: resources[name] for name in unoffered}, own.network, cleared.clearing)
+        return Schedule(0, scheduled(own, cleared.clearing), others).encode()
 
     def on_hub_message(self, topic: Topic, message: HubMessage) -> None:
         """Process the hub's next statement. If that fails, abstain until the next attempt."""
@@ -177,7 +186,8 @@ class RegionParty:
             self._awaits = _at(topic, Step.RESULT, topic.round + 1)
         elif isinstance(message, Agreed):
             transfer = message.regions[self._known.grid.index].amount
-            schedule = Schedule(transfer, scheduled(self._offered, agent.clearing))
+            others = priced(self._unoffered, self._offered.network, agent.clearing)
+            schedule = Schedule(transfer, scheduled(self._offered, agent.clearing), others)
             self._messages[_at(topic, Step.SCHEDULE)] = schedule.encode()
         else:
             assert isinstance(message, Blamed), "there are no other hub messages"

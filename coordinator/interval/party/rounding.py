@@ -118,8 +118,9 @@ def _suspects(message: bytes) -> _Split:
 
 def _schedule(message: bytes) -> _Split:
     schedule = Schedule.decode(message)
-    rows = tuple(replace(row, price=0) for row in schedule.rows)
-    return replace(schedule, rows=rows), [(_UNITS, [row.price for row in schedule.rows])]
+    rows = (*schedule.rows, *schedule.unoffered)
+    choices = schedule.transfer, len(schedule.rows), [replace(row, price=0) for row in rows]
+    return choices, [(_UNITS, [row.price for row in rows])]
 
 
 _SPLIT = {

@@ -19,6 +19,7 @@ from coordinator.ledger.formats.codec import (
     Height,
     Int64,
     Int128,
+    Reader,
     Record,
     Salt,
     Size,
@@ -111,18 +112,37 @@ class Scheduled(Record):
 
 
 @dataclass(frozen=True, slots=True)
+class _Appendix(Record):
+    rows: Annotated[tuple[Scheduled, ...], Size(1, ROWS_MAX)]
+
+
+def _read_appendix(reader: Reader) -> tuple[Scheduled, ...]:
+    data = reader.rest()
+    return _Appendix.decode(data).rows if data else ()
+
+
+_Appended = Annotated[
+    tuple[Scheduled, ...], Form(lambda rows: _Appendix(rows).encode() if rows else b"", _read_appendix)
+]
+"""Rows that take no bytes if there are none. Schedules of protocol version 1 therefore keep their encoding."""
+
+
+@dataclass(frozen=True, slots=True)
 class Schedule(Record):
     """SCHEDULE: the schedule of each resource, and the `transfer` that the region receives from the other regions.
 
-    If the transfer is negative, the region pays.
+    If the transfer is negative, the region pays. `unoffered` has the prices of the resources without an offer. These
+    get no instruction, and their metered energy is billed against a schedule of 0.
     """
 
     transfer: Int64
     rows: Annotated[tuple[Scheduled, ...], Size(0, ROWS_MAX)]
+    unoffered: _Appended = ()
 
     def check(self) -> None:
         """Raise DecodeError unless resources are in ascending order."""
         check_ascending([row.resource for row in self.rows], "resources")
+        check_ascending([row.resource for row in self.unoffered], "resources")
 
 
 @dataclass(frozen=True, slots=True)

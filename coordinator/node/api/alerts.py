@@ -5,7 +5,7 @@ from __future__ import annotations
 import datetime
 import enum
 import shutil
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -14,6 +14,7 @@ from cryptography import x509
 from coordinator.interval.chain.region import NAME as INTERVALS
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.statements.topics import ALONE
+from coordinator.ledger.machine.meter_log import log_of
 from coordinator.ledger.machine.registry import protocol
 from coordinator.node.between.following import FollowedChain
 from coordinator.node.chain.host import ChainHost
@@ -29,6 +30,7 @@ BLOCKED_BLOCKS = 100
 """A transaction that waits for more than this many blocks counts as blocked."""
 _CLEARING_S = 60
 """A schedule is overdue if it is still missing this many seconds after the start of its interval."""
+_METERS_NAMED = 5
 FREE_BYTES = 2 * 2**30
 """With less free space, the node warns that the disk is almost full."""
 
@@ -48,6 +50,7 @@ class Kind(enum.StrEnum):
     STATEMENTS = "statements"
     NO_SCHEDULE = "no_schedule"
     EXCLUDED = "excluded"
+    READINGS = "readings"
 
 
 @dataclass(frozen=True, slots=True)
@@ -118,6 +121,21 @@ def alerts(
     by_chain |= {chain.genesis.name: _of_version(chain) for chain in followed}
     for name, problems in by_chain.items():
         yield from (Alert(kind, f"chain {name} {text}", name) for kind, text in problems)
+
+
+def meter_alerts(host: ChainHost, held: Mapping[str, tuple[int, str]]) -> Iterator[Alert]:
+    """Yield an alert about meters with held readings (`BatchIntake.held`), unless their logs have grown since."""
+    view, chain = host.durable_state.view, host.genesis.name
+    meters = [
+        f"{device} ({code})"
+        for device, (height, code) in sorted(held.items())
+        if all(entry.height <= height for entry in log_of(view, device).entries)
+    ]
+    if meters:
+        more = f" and {len(meters) - _METERS_NAMED:,} more" if meters[_METERS_NAMED:] else ""
+        problem = f"chain {chain} has held back readings of {', '.join(meters[:_METERS_NAMED])}{more}"
+        remedy = "see `gridaccord readings show`, then record the exchange, rollover or correction"
+        yield Alert(Kind.READINGS, f"{problem}: {remedy}", chain)
 
 
 def _of_version(chain: ChainHost | FollowedChain) -> Iterator[tuple[Kind, str]]:

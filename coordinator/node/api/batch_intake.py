@@ -12,7 +12,9 @@ import asyncio
 import hashlib
 from collections.abc import AsyncIterable
 
-from coordinator.ledger.errors import InvalidReadings
+from cachetools import TTLCache
+
+from coordinator.ledger.errors import HELD, InvalidReadings
 from coordinator.ledger.machine.handlers import READINGS
 from coordinator.ledger.machine.readings import BATCH_MAX
 from coordinator.node.between.own_transactions import OwnTransactions
@@ -25,6 +27,7 @@ from protos.gridaccord.v1 import service_pb2 as pb
 
 _COMING_BYTES_MAX = 2 * BATCH_MAX
 _PART_S = 10.0
+_HELD_METERS_MAX, _HELD_S = 100_000, 86_400
 
 
 class BatchIntake:
@@ -38,6 +41,13 @@ class BatchIntake:
         self._under_way: dict[bytes, tuple[Wanted, asyncio.Task[Outcome]]] = {}
         """The batches whose commitments are not final yet. The key is the hash of the encoded batch."""
         self._one = asyncio.Lock()
+        self._held: TTLCache[str, tuple[int, str]] = TTLCache(_HELD_METERS_MAX, _HELD_S)
+
+    @property
+    def held(self) -> dict[str, tuple[int, str]]:
+        """The meters whose readings were held back in the last day: the chain's height at that time, and the code."""
+        with self._held.timer:  # No entry expires while the cache is copied.
+            return dict(self._held)
 
     async def submit(self, caller: Identity, first: pb.ReadingsPart, rest: AsyncIterable[pb.ReadingsPart]) -> Outcome:
         """Receive a batch, and return the outcome of the transaction that records its hash.
@@ -54,6 +64,10 @@ class BatchIntake:
                     wanted = await self._batches.accept(encoded, roots)
                     self._begin(digest, wanted)
                 _, committing = self._under_way[digest]
+        except InvalidReadings as error:
+            if error.refusal.code in HELD:
+                self._held[error.refusal.device] = self._batches.height, error.refusal.code
+            raise
         finally:
             del self._coming[caller.name]
         # The node submits the transaction even if the caller disconnects. A caller that retries gets the same outcome.

@@ -10,6 +10,7 @@ from coordinator.escrow.ledger.finalized import hub_books
 from coordinator.escrow.ledger.missing import Kind
 from coordinator.escrow.protocol.types import Decided, SettlementId, decode_event
 from coordinator.interval.party.transcript import FinalBlock
+from coordinator.ledger.formats.codec import INT64_MAX
 from coordinator.ledger.storage.store import Store
 from coordinator.ledger.verification.proofs import prove_event
 from coordinator.node.between.escrow_index import EscrowIndex
@@ -65,9 +66,13 @@ class EscrowReader(StoreThread[EscrowIndex]):
         found = ((store.block(height), store.receipts(height)) for height in range(first, last + 1))
         return [(block, receipts) for block, receipts in found if block is not None]
 
-    def registers_wh(self, devices: Sequence[str], at_s: int) -> Mapping[str, int]:
+    def registers_wh(self, devices: Sequence[str], at_s: int, height: int = INT64_MAX) -> Mapping[str, int]:
         """Return the register value of each device at a time. Devices without a reading at that time are left out."""
-        return self._now().readings.registers_wh(devices, at_s)
+        return self._now().readings.registers_wh(devices, at_s, height)
+
+    def around_wh(self, devices: Sequence[str], at_s: int, height: int) -> Mapping[str, Mapping[int, int]]:
+        """Return each device's nearest registers on both sides of a time, from the blocks up to `height`."""
+        return self._now().readings.around_wh(devices, at_s, height)
 
     def settlement(self, height: int, index: int) -> pb.SettlementReply | None:
         """Return the state of a settlement on the hub, even if it is closed. Return None if it does not exist."""

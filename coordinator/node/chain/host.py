@@ -53,11 +53,13 @@ from coordinator.consensus.inputs import (
 from coordinator.consensus.messages import Message, Payload, Proposal, decode, encode
 from coordinator.consensus.signing import Ed25519Scheme, Signer
 from coordinator.interval.chain.hub_books import NAME as HUB
+from coordinator.interval.chain.region import NAME as INTERVALS
 from coordinator.ledger.errors import InvalidTransaction
 from coordinator.ledger.formats.transaction import SignedTransaction, decode_transaction
 from coordinator.ledger.machine.genesis import Genesis, machine_of
 from coordinator.ledger.machine.readings import reading_rules
 from coordinator.ledger.machine.state import LedgerState
+from coordinator.ledger.machine.versions import VERSION_2, in_force
 from coordinator.ledger.storage.store import Finalized
 from coordinator.node.chain.accusations import Accusations
 from coordinator.node.chain.alarms import Alarms
@@ -83,6 +85,7 @@ from protos.gridaccord.v1 import service_pb2 as pb
 
 _INPUTS_PER_TURN = 64
 _TRANSACTIONS_PER_TURN = 16
+_LONGEST_INTERVAL_S = 86_400
 _FORGET_BLOCKS = 256
 
 Post = Callable[[bytes, bytes], None]
@@ -430,6 +433,9 @@ class ChainHost:
         rules = reading_rules(self.execution.delivered.view)
         # A reading's timestamp can be up to `early_limit_s` ahead of its block, so keep readings that much longer.
         late_limit_s = rules.late_limit_s + rules.early_limit_s
+        if self.genesis.has_module(INTERVALS) and in_force(self.execution.delivered.view, VERSION_2):
+            # The oldest bill that can be corrected may lie in a gap, and needs the reading at which the gap began.
+            late_limit_s += rules.late_limit_s + _LONGEST_INTERVAL_S
         dropped = await asyncio.wrap_future(self.writer.submit(self.writer.store.prune_readings, late_limit_s))
         await self.batches.forget(self.execution.delivered.header.height)
         if dropped:

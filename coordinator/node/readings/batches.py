@@ -125,6 +125,11 @@ class Batches:
         return await asyncio.wrap_future(self._thread.submit(call, *arguments, **named))
 
     @property
+    def height(self) -> int:
+        """The height of the block against which a client's batch is checked."""
+        return self._delivered().header.height
+
+    @property
     def kept_bytes(self) -> int:
         """Total size of the batches that wait for a block, in bytes."""
         return sum(self._sizes.values())

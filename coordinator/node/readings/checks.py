@@ -10,17 +10,21 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from operator import is_
 from pathlib import Path
 
 from cachetools import LRUCache
 
 from coordinator.consensus.signing import Ed25519Scheme
-from coordinator.ledger.errors import InvalidReadings
+from coordinator.interval.chain.region.books import RESOURCES_PREFIX
+from coordinator.interval.chain.region.ceilings import CEILINGS_PREFIX, MarketMeters
+from coordinator.ledger.errors import Flaw, InvalidReadings, Refusal
 from coordinator.ledger.formats.block import Block
-from coordinator.ledger.formats.records import DEVICE
+from coordinator.ledger.formats.records import DEVICE, PROTOCOL
 from coordinator.ledger.formats.transaction import SignedTransaction
 from coordinator.ledger.machine.block_readings import committed_batches, device_keys
 from coordinator.ledger.machine.handlers import READINGS
+from coordinator.ledger.machine.meter_log import METER_LOG
 from coordinator.ledger.machine.readings import (
     BATCH_READINGS_MAX,
     MeterBatch,
@@ -47,6 +51,8 @@ limit.
 """
 _REMEMBERED_CHECKS = 4
 _UNCHECKED = object()
+_FACTS = (METER_LOG, CEILINGS_PREFIX, RESOURCES_PREFIX, PROTOCOL)
+"""The parts of the state that `MarketMeters` reads."""
 
 _Below = tuple[int | None, tuple[bytes, ...]]
 """Identifies the readings that precede a batch.
@@ -76,6 +82,8 @@ class _Copy:
         self.commitment = batch.commitment
         self.devices = frozenset(signed.column.device for signed in batch.columns)
         self.holds_after: deque[_Below] = deque(maxlen=_REMEMBERED_CHECKS)
+        self.holds_under: Sequence[object] = (_UNCHECKED,)
+        """The `_FACTS` at the time of the checks in `holds_after`."""
         self.signed_under: object = _UNCHECKED
         """The registered devices at the time of the last signature check. If they change, the check is repeated."""
 
@@ -178,7 +186,7 @@ class BatchChecks:
         """Raise InvalidReadings unless a block could still include this stored batch."""
         copy = self._load(wanted.root)
         if copy is None:
-            raise InvalidReadings("the batch waited too long and was dropped; submit it again")
+            raise InvalidReadings("the batch waited too long and was dropped; submit it again", Refusal(Flaw.TRY_AGAIN))
         with snapshot(self._connection):
             self._check(copy, self._roots(above), state, now_s)
 
@@ -243,6 +251,10 @@ class BatchChecks:
         related = tuple(root for root in below if not copy.devices.isdisjoint(self._needed(root).devices))
         rules, place = reading_rules(state.view), (committed, related)
         self._check_signatures(copy, state)
+        facts = [state.tree.part(prefix) for prefix in _FACTS]
+        if not all(map(is_, facts, copy.holds_under)):
+            copy.holds_after.clear()
+            copy.holds_under = facts
         if place in copy.holds_after:
             for signed in copy.batch.columns:
                 check_times(signed.column, rules, now_s)
@@ -251,7 +263,7 @@ class BatchChecks:
         for root in related:
             for signed in self._needed(root).batch.columns:
                 pending.add(signed.column)
-        check_places(copy.batch, pending, rules, now_s)
+        check_places(copy.batch, pending, rules, now_s, MarketMeters(state.view))
         copy.holds_after.append(place)
 
     def _roots(self, above: Sequence[Above]) -> list[bytes]:
@@ -263,5 +275,8 @@ class BatchChecks:
         """Return an earlier batch that a check needs. Raises InvalidReadings if it is gone."""
         copy = self._load(root)
         if copy is None:
-            raise InvalidReadings(f"cannot check this batch: the earlier batch {root.hex()} is gone; try again later")
+            raise InvalidReadings(
+                f"cannot check this batch: the earlier batch {root.hex()} is gone; try again later",
+                Refusal(Flaw.TRY_AGAIN),
+            )
         return copy

@@ -92,7 +92,7 @@ def test_late_readings_correct_the_bill_in_further_versions() -> None:
     assert household.due() == DueBill(FIRST, 3, (Metered("load", -3600 - 7200 - 36000),))
     assert bill(household.chain, 3, Metered("load", -3600 - 7200 - 36000)) == ""
     household.read(h1=360000)
-    assert household.due() is None, "a bill with readings of all meters is final"
+    assert household.due() == DueBill(FIRST, 4, (Metered("load", -360000 - 7200 - 36000),)), "a corrected reading"
 
 
 def test_gates_that_follow_the_clock_make_no_bill_before_its_interval_is_over() -> None:

@@ -5,6 +5,7 @@ gates        which intervals are open
 connections  resources with their owners, agents and limits
 offers       checks and stores offers
 meters       who may register which meter
+ceilings     the most energy that a resource's meters can count
 scheduling   positions and dispatch instructions
 bills        applies bills and pays them
 statements   what the region's validators have signed

@@ -8,6 +8,8 @@ target                           the interval whose gate the stepper wants to cl
 offer/<interval><name>           OwnOffer; kept until the interval has its schedule
 scheduled                        the topic of the last schedule
 schedule/<interval><name>        Position (schedule and bill); kept as long as late readings can correct the bill
+period/<interval>                Period; written at gate closure under protocol version 2, and kept like the schedule
+since/<name>                     the first interval of a resource that was connected under protocol version 2
 stated/<topic>                   present once this TIES, ACCEPT or REPAY statement has been applied; prevents a replay
 owed/<owner> 0x00 <asset>        what the region still owes the owner (16 bytes); negative if the owner is in debt
 
@@ -44,7 +46,7 @@ from coordinator.interval.statements.topics import (
     agreed_nonce,
     netting_nonce,
 )
-from coordinator.ledger.formats.codec import Int64, Int128, Record, Uint32
+from coordinator.ledger.formats.codec import Height, Int64, Int128, Record, Uint32
 from coordinator.ledger.machine.readings import reading_rules
 from coordinator.ledger.machine.registry import present_name
 from coordinator.ledger.machine.view import Context, Records, View, reading_context
@@ -64,8 +66,10 @@ cannot change their agents.
 PARAMETERS_KEY, RESOURCE_KEY, GATE_KEY, TARGET_KEY = b"parameters", b"resource/", b"gate", b"target"
 OFFER_KEY, SCHEDULED_KEY, SCHEDULE_KEY = b"offer/", b"scheduled", b"schedule/"
 OWED_KEY, STATED_KEY = b"owed/", b"stated/"
+PERIOD_KEY, SINCE_KEY = b"period/", b"since/"
 BILLING_PREFIXES = tuple(PREFIX + key for key in (PARAMETERS_KEY, GATE_KEY, SCHEDULE_KEY))
 """Prefixes of the entries that decide which bill is due. The decision also depends on meters and readings."""
+PARAMETERS_PREFIX = PREFIX + PARAMETERS_KEY
 RESOURCES_PREFIX = PREFIX + RESOURCE_KEY
 """Prefix of the resource entries. Billing watches them for new owners, since only the owner's meters count."""
 
@@ -96,6 +100,20 @@ class OwnOffer(Record):
 
     owner: str
     curve: Curve
+
+
+@dataclass(frozen=True, slots=True)
+class Period(Record):
+    """The time whose energy an interval's bill covers: from `from_s` to the end of the interval.
+
+    `from_s` is the end of the previous schedule, so energy that flowed without a schedule is billed with the next one.
+    A gap between two readings is filled if it lasts at most `reach_s`.
+    """
+
+    from_s: Height
+    reach_s: Height
+    gate_height: Height
+    gate_time_s: Height
 
 
 @dataclass(frozen=True, slots=True)
@@ -162,6 +180,21 @@ class RegionIntervals:
         prefix = OFFER_KEY + interval.encode()
         return {key[len(prefix) :].decode(): OwnOffer.decode(value).curve for key, value in self.records.items(prefix)}
 
+    def period(self, interval: Interval) -> Period | None:
+        """Return the period of an interval. It has none if its gate closed under protocol version 1."""
+        return self.records.find(PERIOD_KEY + interval.encode(), Period)
+
+    def unoffered(self, interval: Interval) -> list[str]:
+        """Return the resources that need a price in an interval's schedule, although they have made no offer."""
+        if self.period(interval) is None:
+            return []
+        names = (key[len(RESOURCE_KEY) :] for key, _ in self.records.items(RESOURCE_KEY))
+        offers = OFFER_KEY + interval.encode()
+        silent = (name for name in names if self.records.get(offers + name) is None)
+        return [
+            name.decode() for name in silent if (self.records.find(SINCE_KEY + name, Interval) or interval) <= interval
+        ]
+
     @property
     def scheduled_topic(self) -> Topic | None:
         """The topic of the last schedule. Its attempt is `ALONE` if the region cleared its own market."""
@@ -187,9 +220,10 @@ class RegionIntervals:
             energy_wh += abs(position.metered_wh)
         return BillTotals(deviation_wh, energy_wh)
 
-    def scheduled(self) -> list[Interval]:
-        """Return the intervals that have schedules, in chronological order. This reads all schedules."""
-        keys = (key[len(SCHEDULE_KEY) :][:INTERVAL_BYTES] for key, _ in self.records.items(SCHEDULE_KEY))
+    def scheduled(self, after: Interval | None = None) -> list[Interval]:
+        """Return the intervals that have schedules, in chronological order. This reads all of their schedules."""
+        last = None if after is None else SCHEDULE_KEY + after.encode() + b"\xff"
+        keys = (key[len(SCHEDULE_KEY) :][:INTERVAL_BYTES] for key, _ in self.records.items(SCHEDULE_KEY, last))
         return [Interval.decode(key) for key in dict.fromkeys(keys)]
 
     def owed(self, owner: str) -> int:

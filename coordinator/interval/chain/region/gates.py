@@ -5,9 +5,11 @@ from __future__ import annotations
 from coordinator.interval.chain.region.books import (
     GATE_KEY,
     OFFER_KEY,
+    PERIOD_KEY,
     SEALED,
     SEALING_NAME,
     TARGET_KEY,
+    Period,
     RegionIntervals,
 )
 from coordinator.interval.statements.topics import (
@@ -15,6 +17,8 @@ from coordinator.interval.statements.topics import (
     Interval,
 )
 from coordinator.ledger.errors import Rejected
+from coordinator.ledger.machine.readings import reading_rules
+from coordinator.ledger.machine.versions import VERSION_2, in_force
 from coordinator.ledger.machine.view import Context, View
 
 
@@ -66,3 +70,8 @@ def close_gate(books: RegionIntervals, interval: Interval) -> None:
             break
         books.records.delete(key)
     books.records.put(GATE_KEY, interval.encode())
+    view, block, last = books.context.view, books.context.block, books.scheduled_topic
+    if in_force(view, VERSION_2):
+        from_s = interval.start_s if last is None else last.interval.end_s
+        period = Period(from_s, reading_rules(view).late_limit_s, block.height, block.time_ms // 1000)
+        books.records.put(PERIOD_KEY + interval.encode(), period.encode())

@@ -8,12 +8,14 @@ from coordinator.escrow.protocol.types import NEUTRAL
 from coordinator.interval.chain.region.books import (
     DISPATCH_EVENT,
     OFFER_KEY,
+    PERIOD_KEY,
     SCHEDULE_KEY,
     SCHEDULED_KEY,
     STATED_KEY,
     OwnOffer,
     RegionIntervals,
 )
+from coordinator.interval.chain.region.ceilings import update_ceiling
 from coordinator.interval.chain.region_records import (
     Position,
 )
@@ -38,6 +40,7 @@ def set_schedule(books: RegionIntervals, topic: Topic, message: bytes) -> None:
         rule = "only the interval whose gate closed last can get a schedule, and only once"
         raise Rejected("unexpected", f"{topic}: {rule}")
     schedule, offers = Schedule.decode(message), books.offers(interval)
+    _add_unoffered(books, interval, schedule.unoffered)
     if [row.resource for row in schedule.rows] != list(offers):
         raise Rejected("other_resources", "a schedule must have one row for each resource with an offer, and no others")
     for row in schedule.rows:
@@ -56,8 +59,25 @@ def set_schedule(books: RegionIntervals, topic: Topic, message: bytes) -> None:
     if schedule.transfer:
         books.escrow.put_expected_amount(books.nonce(interval), NEUTRAL, books.parameters.asset, schedule.transfer)
     books.records.put(SCHEDULED_KEY, topic.encode())
-    _dispatch(books, interval, schedule.rows)
+    if period := books.period(interval):
+        for row in (*schedule.rows, *schedule.unoffered):
+            update_ceiling(
+                books, row.resource, offers.get(row.resource), period.from_s, period.from_s - 3 * period.reach_s
+            )
+    if schedule.rows or schedule.unoffered:
+        _dispatch(books, interval, schedule.rows)
     _prune(books, interval)
+
+
+def _add_unoffered(books: RegionIntervals, interval: Interval, rows: Sequence[Scheduled]) -> None:
+    """Give resources without an offer a schedule of 0, so that their metered energy is billed."""
+    expected, spread = {*books.unoffered(interval)} if rows else (), books.parameters.imbalance_spread
+    for row in rows:
+        resource = books.resource(row.resource)
+        if resource is None or row.resource not in expected or row.power_w:
+            raise Rejected("malformed", f"{row.resource[:60]!r} is not a resource without an offer and without power")
+        position = Position(0, row.price, resource.owner, imbalance_spread=spread)
+        books.records.put(SCHEDULE_KEY + interval.encode() + row.resource.encode(), position.encode())
 
 
 def _dispatch(books: RegionIntervals, interval: Interval, rows: Sequence[Scheduled]) -> None:
@@ -66,14 +86,13 @@ def _dispatch(books: RegionIntervals, interval: Interval, rows: Sequence[Schedul
     A device obeys an instruction only with two proofs: a Merkle path to this root, and proof that the root is final.
     """
     leaves = [leaf_hash(leaf) for leaf in setpoints(interval, rows, books.context.view.tree.secret)]
-    if leaves:
-        books.context.emit(DISPATCH_EVENT, Dispatch(interval, MerkleTree(leaves).root, len(leaves)).encode())
+    books.context.emit(DISPATCH_EVENT, Dispatch(interval, MerkleTree(leaves).root, len(leaves)).encode())
 
 
 def _prune(books: RegionIntervals, interval: Interval) -> None:
     """Delete the records of intervals whose deadline for late readings has passed."""
     late_s = reading_rules(books.context.view).late_limit_s
-    for prefix in (SCHEDULE_KEY, STATED_KEY):
+    for prefix in (SCHEDULE_KEY, STATED_KEY, PERIOD_KEY):
         for key, _ in books.records.items(prefix):
             if Interval.of_key(key[len(prefix) :]).end_s + late_s >= interval.start_s:
                 break

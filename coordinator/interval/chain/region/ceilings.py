@@ -1,0 +1,109 @@
+"""The most energy that a resource's meters can count. A reading beyond this ceiling is held back, not billed.
+
+The ceiling is twice the limit of the connection. If no limit is stated, it is at least 100 times the largest offer so
+far, and at least 10 MW. It is 1 GW before the first offer. A higher ceiling also applies to the past, so that held
+readings can pass. A lower one applies from its interval on, so that earlier bills stay as they are.
+
+Key             entry
+ceiling/<name>  Ceilings; updated with each schedule
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from coordinator.escrow.protocol.netting import WATT_SECONDS_PER_WH
+from coordinator.interval.chain.region.books import PREFIX, RegionIntervals
+from coordinator.interval.chain.region_records import Resource
+from coordinator.interval.conduct.meter_names import CHECK, parse_register_name
+from coordinator.interval.statements.schedules import RESOURCE_MAX_W, Curve
+from coordinator.ledger.formats.codec import INT64_MAX, Height, Record
+from coordinator.ledger.machine.meter_log import MeterFacts
+from coordinator.ledger.machine.versions import VERSION_2, in_force
+from coordinator.ledger.machine.view import View
+
+CEILINGS_PREFIX = PREFIX + b"ceiling/"
+_OVERLOAD, _TIMES_OFFERED = 2, 100
+_LEAST_W, _NEVER_OFFERED_W = 10**7, 10**9
+_READ_LATE_S, _LAST_DIGIT_WH = 60, 1000
+"""A meter may be read a minute late, and may count in whole kWh."""
+
+
+@dataclass(frozen=True, slots=True)
+class Ceiling(Record):
+    """The ceilings of both directions from a time on, and the block that set them."""
+
+    from_s: Height
+    height: Height
+    injected_w: Height
+    withdrawn_w: Height
+
+
+@dataclass(frozen=True, slots=True)
+class Ceilings(Record):
+    """A resource's ceilings, oldest first. `offered_w` is its largest offer, rounded up to a power of two."""
+
+    offered_w: Height = 0
+    steps: tuple[Ceiling, ...] = ()
+
+
+def ceilings_of(view: View, resource: str) -> Ceilings:
+    """Return the ceilings of a resource. It has none before its first schedule."""
+    return view.find(CEILINGS_PREFIX + resource.encode(), Ceilings) or Ceilings()
+
+
+def update_ceiling(books: RegionIntervals, name: str, offer: Curve | None, from_s: int, needed_from_s: int) -> None:
+    """Update a resource's ceiling for a new schedule. Ceilings that ended before `needed_from_s` may be dropped."""
+    view, resource = books.context.view, books.resource(name)
+    assert resource is not None, "only registered resources get a schedule"
+    known = ceilings_of(view, name)
+    size_w = 0 if offer is None else max(-offer.lowest_w, offer.highest_w)
+    offered_w = max(known.offered_w, size_w and 1 << (size_w - 1).bit_length())
+    steps, ceilings_w = known.steps, _ceilings_w(resource, offered_w)
+    if not steps or (steps[-1].injected_w, steps[-1].withdrawn_w) != ceilings_w:
+        ended = sum(step.from_s <= needed_from_s for step in steps[1:])
+        steps = (*steps[ended:], Ceiling(from_s, books.context.block.height, *ceilings_w))
+    if (offered_w, steps) != (known.offered_w, known.steps):
+        view.put(CEILINGS_PREFIX + name.encode(), Ceilings(offered_w, steps).encode())
+
+
+def _ceilings_w(resource: Resource, offered_w: int) -> tuple[int, int]:
+    unstated_w = min(max(_TIMES_OFFERED * offered_w, _LEAST_W), RESOURCE_MAX_W) if offered_w else _NEVER_OFFERED_W
+
+    def ceiling_w(limit_w: int) -> int:
+        return _OVERLOAD * limit_w if 0 < limit_w < RESOURCE_MAX_W else unstated_w
+
+    # A cable carries power both ways: a wind park that may offer no demand still uses some while it stands still.
+    return ceiling_w(resource.highest_w or -resource.lowest_w), ceiling_w(-resource.lowest_w or resource.highest_w)
+
+
+class MarketMeters(MeterFacts):
+    """The facts about meters in one state of a chain, with the ceilings of their resources."""
+
+    def __init__(self, view: View) -> None:
+        super().__init__(view)
+        self._has_ceilings = in_force(view, VERSION_2)
+        self._newest_first: dict[str, list[tuple[int, int]]] = {}
+
+    def most_wh(self, device: str, from_s: int, until_s: int) -> int:
+        """Return the ceiling between two times. The meters of tie-lines and feeders have none."""
+        steps = self._newest_first.get(device)
+        if steps is None:
+            steps = self._newest_first[device] = self._steps(device)
+        most_w = 0
+        for step_s, ceiling_w in steps:
+            most_w = max(most_w, ceiling_w)
+            if step_s <= from_s:
+                break
+        most_wh = most_w * (until_s - from_s + _READ_LATE_S) // WATT_SECONDS_PER_WH + _LAST_DIGIT_WH
+        return most_wh if steps else INT64_MAX
+
+    def _steps(self, device: str) -> list[tuple[int, int]]:
+        parsed = parse_register_name(device.removesuffix(CHECK))
+        if parsed is None or not self._has_ceilings:
+            return []
+        name, _, sign = parsed
+        steps = ceilings_of(self.view, name).steps
+        if not steps and (resource := RegionIntervals.of(self.view).resource(name)):
+            steps = (Ceiling(0, 0, *_ceilings_w(resource, 0)),)
+        return [(step.from_s, step.injected_w if sign > 0 else step.withdrawn_w) for step in reversed(steps)]
