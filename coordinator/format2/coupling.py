@@ -93,6 +93,11 @@ class Couplings:
         return min(choices, key=lambda one: abs(from_fine(one.fixed_injection_fine).sum() - leaving_w + entering_w))
 
 
+def nonce_topology(topology: bytes, asset: str) -> bytes:
+    """Return the topology with which today's `netting_nonce` gives the nonces of format 2, which hashed lengths too."""
+    return len(topology).to_bytes(2, "big") + topology + len(asset.encode()).to_bytes(2, "big")
+
+
 def _announced(result: bytes, gates: int) -> Announcement:
     message = pb.CouplingResult.FromString(result).intervals[0]
     return Announcement(

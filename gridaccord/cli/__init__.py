@@ -59,6 +59,7 @@ COMMANDS = {
     "install": (OPERATE, "gridaccord.cli.consortium.certificates"),
     "revoke": (OPERATE, "gridaccord.cli.consortium.certificates"),
     "extend": (OPERATE, "gridaccord.cli.consortium.certificates"),
+    "migrate": (OPERATE, "gridaccord.cli.consortium.migrate"),
     "pay": (OPERATE, "gridaccord.cli.accounts.pay"),
     "bills": (OPERATE, "gridaccord.cli.accounts.bills"),
     "contract": (OPERATE, "gridaccord.cli.accounts.contract"),

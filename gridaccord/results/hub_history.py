@@ -15,7 +15,7 @@ import numpy as np
 from coordinator.escrow.ledger.chains import ESCROW_EVENT
 from coordinator.escrow.protocol.types import Decided, Kind, Leg, Opened, Outcome, SettlementId
 from coordinator.escrow.protocol.types import decode_event as decode_escrow_event
-from coordinator.format2.coupling import Couplings
+from coordinator.format2.coupling import Couplings, nonce_topology
 from coordinator.interval.chain.exchange import TieRules
 from coordinator.interval.chain.hub import END_EVENT
 from coordinator.interval.chain.hub_books import Ended, HubIntervals, Parameters
@@ -161,7 +161,7 @@ def read_hub_history(run: RunLedgers) -> HubHistory:
         return record
     transcript = Transcript()
     duty = HubDuty(hub_knowledge(view, run.public), transcript)
-    reader = _HubReader(record, duty)
+    reader = _HubReader(record, duty, record.parameters.topology)
     for entry, applied in replay(run.hub):
         books = HubIntervals.of(applied.state.view)
         transcript.add([(entry.block, applied.receipts)])
@@ -175,7 +175,7 @@ def _read_format_2(run: RunLedgers, record: HubHistory) -> None:
     """Read a chain of the first release, whose blocks cannot be executed again."""
     chains = [region.genesis.chain_id for region in run.regions]
     couplings = Couplings(run.public, chains, holds=record.parameters.holds)
-    reader = _HubReader(record, couplings)
+    reader = _HubReader(record, couplings, nonce_topology(record.parameters.topology, record.parameters.asset))
     for entry in read_blocks(run.hub):
         for statement, receipt in _statements(entry):
             couplings.add_statement(statement)
@@ -191,9 +191,10 @@ def _statements(entry: LedgerBlock) -> Iterator[tuple[Statement, Receipt]]:
 class _HubReader:
     """Reads the hub's chain block by block, and keeps the state of the current interval."""
 
-    def __init__(self, record: HubHistory, duty: HubDuty | Couplings) -> None:
+    def __init__(self, record: HubHistory, duty: HubDuty | Couplings, topology: bytes) -> None:
         self.record = record
         self._duty = duty
+        self._topology = topology
         self._names: dict[bytes, str] = {}
         self._agreement: Agreement | None = None
         self._purposes: dict[bytes, tuple[Interval, Purpose]] = {}
@@ -229,7 +230,7 @@ class _HubReader:
     def _add_message(self, entry: LedgerBlock, statement: Statement, sender: str) -> None:
         header, topic = entry.header, statement.topic
         self.record.messages.append(Message(topic, sender, len(statement.message), header.height, header.time_ms))
-        about = (topic.interval, self.record.parameters.topology, self.record.parameters.asset)
+        about = (topic.interval, self._topology, self.record.parameters.asset)
         self._purposes[netting_nonce(*about)] = (topic.interval, Purpose.COUPLING)
         self._purposes[exchange_nonce(*about)] = (topic.interval, Purpose.EXCHANGE)
         self._purposes[shipments_nonce(topic.interval)] = (topic.interval, Purpose.SHIPMENTS)

@@ -7,6 +7,8 @@ Each batch of meter readings must match its hash on the chain, and the readings 
 registers and clocks of each device must not run backwards. All money on the chain must add up after every block.
 
 The audit needs little memory besides the state, because it loads only one block and one batch of readings at a time.
+
+The blocks of a ledger of format 2 cannot be executed again. `FORMAT_2_SCOPE` says what its audit covers.
 """
 
 from __future__ import annotations
@@ -22,6 +24,7 @@ from coordinator.consensus.certificate import Certificate, decode_certificate, v
 from coordinator.consensus.epochs import boundary_height
 from coordinator.consensus.errors import DecodeError, InvalidCertificate
 from coordinator.consensus.header import Header, decode_header, payload_digest
+from coordinator.consensus.light_client import LightClient
 from coordinator.consensus.signing import Scheme, VoteKind
 from coordinator.ledger.errors import (
     BooksBroken,
@@ -32,9 +35,11 @@ from coordinator.ledger.errors import (
     StoreError,
 )
 from coordinator.ledger.formats.block import Block
-from coordinator.ledger.formats.history import Frontier
-from coordinator.ledger.machine.boundary import Boundary, decode_boundary
-from coordinator.ledger.machine.genesis import Genesis, machine_of, start
+from coordinator.ledger.formats.history import Frontier, leaves_root
+from coordinator.ledger.formats.receipt import Receipt
+from coordinator.ledger.formats.state_tree import KEY_MAX, VALUE_MAX, tree_of
+from coordinator.ledger.machine.boundary import Boundary, decode_boundary, follow
+from coordinator.ledger.machine.genesis import Format2Genesis, Genesis, machine_of, start
 from coordinator.ledger.machine.invariants import check_books
 from coordinator.ledger.machine.meter_log import logs
 from coordinator.ledger.machine.registry import CURRENT, committee
@@ -42,8 +47,13 @@ from coordinator.ledger.machine.state import Applied, LedgerState, Module
 from coordinator.ledger.storage.database import integrity_problems, open_database, translate_errors
 from coordinator.ledger.storage.store import read_genesis
 from coordinator.ledger.verification.audit_readings import BatchAuditor, check_devices
+from coordinator.ledger.verification.format_2_readings import Format2Readings
 
 _PROGRESS_BLOCKS = 64
+FORMAT_2_SCOPE = (
+    "ledger format 2: the audit checks that a quorum signed the blocks, their receipts and the last state, that the"
+    " money in this state adds up, and that devices signed the readings; it does not execute the blocks again"
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,6 +87,8 @@ class AuditReport:
     readings: int = 0
     readings_pruned: int = 0
     finding: Finding | None = None
+    scope: str = ""
+    """What the audit checks, if that is less than everything."""
 
     @property
     def valid(self) -> bool:
@@ -138,9 +150,10 @@ class _Auditor:
             self._integrity()
             with _named("database", None, "file"), translate_errors(self._path):
                 genesis = self._genesis()
-                state = self._start(genesis)
-                state = self._blocks(genesis, state)
-                self._after(genesis, state)
+                if isinstance(genesis, Format2Genesis):
+                    self._format_2(genesis)
+                else:
+                    self._after(genesis, self._blocks(genesis, self._start(genesis)))
         self._progress(self.report)
 
     @contextmanager
@@ -205,7 +218,7 @@ class _Auditor:
             self._check_boundary(genesis, state, certified)
             with _named("readings", height, "root"):
                 read, pruned = batches.check(before, block, applied)
-            self._count(applied, read, pruned, certified)
+            self._count(applied.receipts, read, pruned, certified)
         if uncertified is not None:
             reason = "neither this block nor a later one is finalized; the ledger is cut short"
             raise _Failure("certificates", uncertified, "certificate", reason)
@@ -281,13 +294,13 @@ class _Auditor:
                 raise _Failure("history_nodes", height, "hash", f"level {level}, place {place} is missing or wrong")
         self._nodes += len(nodes)
 
-    def _count(self, applied: Applied, read: int, pruned: int, certificate: Certificate | None) -> None:
+    def _count(self, receipts: Sequence[Receipt], read: int, pruned: int, certificate: Certificate | None) -> None:
         report = self.report
         self.report = replace(
             report,
-            height=applied.state.header.height,
+            height=receipts[-1].height,
             blocks=report.blocks + 1,
-            transactions=report.transactions + len(applied.receipts) - 1,
+            transactions=report.transactions + len(receipts) - 1,
             certificates=report.certificates + (certificate is not None),
             readings=report.readings + read,
             readings_pruned=report.readings_pruned + pruned,
@@ -329,6 +342,61 @@ class _Auditor:
                     f"unexpected row for epoch {epoch}; the next row, if any, must be for the end of epoch {number}"
                 )
                 raise _Failure("boundaries", header.height, "epoch", reason)
+
+    # Ledger format 2.
+
+    def _format_2(self, genesis: Genesis) -> None:
+        self.report = replace(self.report, scope=FORMAT_2_SCOPE)
+        last, history = self._stored_state(genesis), Frontier()
+        tip = last.header.height
+        with _named("boundaries", None, "boundary"):
+            rows = self._rows("SELECT boundary FROM boundaries ORDER BY epoch")
+            client = follow(genesis, (decode_boundary(row) for (row,) in rows), self._scheme)
+        readings = Format2Readings(self._connection, last, self._scheme)
+        for height in range(tip + 1):
+            block = self._block(height)
+            if (block.header.chain_id, block.header.history_root) != (genesis.chain_id, history.root):
+                raise _Failure("blocks", height, "history_root", "it does not follow from the earlier blocks")
+            history, nodes = history.grown(block.header.digest)
+            self._check_nodes(height, nodes)
+            if height:
+                self._signed_block(block, client, readings)
+        if self._certificate(tip) is None:
+            raise _Failure("certificates", tip, "certificate", "the last block has none; the ledger is cut short")
+        self._check_extent(tip, genesis.epoch_length)
+        if next(self._rows("SELECT count(*) FROM readings")) != (self.report.readings,):
+            raise _Failure("readings", None, "height", "there are readings that belong to no block")
+
+    def _stored_state(self, genesis: Genesis) -> LedgerState:
+        """Return the state in the file, which must be the one that the last header names."""
+        heights = [height for (height,) in self._rows("SELECT height FROM blocks ORDER BY height")]
+        missing = next((wanted for wanted, found in enumerate(heights or [None]) if wanted != found), None)
+        if missing is not None:
+            raise _Failure("blocks", missing, "height", "the block is missing")
+        header = self._block(heights[-1]).header
+        if not header.height:
+            raise _Failure("blocks", 1, "height", "there is no signed block, so nothing vouches for the state")
+        if any(self._rows("SELECT 1 FROM state WHERE length(key) > ? OR length(value) > ?", KEY_MAX, VALUE_MAX)):
+            raise _Failure("state", header.height, "value", "an entry is too large")
+        tree = tree_of(self._rows("SELECT key, value FROM state"), genesis.secret)
+        if tree.root != header.state_root:
+            raise _Failure("state", header.height, "value", "the entries do not match the last header")
+        with _named("state", header.height, "invariants"):
+            check_books(tree)
+        return LedgerState(header, tree, Frontier())
+
+    def _signed_block(self, block: Block, client: LightClient, readings: Format2Readings) -> None:
+        height = block.header.height
+        certificate = self._certificate(height)
+        if certificate is not None:
+            with _named("certificates", height, "certificate"):
+                client.verify(block.header, certificate)
+        stored = [row for (row,) in self._rows("SELECT receipt FROM receipts WHERE height = ? ORDER BY place", height)]
+        if not stored or leaves_root(stored) != block.header.receipts_root:
+            raise _Failure("receipts", height, "receipt", "the receipts do not match the header")
+        receipts = [Receipt.decode(row) for row in stored]
+        with _named("readings", height, "root"):
+            self._count(receipts, *readings.check(block, receipts), certificate)
 
     def _rows(self, query: str, *arguments: int) -> Iterator[tuple[Any, ...]]:
         return self._connection.execute(query, arguments)

@@ -4,4 +4,5 @@ contents      encodes the JSON that users give to `submit` and `signal`
 serve         `gridaccord init`, `serve`, `status`, `submit`
 members       `gridaccord keys`, `admit`, `join`, `rotate`, `dismiss`, `signal`
 certificates  `gridaccord renew`, `request`, `certify`, `install`, `revoke`, `extend`
+migrate       continues chains of the first release as new chains
 """

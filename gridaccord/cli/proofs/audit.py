@@ -107,6 +107,7 @@ def _show(report: AuditReport, seconds: float, *, trusted: bool) -> None:
         "transactions": f"{report.transactions:,}",
         "certificates": f"{report.certificates:,}",
         "readings": _rate(report.readings, "readings", seconds) + f"; {report.readings_pruned:,} pruned",
+        **({"scope": report.scope} if report.scope else {}),
         "result": "valid" if report.valid else "NOT valid",
     }
     for name, value in pairs.items():

@@ -193,3 +193,41 @@ class Boundary(_message.Message):
     certificate: bytes
     next_validators: _containers.RepeatedScalarFieldContainer[bytes]
     def __init__(self, header: _Optional[bytes] = ..., certificate: _Optional[bytes] = ..., next_validators: _Optional[_Iterable[bytes]] = ...) -> None: ...
+
+class ValidatorSignal(_message.Message):
+    __slots__ = ("validators",)
+    VALIDATORS_FIELD_NUMBER: _ClassVar[int]
+    validators: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, validators: _Optional[_Iterable[str]] = ...) -> None: ...
+
+class VersionSignal(_message.Message):
+    __slots__ = ("version",)
+    VERSION_FIELD_NUMBER: _ClassVar[int]
+    version: int
+    def __init__(self, version: _Optional[int] = ...) -> None: ...
+
+class SnapshotHead(_message.Message):
+    __slots__ = ("genesis", "header", "payload", "certificate", "history_peaks", "boundaries", "entries")
+    GENESIS_FIELD_NUMBER: _ClassVar[int]
+    HEADER_FIELD_NUMBER: _ClassVar[int]
+    PAYLOAD_FIELD_NUMBER: _ClassVar[int]
+    CERTIFICATE_FIELD_NUMBER: _ClassVar[int]
+    HISTORY_PEAKS_FIELD_NUMBER: _ClassVar[int]
+    BOUNDARIES_FIELD_NUMBER: _ClassVar[int]
+    ENTRIES_FIELD_NUMBER: _ClassVar[int]
+    genesis: bytes
+    header: bytes
+    payload: bytes
+    certificate: bytes
+    history_peaks: _containers.RepeatedScalarFieldContainer[bytes]
+    boundaries: _containers.RepeatedCompositeFieldContainer[Boundary]
+    entries: int
+    def __init__(self, genesis: _Optional[bytes] = ..., header: _Optional[bytes] = ..., payload: _Optional[bytes] = ..., certificate: _Optional[bytes] = ..., history_peaks: _Optional[_Iterable[bytes]] = ..., boundaries: _Optional[_Iterable[_Union[Boundary, _Mapping]]] = ..., entries: _Optional[int] = ...) -> None: ...
+
+class StateEntry(_message.Message):
+    __slots__ = ("key", "value")
+    KEY_FIELD_NUMBER: _ClassVar[int]
+    VALUE_FIELD_NUMBER: _ClassVar[int]
+    key: bytes
+    value: bytes
+    def __init__(self, key: _Optional[bytes] = ..., value: _Optional[bytes] = ...) -> None: ...
