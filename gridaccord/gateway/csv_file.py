@@ -2,18 +2,20 @@
 
 from __future__ import annotations
 
-import csv
-import os
 import time
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
-from typing import Annotated
+from typing import Annotated, Literal
 
 from pydantic import Field
 
 from coordinator.node.setup.home import File, Strict
-from gridaccord.gateway.adapter import DeviceError, Unit, register_wh
-
-_TAIL_BYTES = 4096
+from gridaccord.gateway.adapter import DeviceError
+from gridaccord.meter_files.log import Log, open_log
+from gridaccord.meter_files.series import Kind, MeterFormat
+from topology.errors import GridError
+from topology.tables.text import DateOrder, DecimalMark
 
 
 class CsvSettings(Strict):
@@ -21,9 +23,19 @@ class CsvSettings(Strict):
 
     file: File
     column: str = ""
-    unit: Unit = "Wh"
+    unit: Literal["Wh", "kWh", "MWh"] = "Wh"
     valid_s: Annotated[int, Field(ge=1)] = 60
-    """The last line counts as stale if the file has not changed for this many seconds."""
+    """The newest row counts as stale if its time, or the last change of the file, is this many seconds ago."""
+    kind: Kind | None = None
+    """With `interval`, the register is the sum of all rows. By default, values must look like a register."""
+    meter: str = ""
+    """The meter whose rows to read, if the file has several."""
+    meter_column: str | None = None
+    time_column: str | None = None
+    time_zone: str | None = None
+    decimal: DecimalMark | None = None
+    date_order: DateOrder | None = None
+    encoding: str | None = None
 
     def connect(self, folder: Path) -> CsvFile:
         """Return the adapter. `folder` contains the configuration file."""
@@ -31,33 +43,33 @@ class CsvSettings(Strict):
 
 
 class CsvFile:
-    """Reads the last line of a file, or adds a line with the time and the power."""
+    """Reads the newest row of a file, or adds a line with the time and the power."""
 
     def __init__(self, settings: CsvSettings, path: Path) -> None:
         self._settings = settings
         self._path = path
+        options = settings.model_dump(exclude={"file", "valid_s", "meter"})
+        self._form = MeterFormat(**options, how_to_set="in the gateway's settings, add {key}: {value}")
 
     def read(self) -> int:
-        """Return the meter reading in Wh from the last complete line."""
-        return register_wh(self.message(), self._settings.unit)
+        """Return the meter's current register in Wh."""
+        with self._log() as log:
+            return log.register_wh()
 
     def message(self) -> str:
-        """Return the configured column of the last complete line, as text."""
+        """Return the configured column of the newest complete row, as text."""
+        with self._log() as log:
+            return log.text()
+
+    @contextmanager
+    def _log(self) -> Iterator[Log]:
         try:
-            with self._path.open("rb") as stream:
-                header = stream.readline()
-                age_s = time.time() - os.fstat(stream.fileno()).st_mtime
-                stream.seek(max(len(header), os.fstat(stream.fileno()).st_size - _TAIL_BYTES))
-                lines = stream.read().rpartition(b"\n")[0].splitlines()
+            yield open_log(self._path, self._form, self._settings.meter, time.time(), self._settings.valid_s)
         except OSError as error:
             raise DeviceError(f"{self._path}: {error.strerror}") from None
-        if not lines or age_s > self._settings.valid_s:
-            raise DeviceError(f"{self._path}: no line was added in the last {self._settings.valid_s} s")
-        names, values = csv.reader(line.decode(errors="replace") for line in (header, lines[-1]))
-        column = self._settings.column or names[-1]
-        if column not in names or len(values) != len(names):
-            raise DeviceError(f"{self._path}: the last line has no column {column!r}")
-        return values[names.index(column)]
+        except GridError as error:
+            # Line numbers are left out, because only the two ends of a long file are read.
+            raise DeviceError(f"{self._path}: {error.problem}; {error.remedy}") from None
 
     def write(self, power_w: int) -> None:
         """Add a line to the file."""

@@ -6,4 +6,5 @@ tabular       tables of registers or interval values
 nem12         the Australian format NEM12
 green_button  the North American format Green Button (ESPI)
 reader        recognizes the format of a file and reads it
+log           the current value in a table that another program keeps writing
 """

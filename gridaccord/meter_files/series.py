@@ -22,7 +22,7 @@ Stamp = Literal["start", "end"]
 
 WH_PER_UNIT = {"wh": 1, "kwh": 1000, "mwh": 1_000_000}
 W_PER_UNIT = {"w": 1, "kw": 1000, "mw": 1_000_000}
-_HIGHEST_WH = 10**15
+HIGHEST_WH = 10**15
 _BINARY_ERROR_WH = 0.0005
 
 
@@ -105,7 +105,7 @@ def series_of(channel: Channel, values: Values, error: Callable[[int, str, str],
     register_wh = values.energy_wh if channel.kind == "register" else values.energy_wh.cumsum()
     for wrong, problem, remedy in (
         (values.energy_wh < 0, "is negative", "give withdrawal and injection separately, both as positive values"),
-        (~(register_wh < _HIGHEST_WH), "is too large for a meter", "correct the value or its unit"),
+        (~(register_wh < HIGHEST_WH), "is too large for a meter", "correct the value or its unit"),
         (np.append(False, overlaps), "contradicts or overlaps another one", "keep one, or name their meters"),
     ):
         for place in np.flatnonzero(wrong):

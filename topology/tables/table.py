@@ -95,6 +95,8 @@ class Table:
     texts: Sequence[str]
     codes: NDArray[np.int32]
     lines: NDArray[np.int32]
+    last_line: int
+    broken_lines: tuple[int, ...]
     warnings: tuple[str, ...]
 
     def __len__(self) -> int:
@@ -191,8 +193,9 @@ def parse_table(
         records = chain([(header_line, first)], records)
     while len(names) > 1 and not names[-1]:
         names = names[:-1]
-    texts, codes, lines = _encoded(records, len(names), source, skip_broken)
-    table = Table(source, notation, separator, header_line, names, texts, codes, lines, warnings)
+    texts, codes, lines, broken = _encoded(records, len(names), source, skip_broken)
+    last_line = max([header_line, *lines[-1:].tolist(), *broken])
+    table = Table(source, notation, separator, header_line, names, texts, codes, lines, last_line, broken, warnings)
     filled = np.fromiter(map(bool, texts), dtype=bool, count=len(texts))
     return _without_totals(_with_units(table.only(np.asarray(filled[codes].any(axis=1)))))
 
@@ -229,14 +232,18 @@ def _records(lines: Iterable[str], separator: str, skipped: int, source: str) ->
 
 def _encoded(
     records: Iterable[tuple[int, list[str]]], width: int, source: str, skip_broken: bool
-) -> tuple[list[str], NDArray[np.int32], NDArray[np.int32]]:
+) -> tuple[list[str], NDArray[np.int32], NDArray[np.int32], tuple[int, ...]]:
+    broken: list[int] = []
     texts: list[str] = []
     known: dict[str, int] = defaultdict(count().__next__)
     code_of, codes, lines = known.__getitem__, array("i"), array("i")
     for line, cells in records:
         if len(cells) != width:
             if len(cells) < width or any(map(cleaned, cells[width:])):
-                if skip_broken or cleaned("".join(cells)) in ("", "```", "\x1a"):
+                if cleaned("".join(cells)) in ("", "```", "\x1a"):
+                    continue
+                if skip_broken:
+                    broken.append(line)
                     continue
                 remedy = "give one cell per named column, and quote cells that contain the separator or a decimal comma"
                 raise GridError(source, f"line {line}", f"has {len(cells)} cells for {width} columns", remedy)
@@ -247,7 +254,7 @@ def _encoded(
             texts += map(cleaned, known)
             known.clear()
     texts += map(cleaned, known)
-    return texts, np.asarray(codes, dtype=np.int32).reshape(-1, width), np.asarray(lines, dtype=np.int32)
+    return texts, np.asarray(codes, dtype=np.int32).reshape(-1, width), np.asarray(lines, dtype=np.int32), tuple(broken)
 
 
 def _with_units(table: Table) -> Table:
