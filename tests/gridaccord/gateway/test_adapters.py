@@ -49,7 +49,7 @@ def test_a_csv_file_shows_its_last_complete_line(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize(
     ("content", "problem"),
-    [("", "no line"), ("a,b\n", "no line"), ("a,b\n1,x\n", "'x' is not a number"), ("a,b\n1\n", "no column 'b'")],
+    [("", "no line"), ("a,b\n", "no line"), ("a,b\n1,x\n", "'x' is not a finite"), ("a,b\n1\n", "2 cells")],
 )
 def test_a_csv_file_without_a_register_is_an_error(content: str, problem: str, tmp_path: Path) -> None:
     (tmp_path / "meter.csv").write_text(content)
