@@ -21,7 +21,7 @@ from grpc_reflection.v1alpha import reflection
 from coordinator.ledger.errors import GenesisError, StoreError
 from coordinator.ledger.machine.genesis import Genesis
 from coordinator.ledger.storage.keys import load_key
-from coordinator.node.api.alerts import Alert, AlertReporter, Kind, alerts, certificate_alerts
+from coordinator.node.api.alerts import Alert, AlertReporter, Kind, alerts, certificate_alerts, meter_alerts
 from coordinator.node.api.batch_intake import BatchIntake
 from coordinator.node.api.queries import Queries
 from coordinator.node.api.server import LEDGER_SERVICE, PEER_SERVICE, LedgerService, handlers
@@ -312,6 +312,7 @@ class Node:
         return [
             *certificate_alerts(self._trust.credentials, now),
             *self._unusable_files,
+            *(alert for chain, one in self._intakes.items() for alert in meter_alerts(self._hosts[chain], one.held)),
             *alerts(self._hosts.values(), self._followed.values(), now, self._home.path, self._interregional.fault),
         ]
 

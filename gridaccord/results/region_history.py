@@ -26,6 +26,7 @@ from coordinator.ledger.machine.genesis import Format2Genesis, Genesis
 from coordinator.ledger.machine.view import View
 from gridaccord.results.ledger_blocks import LedgerBlock, blocks_of
 from gridaccord.results.run_ledgers import ChainFile, read_view
+from protos.gridaccord.v1 import ledger_pb2 as pb
 
 CertificateUse = origin.Transfer | origin.Claim | origin.Reissue
 _USES: Mapping[str, type[CertificateUse]] = {
@@ -66,6 +67,8 @@ class Bill:
     readings_height: int
     height: int
     time_ms: int
+    operator: str | None = None
+    """The operator of the grid at that time, whose feeder meters count."""
 
 
 @dataclass
@@ -95,6 +98,8 @@ class RegionHistory:
     """The transactions about certificates of origin, each with its signer."""
     delivered: list[Shipment] = field(default_factory=list)
     """The shipments from other regions."""
+    registered: dict[str, int] = field(default_factory=dict)
+    """The heights at which devices were registered after genesis."""
 
     @staticmethod
     def empty(name: str, genesis: Genesis, view: View) -> RegionHistory:
@@ -124,6 +129,8 @@ class RegionHistory:
                 self._add_offers(counted_offers(transaction.content, receipt))
             elif transaction.kind in _USES:
                 self.certificate_uses.append((transaction.signer, _USES[transaction.kind].decode(transaction.content)))
+            elif transaction.kind == "register_device":
+                self.registered[pb.NewDevice.FromString(transaction.content).device] = found.header.height
             elif transaction.kind == STATEMENT:
                 self._add_statement(found, Statement.decode(transaction.content), receipt)
             for change in (event for event in receipt.events if event.kind == NEW_RULES_EVENT):
@@ -149,10 +156,14 @@ class RegionHistory:
             self.gates[interval] = header.time_ms
         elif topic.step is Step.SCHEDULE:
             schedule, spread = Schedule.decode(statement.message), self.parameters.imbalance_spread
+            # For tables and checks, a resource without an offer is one that has offered nothing.
+            nothing = {row.resource: Curve(0, ()) for row in schedule.unoffered}
+            rows = sorted((*schedule.rows, *schedule.unoffered), key=lambda row: row.resource)
+            schedule = Schedule(schedule.transfer, tuple(rows))
             self.schedules[interval] = ScheduleSet(schedule, topic.attempt, header.height, header.time_ms, spread)
             # Keep only the offers in the schedule. The chain drops an offer if its signer is not authorized, or if its
             # owner's score is too low.
-            own = self.offers.get(interval, {})
+            own = self.offers.get(interval, {}) | nothing
             self.offers[interval] = {row.resource: own[row.resource] for row in schedule.rows}
         elif topic.step is Step.SHIPMENTS:
             self.delivered += Batch.decode(statement.message).shipments
@@ -160,7 +171,7 @@ class RegionHistory:
             bill = MeteredBill.decode(statement.message)
             (paid,) = (event for event in receipt.events if event.kind == BILLED_EVENT)
             at = (bill.readings_height, header.height, header.time_ms)
-            self.bills.append(Bill(interval, topic.round, bill.rows, _paid(paid, topic), *at))
+            self.bills.append(Bill(interval, topic.round, bill.rows, _paid(paid, topic), *at, self.parameters.operator))
 
 
 def _paid(event: Event, topic: Topic) -> int:

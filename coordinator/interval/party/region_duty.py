@@ -94,7 +94,9 @@ class RegionDuty:
             return  # The region already has its schedule, so no further statements about this interval are due.
         before = here.positions(replace(interval, start_s=interval.start_s - interval.duration_s))
         last_prices = {name: position.price for name, position in before.items()}
-        self._party.begin(attempt, here.offers(interval), here.resources(), last_prices, self._ties_out)
+        self._party.begin(
+            attempt, here.offers(interval), here.resources(), last_prices, self._ties_out, here.unoffered(interval)
+        )
 
     def _is_new(self, attempt: Topic, on_hub: HubIntervals, here: RegionIntervals) -> bool:
         """Return True if the validator must start its computations afresh.
@@ -169,7 +171,9 @@ class RegionDuty:
         held, ties_out = on_hub.held_injections().get(self._number), on_hub.ties_out(interval)
         key = interval, held, ties_out
         if self._cleared_alone is None or self._cleared_alone[0] != key:
-            message = self._party.schedule_alone(here.offers(interval), here.resources(), held, ties_out)
+            message = self._party.schedule_alone(
+                here.offers(interval), here.resources(), held, ties_out, here.unoffered(interval)
+            )
             self._cleared_alone = key, message
         return self._cleared_alone[1]
 

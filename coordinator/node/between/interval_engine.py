@@ -92,13 +92,20 @@ class RegionSeat:
     blocks: deque[Finalized] = field(default_factory=deque)
     billing: Billing = field(init=False)
     search: SuspectSearch = field(init=False)
+    state: LedgerState = field(init=False)
+    """The state after the last block that `billing` has processed. Bills use no readings from later blocks."""
 
     def __post_init__(self) -> None:
-        self.billing, self.search = Billing(self._registers_wh), SuspectSearch(self._registers_wh)
+        self.billing = Billing(self._registers_wh, self._around_wh)
+        self.search = SuspectSearch(lambda devices, at_s: self.billing.counting.unbroken_wh(devices, at_s))
 
     def _registers_wh(self, devices: Sequence[str], at_s: int) -> Mapping[str, int]:
         reader = self.side.reader
-        return reader.submit(reader.registers_wh, devices, at_s).result()
+        return reader.submit(reader.registers_wh, devices, at_s, self.state.header.height).result()
+
+    def _around_wh(self, devices: Sequence[str], at_s: int) -> Mapping[str, Mapping[int, int]]:
+        reader = self.side.reader
+        return reader.submit(reader.around_wh, devices, at_s, self.state.header.height).result()
 
     @property
     def chain_id(self) -> bytes:
@@ -153,6 +160,7 @@ class IntervalEngine:
         self._thread = ThreadPoolExecutor(1, "intervals")
         hub.host.followers.append(self._on_hub_blocks)
         for seat in self.seats:
+            seat.state = seat.side.host.durable_state
             seat.side.host.followers.append(seat.blocks.extend)
 
     def _statement_signer(self, signer: Signer, source: bytes, target: bytes, side: Side) -> StatementSigner:
@@ -242,8 +250,10 @@ class IntervalEngine:
 
     def _follow_region(self, seat: RegionSeat) -> None:
         while seat.blocks:
-            seat.billing.on_block(seat.blocks.popleft())
-        hub, state = self._hub_state.view, seat.side.host.durable_state
+            final = seat.blocks.popleft()
+            seat.billing.on_block(final)
+            seat.state = final.applied.state
+        hub, state = self._hub_state.view, seat.state
         region = state.view
         seat.duty.advance(hub, region)
         bill, billing = seat.billing.due(region, state.header.time_ms), seat.billing

@@ -11,6 +11,7 @@ from typing import Any, Self
 import grpc
 from google.protobuf.message import Message
 
+from coordinator.ledger.errors import Refusal
 from coordinator.ledger.formats.receipt import Receipt
 from coordinator.ledger.machine.readings import MeterBatch
 from coordinator.node.network import access
@@ -137,7 +138,13 @@ class Client:
         text = f"{self.address}: {error.code().name.lower()}: {details}"
         is_missing = error.code() == grpc.StatusCode.NOT_FOUND
         is_invalid = error.code() == grpc.StatusCode.FAILED_PRECONDITION
-        return CallFailed(text, is_transient=error.code() in _TRANSIENT, is_missing=is_missing, is_invalid=is_invalid)
+        return CallFailed(
+            text,
+            is_transient=error.code() in _TRANSIENT,
+            is_missing=is_missing,
+            is_invalid=is_invalid,
+            refusal=Refusal.of_metadata(error.trailing_metadata()),
+        )
 
 
 def run(work: Awaitable[Any]) -> Any:

@@ -22,9 +22,10 @@ from coordinator.interval.chain.region import DISPATCH_EVENT, OFFERS, RegionInte
 from coordinator.interval.chain.region.sealing import OPEN, counted_offers
 from coordinator.interval.chain.region_records import Position
 from coordinator.interval.conduct.meter_names import parse_register_name
+from coordinator.interval.metering.counting import Counting
 from coordinator.interval.metering.energy import meters
 from coordinator.interval.statements.decisions import Agreed, decode_hub_message
-from coordinator.interval.statements.schedules import Bill, Curve, Dispatch, Offers
+from coordinator.interval.statements.schedules import Bill, Curve, Dispatch, Offers, Schedule
 from coordinator.interval.statements.signed import Statement, statements_in
 from coordinator.interval.statements.topics import ALONE, Interval, Step
 from coordinator.ledger.formats.block import Block, decode_payload
@@ -148,7 +149,10 @@ def _links(
     )
     power = f"{'withdraw' if position.power_w < 0 else 'inject'} {decimal(position.power_w)} MW"
     _, schedule = _existing(region.statement(height, interval, Step.SCHEDULE))
-    yield region.link("instruction", power, height, region.signers(schedule))
+    has_offer = any(row.resource == resource for row in Schedule.decode(schedule.message).rows)
+    yield region.link(
+        "instruction", power if has_offer else "none, because there was no offer", height, region.signers(schedule)
+    )
     yield _certificate(region, height)
     price = money(position.price >> PRICE_BITS, RegionIntervals.of(region.store.state.view).parameters.asset)
     is_alone = schedule.topic.attempt == ALONE
@@ -156,7 +160,8 @@ def _links(
     yield region.link("schedule", f"{power} at {price} per MWh, {market}", height, region.signers(schedule))
     if hub is not None and not is_alone:
         yield _clearing(hub, interval, region.name)
-    yield _offer(region, height, interval, resource)
+    if has_offer:
+        yield _offer(region, height, interval, resource)
 
 
 def _readings(region: _Ledger, interval: Interval, device: str, resource: str) -> Iterator[Link]:
@@ -164,11 +169,11 @@ def _readings(region: _Ledger, interval: Interval, device: str, resource: str) -
     view, readings = region.store.state.view, region.store.readings
     signs = {register.device: register.sign for point in meters(view).get(resource, ()) for register in point}
     registers = [device] if device != resource else list(signs)
-    before, after = (readings.registers_wh(registers, at_s) for at_s in (interval.start_s, interval.end_s))
-    known = [name for name in registers if name in before and name in after]
+    energy_wh = Counting(view, readings.registers_wh).count(registers, interval).energy_wh
+    known = [name for name in energy_wh if readings.between(name, interval.start_s, interval.end_s)]
     if known:
         last = next(one for one in readings.between(known[0], interval.start_s, interval.end_s))
-        energy = decimal(sum(signs.get(name, 1) * (after[name] - before[name]) for name in known))
+        energy = decimal(sum(signs.get(name, 1) * energy_wh[name] for name in known))
         verb = f"meter {known[0]} showed" if len(known) == 1 else f"{len(known)} meters showed a total of"
         signers = known if len(known) <= _STEPS_SHOWN else [*known[:_STEPS_SHOWN], f"{len(known) - _STEPS_SHOWN} more"]
         yield region.link("reading", f"{verb} {energy} MWh", readings.place_of(last)[0], signers)

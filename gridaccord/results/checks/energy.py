@@ -4,38 +4,60 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 from fractions import Fraction
+from functools import cache
+from math import inf
 
 from coordinator.interval.chain.region import RegionIntervals
+from coordinator.interval.chain.region.ceilings import ceilings_of
+from coordinator.interval.chain.region_records import Position
+from coordinator.interval.conduct.meter_names import CHECK, parse_register_name
 from coordinator.interval.statements.topics import Interval
+from coordinator.ledger.formats.codec import INT64_MAX
 from coordinator.ledger.formats.records import DEVICE, Device
+from coordinator.ledger.machine.meter_log import MeterEvent, logs
 from gridaccord.results.checks.bill_rules import Point, Street, billed_wh, energy_wh, metering_points
+from gridaccord.results.checks.meter_rules import CeilingsW, counted_wh, events_in_force, is_possible, service_times
 from gridaccord.results.checks.registers import Registers
 from gridaccord.results.checks.verdict import Check
-from gridaccord.results.region_history import RegionHistory
+from gridaccord.results.region_history import Bill, RegionHistory
 from gridaccord.results.run_ledgers import ChainFile
+
+_SIGNED_WITHIN = 16
+"""A validator signs a bill if it gets the same rows at most this many blocks after `readings_height`."""
 
 
 def check_energy(check: Check, chain: ChainFile, region: RegionHistory, from_s: int = 0) -> None:
-    """Check the energy of the latest bills against the readings that were in the ledger at billing time.
+    """Check the energy of bills against the meters, readings and logs that were in the ledger at billing time.
 
-    Intervals before `from_s` are left out, because the ledger may lack their readings.
+    Intervals before `from_s` are left out, because the ledger may lack their readings. Of an interval under protocol
+    version 1, only the latest bill of each resource is checked.
     """
-    latest = {(bill.interval, row.resource): (row, bill) for bill in region.bills for row in bill.rows}
-    intervals = [interval for interval in {bill.interval: None for bill in region.bills} if interval.start_s >= from_s]
-    meters = _Meters(region, Registers(chain, intervals))
-    for interval in intervals:
-        positions = RegionIntervals.of(region.view).positions(interval)
-        points = meters.points({name: position.owner for name, position in positions.items()})
-        billed, sources = meters.billed(interval, points)
-        for name, position in positions.items():
-            own = points.get(name, ())
-            points_wh = [_point_wh(point, billed) for point in own]
-            row, bill = latest[interval, name]
-            expected_wh = energy_wh(points_wh, position.power_w, interval.duration_s, position.distrust_per_mille)
-            miss = abs(row.energy_wh - expected_wh)
-            used = [device for point in own for meter in point for device in sources.get(meter, (meter,))]
-            if not miss or meters.registers.last_height(used, interval) <= bill.readings_height:
-                check.add_deviation(miss, interval, region.name, name)
+    by_interval: dict[Interval, list[Bill]] = {}
+    for bill in region.bills:
+        if bill.interval.start_s >= from_s:
+            by_interval.setdefault(bill.interval, []).append(bill)
+    meters = _Meters(region, Registers(chain, by_interval))
+    for interval, bills in by_interval.items():
+        positions = meters.books.positions(interval)
+        for bill in bills if positions else ():
+            for name, miss_wh in _misses_wh(meters, bill, positions):
+                check.add_deviation(miss_wh, interval, region.name, name)
+
+
+def _misses_wh(meters: _Meters, bill: Bill, positions: Mapping[str, Position]) -> Iterator[tuple[str, int]]:
+    """Yield the difference between the billed and the expected energy for each row that can be checked."""
+    has_period = meters.books.period(bill.interval) is not None
+    expected = cache(lambda height: _Expected(meters, bill, positions, height))
+    heights = range(bill.readings_height, min(bill.readings_height + _SIGNED_WITHIN + 1, bill.height))
+    for row in bill.rows:
+        name = row.resource
+        if not has_period and bill.version < positions[name].version:
+            continue
+        first = expected(bill.readings_height)
+        if any(row.energy_wh == expected(height).energy_wh(name) for height in heights):
+            yield name, 0
+        elif has_period or meters.registers.last_height(first.sources(name), bill.interval) <= bill.readings_height:
+            yield name, abs(row.energy_wh - first.energy_wh(name))
 
 
 def _point_wh(point: Point, billed: Mapping[str, int | None]) -> int | None:
@@ -49,26 +71,86 @@ def _point_wh(point: Point, billed: Mapping[str, int | None]) -> int | None:
 
 
 class _Meters:
-    """The meters of a region, and what they show."""
+    """All meters that a region has ever had, and what they show."""
 
     def __init__(self, region: RegionHistory, registers: Registers) -> None:
-        self.registers = registers
-        self._operator = region.parameters.operator
-        self._suspects = RegionIntervals.of(region.view).suspects
+        self.region, self.registers = region, registers
+        self.books, self.logs = RegionIntervals.of(region.view), logs(region.view)
         found = region.view.items(DEVICE)
-        self._owners = {key[len(DEVICE) :].decode(): Device.decode(value).owner for key, value in found}
+        self.owners = {key[len(DEVICE) :].decode(): Device.decode(value).owner for key, value in found}
         self._points: dict[frozenset[tuple[str, str]], dict[str, list[Point]]] = {}
+        self._ceilings = {
+            device: [
+                (step.height, step.from_s, step.injected_w if parsed[2] > 0 else step.withdrawn_w)
+                for step in ceilings_of(region.view, parsed[0]).steps
+            ]
+            for device in self.owners
+            if (parsed := parse_register_name(device.removesuffix(CHECK)))
+        }
 
     def points(self, owners: Mapping[str, str]) -> Mapping[str, Sequence[Point]]:
         """Return the metering points of each resource. `owners` maps each resource to its owner."""
         key = frozenset(owners.items())
         if key not in self._points:
-            self._points[key] = metering_points(self._owners, owners)
+            self._points[key] = metering_points(self.owners, owners)
         return self._points[key]
 
-    def billed(
-        self, interval: Interval, points: Mapping[str, Sequence[Point]]
-    ) -> tuple[dict[str, int | None], dict[str, Sequence[str]]]:
+    def ceilings(self, device: str, height: int) -> CeilingsW:
+        return [(from_s, power_w) for set_at, from_s, power_w in self._ceilings.get(device, ()) if set_at <= height]
+
+
+class _Expected:
+    """The energy that a bill must have, going by the blocks up to `height`."""
+
+    def __init__(self, meters: _Meters, bill: Bill, positions: Mapping[str, Position], height: int) -> None:
+        self._meters, self._positions, self._height = meters, positions, height
+        self._interval, self._period = bill.interval, meters.books.period(bill.interval)
+        self._operator = meters.region.parameters.operator if bill.operator is None else bill.operator
+        registered = meters.region.registered
+        self._owners = {name: owner for name, owner in meters.owners.items() if registered.get(name, 0) <= height}
+        self._points: dict[str, list[Point]] = {}
+        for name, own in meters.points({name: position.owner for name, position in positions.items()}).items():
+            counting = ({meter: sign for meter, sign in point.items() if self._counts(meter)} for point in own)
+            self._points[name] = [point for point in counting if point]
+        self._billed_wh, self._sources = self._billed(self._points)
+
+    def energy_wh(self, resource: str) -> int:
+        position = self._positions[resource]
+        points_wh = [_point_wh(point, self._billed_wh) for point in self._points.get(resource, ())]
+        return energy_wh(points_wh, position.power_w, self._interval.duration_s, position.distrust_per_mille)
+
+    def sources(self, resource: str) -> list[str]:
+        """Return the devices on which a resource's energy depends."""
+        own = (meter for point in self._points.get(resource, ()) for meter in point)
+        return [device for meter in own for device in self._sources.get(meter, (meter,))]
+
+    def _events(self, meter: str) -> Sequence[MeterEvent]:
+        log = self._meters.logs.get(meter)
+        return () if log is None else events_in_force(log, self._height)
+
+    def _counts(self, meter: str) -> bool:
+        """Return whether a meter is part of the bill."""
+        if meter not in self._owners or self._period is None or meter not in self._meters.logs:
+            return meter in self._owners
+        service = service_times(self._events(meter))
+        is_new = self._meters.region.registered.get(meter, 0) > self._period.gate_height and service[0][0] == -inf
+        is_in_service = any(begins < self._interval.end_s and self._period.from_s < ends for begins, ends in service)
+        return is_in_service and not (is_new and self._shown_wh(meter) is None)
+
+    def _shown_wh(self, meter: str) -> int | None:
+        interval, period, registers, events = self._interval, self._period, self._meters.registers, self._events(meter)
+        from_s, reach_s, height = (
+            (period.from_s, period.reach_s, self._height) if period else (interval.start_s, 0, INT64_MAX)
+        )
+        ceilings = self._meters.ceilings(meter, height) if period else ()
+        increase_wh = None if events or from_s < interval.start_s else registers.increase_wh(meter, interval, height)
+        if increase_wh is not None:
+            return increase_wh if is_possible(increase_wh, from_s, interval.end_s, ceilings) else None
+        ends_s = (max(from_s, interval.start_s - reach_s), interval.end_s)
+        first, last = (registers.around_wh(meter, at_s, height) for at_s in ends_s)
+        return counted_wh(first | last, events, ceilings, interval, from_s, reach_s)
+
+    def _billed(self, points: Mapping[str, Sequence[Point]]) -> tuple[dict[str, int | None], dict[str, Sequence[str]]]:
         """Return two dictionaries: the energy to bill for each meter, and the devices on which that energy depends.
 
         Usually a meter's energy depends on no other device, and the second dictionary omits the meter. The exception is
@@ -76,16 +158,17 @@ class _Meters:
         street, including the feeder meter that measures their total.
         """
         all_meters = [meter for own in points.values() for point in own for meter in point]
-        billed = {meter: self.registers.increase_wh(meter, interval) for meter in all_meters}
+        billed = {meter: self._shown_wh(meter) for meter in all_meters}
         sources: dict[str, Sequence[str]] = {}
-        missing, rules = self._suspects.at(interval).missing_per_mille, self._suspects.rules
+        suspects = self._meters.books.suspects
+        missing, rules = suspects.at(self._interval).missing_per_mille, suspects.rules
         if rules is None or not missing:
             return billed, sources
         for feeder, behind in sorted(self._streets(points), key=lambda street: -len(street[0])):
             checks = {meter: f"{meter}.check" for meter in behind if self._is_checked(meter, rules.accredited)}
-            read = {meter: self.registers.increase_wh(check, interval) for meter, check in checks.items()}
+            read = {meter: self._shown_wh(check) for meter, check in checks.items()}
             street = Street(
-                self.registers.increase_wh(feeder, interval),
+                self._shown_wh(feeder),
                 {meter: billed[meter] for meter in behind},
                 {meter: shown for meter, shown in read.items() if shown is not None},
                 {meter: Fraction(missing[meter], 1000) for meter in behind if meter in missing},

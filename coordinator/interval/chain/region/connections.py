@@ -9,6 +9,7 @@ from coordinator.interval.chain.region.books import (
     OFFER_KEY,
     RESOURCE_KEY,
     SEALING_NAME,
+    SINCE_KEY,
     RegionIntervals,
 )
 from coordinator.interval.chain.region.gates import (
@@ -90,6 +91,9 @@ def put_resource(books: RegionIntervals, name: str, resource: Resource) -> None:
     before = books.resource(name)
     check_connection(name, resource, before)
     books.records.put(RESOURCE_KEY + name.encode(), resource.encode())
+    if before is None and books.gate is not None and in_force(books.context.view, VERSION_2):
+        first = Interval(books.first_open_s, books.parameters.duration_s)
+        books.records.put(SINCE_KEY + name.encode(), first.encode())
     if before is not None and before != resource:
         _withdraw_offers(books, name)
         _keep_for_opening(books, name, before)
