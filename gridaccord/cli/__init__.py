@@ -63,6 +63,7 @@ COMMANDS = {
     "pay": (OPERATE, "gridaccord.cli.accounts.pay"),
     "bills": (OPERATE, "gridaccord.cli.accounts.bills"),
     "contract": (OPERATE, "gridaccord.cli.accounts.contract"),
+    "party": (OPERATE, "gridaccord.cli.accounts.party"),
     "origin": (OPERATE, "gridaccord.cli.accounts.origin"),
     "gateway": (OPERATE, "gridaccord.gateway.command"),
     "openadr": (OPERATE, "gridaccord.openadr.command"),

@@ -187,6 +187,11 @@ class RegionContracts:
         found = self.records.items(prefix)
         return {key[len(prefix) :]: int.from_bytes(value, "big", signed=True) for key, value in found}
 
+    def payments(self, contract: bytes) -> list[tuple[Interval, int]]:
+        """Return the payments of a contract that the chain still has, oldest first."""
+        intervals = (Interval.of_key(key[len(PAID) :]) for key, _ in self.records.items(PAID) if key.endswith(contract))
+        return [(interval, self.payment(interval, contract)) for interval in intervals]
+
     def payment(self, interval: Interval, contract: bytes) -> int:
         """Return what a contract has paid for an interval, in micro-units."""
         return int.from_bytes(self.records.get(PAID + interval.encode() + contract) or b"", "big", signed=True)

@@ -1,4 +1,4 @@
-"""`gridaccord bills`: the schedules, prices and bills of an organization, from the ledgers in its node's folder."""
+"""`gridaccord bills`: the schedules, prices and bills of an owner, from its own ledgers or from a region's node."""
 
 from __future__ import annotations
 
@@ -6,7 +6,6 @@ import json
 from collections.abc import Iterator
 from dataclasses import asdict, dataclass
 from datetime import UTC, datetime
-from pathlib import Path
 from typing import Annotated
 
 import typer
@@ -16,14 +15,18 @@ from rich.table import Table
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.conduct.scores import BEST
 from coordinator.interval.metering.energy import suspected_resources
+from coordinator.ledger.machine.view import View
 from coordinator.market.fixed_point import PRICE_BITS
 from coordinator.market.offers import MICRO
 from coordinator.node.setup.home import Home
-from gridaccord.cli.consortium.serve import AsJson, HomePath
+from gridaccord.cli.accounts.party import OwnFolder, own_region, read_excerpt, remote_region
+from gridaccord.cli.consortium.serve import Address, AsJson
 from gridaccord.results.errors import RunError
 from gridaccord.results.run_ledgers import read_ledger, region_ledgers, scores_of
 
 _W_PER_MW = 1_000_000
+_SMALL_MW = 0.1
+"""A table with a power or an energy below this uses kW and kWh."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,7 +35,8 @@ class Row:
 
     `paid` is the money that the owner receives, or a negative sum if the owner pays. `metered_mwh` and `paid` are None
     before the first bill. `estimated` is true if an estimate replaces missing or suspect readings.
-    `suspected` is true if the region's validators suspect that a meter shows too little.
+    `suspected` is true if the region's validators suspect that a meter shows too little. It is None
+    without the region's ledger, because the list of suspects names other owners too.
     """
 
     interval: str
@@ -42,20 +46,31 @@ class Row:
     price_per_mwh: float
     metered_mwh: float | None
     estimated: bool
-    suspected: bool
+    suspected: bool | None
     paid: float | None
 
 
 def bills(
-    home: HomePath,
+    home: OwnFolder,
     owner: Annotated[str, typer.Option(help="The owner of the resources. Default: the node's organization.")] = "",
     last: Annotated[int, typer.Option(min=1, help="Number of recent intervals to show.")] = 24,
     as_json: AsJson = False,
+    chain: Annotated[str, typer.Option(help="A region, even one without your seat. Default: those of the node.")] = "",
+    address: Address = "",
 ) -> None:
     """Show the schedules, prices and bills of an organization's resources. This also works while the node runs."""
-    opened = Home(home)
-    owner = owner or opened.settings.organization
-    rows = [row for file in region_ledgers(opened) for row in _rows(file, owner, last)]
+    scores: dict[str, int] = {}
+    if remote := remote_region(home, chain, address):
+        own = read_excerpt(remote, last)
+        if owner not in ("", own.party):
+            raise RunError(f"--owner {owner}: without a seat, you can read only your own bills; leave out --owner")
+        owner, rows = own.party, list(_rows(own.view, own.whole.chain.name, None, last))
+    else:
+        opened = Home(home)
+        owner, chain = owner or opened.settings.organization, chain and own_region(opened, chain)
+        files = [file for file in region_ledgers(opened) if chain in ("", file.parent.name)]
+        rows = [row for file in files for row in _rows(read_ledger(file), file.parent.name, owner, last)]
+        scores = scores_of(opened, owner)
     if not rows:
         problem = f"no region of this node has a schedule for {owner}"
         raise RunError(f"{home}: {problem}; check --owner, or wait for the first interval")
@@ -63,43 +78,44 @@ def bills(
         typer.echo(json.dumps([asdict(row) for row in rows], indent=2))
     else:
         _show(rows)
-        for region, score in scores_of(opened, owner).items():
+        for region, score in scores.items():
             typer.echo(f"score of {owner} in {region}: {score} of {BEST}")
 
 
-def _rows(ledger: Path, owner: str, last: int) -> Iterator[Row]:
-    """Yield an owner's rows from the ledger of a region, in order of time."""
-    view = read_ledger(ledger)
+def _rows(view: View, region: str, owner: str | None, last: int) -> Iterator[Row]:
+    """Yield an owner's rows in order of time. `owner` is None if `view` is an excerpt with one party's entries."""
     books = RegionIntervals.of(view)
     for interval in books.scheduled()[-last:]:
-        suspected = suspected_resources(view, interval)
+        suspected = None if owner is None else suspected_resources(view, interval)
         for name, position in books.positions(interval).items():
-            if position.owner == owner:
+            if owner in (None, position.owner):
                 is_billed = position.version > 0
                 yield Row(
                     datetime.fromtimestamp(interval.start_s, UTC).isoformat(),
-                    ledger.parent.name,
+                    region,
                     name,
                     position.power_w / _W_PER_MW,
                     position.price / (MICRO << PRICE_BITS),
                     position.metered_wh / _W_PER_MW if is_billed else None,
                     position.substituted,
-                    name in suspected,
+                    None if suspected is None else name in suspected,
                     position.credited / MICRO if is_billed else None,
                 )
 
 
 def _show(rows: list[Row]) -> None:
+    is_small = any(0 < abs(value or 0) < _SMALL_MW for row in rows for value in (row.scheduled_mw, row.metered_mwh))
+    unit, factor, places = ("kW", 1000, 4) if is_small else ("MW", 1, 2)
     table = Table(box=None, pad_edge=False)
     for name in ("interval (UTC)", "region", "resource"):
         table.add_column(name, no_wrap=True)
-    for name in ("scheduled MW", "price per MWh", "metered MWh", "paid"):
+    for name in (f"scheduled {unit}", "price per MWh", f"metered {unit}h", "paid"):
         table.add_column(name, justify="right", no_wrap=True)
     for row in rows:
         mark = " suspected" if row.suspected else " estimated" if row.estimated else ""
-        metered = "" if row.metered_mwh is None else f"{row.metered_mwh:,.3f}{mark}"
-        paid = "" if row.paid is None else f"{row.paid:,.2f}"
+        metered = "" if row.metered_mwh is None else f"{row.metered_mwh * factor:,.3f}{mark}"
+        paid = "" if row.paid is None else f"{row.paid:,.{places}f}"
         place = (row.interval.removesuffix("+00:00"), row.region, row.resource)
-        table.add_row(*place, f"{row.scheduled_mw:,.3f}", f"{row.price_per_mwh:,.2f}", metered, paid)
+        table.add_row(*place, f"{row.scheduled_mw * factor:,.3f}", f"{row.price_per_mwh:,.2f}", metered, paid)
     Console(width=140).print(table)
     typer.echo(f"sum of the bills: {sum(row.paid or 0.0 for row in rows):,.2f}; negative if the owner pays")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 from collections.abc import Collection
 from dataclasses import replace
@@ -29,9 +30,11 @@ from coordinator.ledger.machine.agreements import Accepted, Agreement, proposals
 from coordinator.ledger.machine.state import ACCEPT, PROPOSE
 from coordinator.ledger.machine.view import View
 from coordinator.market.offers import MICRO
+from coordinator.node.parties.remote import ALL_INTERVALS
 from coordinator.node.setup.contract_file import ContractFile, ContractTerms
-from coordinator.node.setup.errors import ConfigurationError
+from coordinator.node.setup.errors import CallFailed, ConfigurationError
 from coordinator.node.setup.home import Home, read_settings
+from gridaccord.cli.accounts.party import OwnFolder, own_region, read_excerpt, remote_region
 from gridaccord.cli.consortium.serve import (
     Address,
     AsJson,
@@ -169,7 +172,7 @@ def propose(home: HomePath, file: TermsFile, chain: ChainName = "", address: Add
     """Propose contracts to the other parties. All parties must accept within 30 days."""
     given, opened = read_settings(file, ContractFile).contracts, Home(home)
     contracts = tuple(one.terms() for one in given)
-    name = _region(opened, chain)
+    name = own_region(opened, chain)
     books = RegionIntervals.of(view_of(opened, name))
     for one in given:
         one.check_places({found.bus for found in books.resources().values()}, _all_regions(opened))
@@ -207,7 +210,7 @@ def connect(
     of service.
     """
     opened = Home(home)
-    name = _region(opened, chain)
+    name = own_region(opened, chain)
     books = RegionIntervals.of(view_of(opened, name))
     before = books.resource(resource)
     old = before or Resource(bus, opened.settings.organization, "load", 0, 0)
@@ -222,20 +225,17 @@ def connect(
 
 
 @commands.command()
-def accept(home: HomePath, wanted: ContractId, chain: ChainName = "", address: Address = "") -> None:
+def accept(home: OwnFolder, wanted: ContractId, chain: ChainName = "", address: Address = "") -> None:
     """Accept a proposal. Read it first with `gridaccord contract show`."""
-    opened = Home(home)
-    name = _region(opened, chain)
-    found = _one(wanted, list(proposals(view_of(opened, name))))
-    _submit(home, address, name, ACCEPT, Accepted(found).encode())
+    found = _one(wanted, list(proposals(_read(home, chain, address))))
+    _submit(home, address, chain, ACCEPT, Accepted(found).encode())
     typer.echo(f"accepted {found.hex()}")
 
 
 @commands.command(name="list")
-def list_(home: HomePath, chain: ChainName = "", as_json: AsJson = False) -> None:
+def list_(home: OwnFolder, chain: ChainName = "", as_json: AsJson = False, address: Address = "") -> None:
     """List the contracts in force, and the proposals that are still waiting to be accepted."""
-    opened = Home(home)
-    view = view_of(opened, _region(opened, chain))
+    view = _read(home, chain, address)
     now_s = RegionIntervals.of(view).first_open_s
     rows = [_row(number, one, now_s) for number, one in RegionContracts.of(view).all().items()]
     for number, proposal in proposals(view).items():
@@ -262,10 +262,11 @@ def list_(home: HomePath, chain: ChainName = "", as_json: AsJson = False) -> Non
 
 
 @commands.command()
-def show(home: HomePath, wanted: ContractId, chain: ChainName = "", as_json: AsJson = False) -> None:
+def show(
+    home: OwnFolder, wanted: ContractId, chain: ChainName = "", as_json: AsJson = False, address: Address = ""
+) -> None:
     """Show the terms of a contract or a proposal, and what the contract has paid."""
-    opened = Home(home)
-    view = view_of(opened, _region(opened, chain))
+    view = _read(home, chain, address, ALL_INTERVALS)
     books, waiting = RegionContracts.of(view), proposals(view)
     number = _one(wanted, [*books.all(), *waiting])
     if number in waiting:
@@ -274,31 +275,29 @@ def show(home: HomePath, wanted: ContractId, chain: ChainName = "", as_json: AsJ
         return
     found, now_s = books.find(number), RegionIntervals.of(view).first_open_s
     assert found is not None, "its id was listed"
-    paid = {interval: books.paid(interval) for interval in RegionIntervals.of(view).scheduled()}
-    rows = [(interval, amounts[number]) for interval, amounts in paid.items() if number in amounts]
+    rows = books.payments(number)
     if as_json:
         typer.echo(json.dumps({**_row(number, found, now_s), "payments": _values(rows)}, indent=2))
         return
     typer.echo(described(found.terms))
     # The chain deletes its record of a payment once late readings can no longer change the amount.
-    since = f" since {_time(next(iter(paid)))}" if paid else ""
+    kept = [*RegionIntervals.of(view).scheduled(), *dict(rows)]
+    since = f" since {_time(min(kept))}" if kept else ""
     total = sum(amount for _, amount in rows) / MICRO
     _show(f"{_row(number, found, now_s)['state']}; paid {total:,.2f}{since}", rows)
 
 
 @commands.command()
 def end(
-    home: HomePath,
+    home: OwnFolder,
     wanted: ContractId,
     at: Annotated[datetime, typer.Option(help="The start of the first interval without the contract, in UTC.")],
     chain: ChainName = "",
     address: Address = "",
 ) -> None:
     """End a contract early, observing the notice period in its terms."""
-    opened = Home(home)
-    name = _region(opened, chain)
-    number = _one(wanted, list(RegionContracts.of(view_of(opened, name)).all()))
-    _submit(home, address, name, END, End(number, int(at.replace(tzinfo=UTC).timestamp())).encode())
+    number = _one(wanted, list(RegionContracts.of(_read(home, chain, address)).all()))
+    _submit(home, address, chain, END, End(number, int(at.replace(tzinfo=UTC).timestamp())).encode())
     typer.echo(f"ends at {at.isoformat()}")
 
 
@@ -308,14 +307,12 @@ def _all_regions(home: Home) -> list[str]:
     return [name for one in found if isinstance(one, dict) and HUB_MODULE in one for name in one[HUB_MODULE]["regions"]]
 
 
-def _region(home: Home, chain: str) -> str:
-    """Return the name of a region's chain on the node. The default is the node's first region."""
-    regions = [one.name for one in home.settings.chains if home.genesis(one.name).has_module("interval_region")]
-    if not regions:
-        raise ConfigurationError(f"{home.path}: contracts are kept on regional chains, but this node validates none")
-    if chain and chain not in regions:
-        raise ConfigurationError(f"--chain {chain}: the node validates no such region; use {' or '.join(regions)}")
-    return chain or regions[0]
+def _read(path: Path, chain: str, address: str, last: int = 0) -> View:
+    """Return a region's state from the node's folder. A party without a seat gets only its own part, from a node."""
+    if remote := remote_region(path, chain, address):
+        return read_excerpt(remote, last).view
+    home = Home(path)
+    return view_of(home, own_region(home, chain))
 
 
 def _one(wanted: str, known: list[bytes]) -> bytes:
@@ -329,9 +326,15 @@ def _one(wanted: str, known: list[bytes]) -> bytes:
 
 def _submit(path: Path, address: str, chain: str, kind: str, content: bytes) -> None:
     async def work(client: Client, home: Home) -> None:
-        await carry_out(client, home, chain, kind, content)
+        await carry_out(client, home, own_region(home, chain), kind, content)
 
-    with_client(path, address, "gateway", work)
+    remote = remote_region(path, chain, address)
+    if remote is None:
+        with_client(path, address, "gateway", work)
+    elif (receipt := asyncio.run(remote.submit(kind, content))).code:
+        raise CallFailed(
+            printable(f"the chain refused the transaction of kind {kind}: {receipt.code}: {receipt.detail}")
+        )
 
 
 def printable(text: str) -> str:
@@ -420,6 +423,7 @@ def _show(title: str, rows: list[tuple[Interval, int]]) -> None:
     """Print the payments as a bar chart."""
     typer.echo(title)
     largest = max((abs(amount) for _, amount in rows), default=0) or 1
+    places = 4 if largest < MICRO else 2
     for interval, amount in rows:
         bar = ("+" if amount > 0 else "-") * round(_BAR * abs(amount) / largest)
-        typer.echo(f"  {_time(interval)}  {amount / MICRO:>14,.2f}  {bar}")
+        typer.echo(f"  {_time(interval)}  {amount / MICRO:>14,.{places}f}  {bar}")

@@ -95,11 +95,12 @@ def own_region(home: Home, chain: str) -> str:
 
 def remote_region(path: Path, chain: str, address: str) -> RemoteRegion | None:
     """Return the region to call, if the folder is that of a party, or of a member without a seat in `chain`."""
-    if (path / CARD).exists() and not (path / "node.yaml").exists():
+    is_node = (path / "node.yaml").exists()
+    if not is_node and (path / CARD).exists():
         if chain not in ("", named := read_settings(path / CARD, Card).chain):
             raise ConfigurationError(f"--chain {chain}: {path / CARD} is for {named}; leave out --chain")
         region = open_party(path)
-    elif chain and (chain_id := _foreign_region(home := Home(path), chain)):
+    elif is_node and chain and (chain_id := _foreign_region(home := Home(path), chain)):
         nodes = [(peer.address, bytes.fromhex(peer.public_key)) for peer in home.settings.peers]
         region = RemoteRegion(chain_id, nodes, home.credentials("gateway"), load_key(path / KEY))
     else:

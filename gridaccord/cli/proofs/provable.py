@@ -31,11 +31,13 @@ from coordinator.ledger.machine.view import View
 from coordinator.ledger.storage.store import Store
 from coordinator.ledger.verification.proof_file import Found, ProofFile, Shown, prove, transaction_of, verified
 from coordinator.market.offers import MICRO
+from coordinator.node.parties.excerpts import Excerpt
 from gridaccord.cli.accounts.contract import described, printable
 from protos.gridaccord.v1 import ledger_pb2 as pb
 
 _T = TypeVar("_T")
 _OF_FORMAT_2 = ("account", "transaction", "bill", "reading")
+_OF_EXCERPTS = ("account", "bill", "contract", "payment")
 _NEXT_LINE = "\n  "
 _PERIODS = {3600: "hour", 1800: "half hour", 900: "quarter of an hour", 86_400: "day"}
 
@@ -59,9 +61,21 @@ def prove_from(store: Store, kind: str, given: Sequence[str], scheme: Scheme) ->
     """Return a proof from a ledger. Raises InvalidProof if the ledger does not contain the proof's subject."""
     one = KINDS[kind]
     _check_format(store.genesis.identity, kind)
-    subject = tuple(_exact(store, name, text) for name, text in zip(one.arguments, given, strict=True))
+    subject = tuple(_exact(store.state.view, name, text) for name, text in zip(one.arguments, given, strict=True))
     found = one.find(store, *subject) if one.find else None
     return prove(store, kind, subject, lambda shown: _sentence(one, shown, subject), found, scheme)
+
+
+def prove_own(excerpt: Excerpt, kind: str, given: Sequence[str]) -> ProofFile:
+    """Return a proof from a party's own entries. Raises InvalidProof."""
+    if kind not in _OF_EXCERPTS:
+        raise InvalidProof(f"without the region's ledger, you can prove only these kinds: {', '.join(_OF_EXCERPTS)}")
+    one = KINDS[kind]
+    subject = tuple(_exact(excerpt.view, name, text) for name, text in zip(one.arguments, given, strict=True))
+    try:
+        return excerpt.prove(kind, subject, lambda shown: _sentence(one, shown, subject))
+    except InvalidProof as error:
+        raise InvalidProof(f"among the entries of {excerpt.party}: {error}") from None
 
 
 def sentence_of(proof: ProofFile, scheme: Scheme) -> str:
@@ -86,12 +100,12 @@ def _sentence(kind: Kind, shown: Shown, subject: Sequence[str]) -> str:
     return printable(f"{kind.say(shown, *subject)}, on chain {chain.name} (id {chain.chain_id.hex()}) at {block}")
 
 
-def _exact(store: Store, name: str, text: str) -> str:
+def _exact(view: View, name: str, text: str) -> str:
     """Normalize an argument for the proof: convert a time to UTC, and expand an abbreviated contract id."""
     if name == "TIME":
         return _time(seconds_of(text))
     if name == "ID":
-        found = [one.hex() for one in RegionContracts.of(store.state.view).all() if one.hex().startswith(text)]
+        found = [one.hex() for one in RegionContracts.of(view).all() if one.hex().startswith(text)]
         if len(found) != 1:
             raise InvalidProof(f"{len(found) or 'no'} contracts have an id that begins with {text}")
         return found[0]

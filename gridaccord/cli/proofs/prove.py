@@ -11,9 +11,11 @@ from coordinator.consensus.signing import Ed25519Scheme
 from coordinator.ledger.errors import InvalidProof
 from coordinator.ledger.storage.store import Store
 from coordinator.ledger.verification.proof_file import FILE_MAX, ProofFile, decode_proof_file
+from coordinator.node.parties.remote import ALL_INTERVALS
 from coordinator.node.setup.errors import ConfigurationError
+from gridaccord.cli.accounts.party import read_excerpt, remote_region
 from gridaccord.cli.proofs.audit import ChainId, read_chain_id
-from gridaccord.cli.proofs.provable import KINDS, prove_from, sentence_of
+from gridaccord.cli.proofs.provable import KINDS, prove_from, prove_own, sentence_of
 from gridaccord.results.run_ledgers import chain_files
 from topology.errors import suggestion
 
@@ -21,7 +23,7 @@ _FORMS = [f"{name} {' '.join(kind.arguments)}" for name, kind in KINDS.items()]
 
 
 def prove(
-    home: Annotated[Path, typer.Argument(metavar="HOME", help="A node's folder, which may be inside a run.")],
+    home: Annotated[Path, typer.Argument(metavar="HOME", help="The folder of a node, also in a run, or of a party.")],
     kind: Annotated[str, typer.Argument(metavar="KIND", help=f"One of {', '.join(KINDS)}.")],
     subject: Annotated[list[str], typer.Argument(metavar="SUBJECT", help=f"{'; '.join(_FORMS)}.")],
     output: Annotated[Path | None, typer.Option("-o", "--output", metavar="FILE", help="Write the proof here.")] = None,
@@ -43,6 +45,8 @@ def prove(
 
 def _prove(home: Path, kind: str, subject: list[str], chain: str) -> ProofFile:
     """Return the proof from the only chain that contains the subject."""
+    if remote := remote_region(home, chain, ""):
+        return prove_own(read_excerpt(remote, ALL_INTERVALS if "TIME" in KINDS[kind].arguments else 0), kind, subject)
     ledgers = {name: file for name, file in chain_files(home, "").items() if chain in ("", name)}
     if not ledgers:
         problem = f"there is no ledger of chain {chain}" if chain else "there is no ledger"

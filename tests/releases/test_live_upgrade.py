@@ -1,0 +1,98 @@
+"""A consortium of the release 70d8284 keeps its market running while it takes today's code and then today's rules."""
+
+import subprocess
+import time
+from datetime import UTC, datetime
+
+import pytest
+
+from benchmarks.processes import ROOT
+from coordinator.economy.contracts import RegionContracts
+from coordinator.ledger.machine.versions import VERSION_2, in_force
+from gridaccord.results.checks.contract_rules import settled_intervals
+from gridaccord.results.checks.economy import check_contracts
+from gridaccord.results.checks.verdict import Check
+from tests.gridaccord.pilot import MEMBERS, OWNERS, YEARS, Pilot, succeed
+from tests.gridaccord.support import gridaccord
+
+DURATION_S = 10
+SIGNAL = ("version", '{"version": 2}')
+FEE = {"name": "fee", "payer": "grid", "payee": "works", "resources": ["load-e2"], "formula": "withdrawn_wh", **YEARS}
+
+
+@pytest.fixture
+def released(tmp_path_factory):
+    """Return a folder with the released code. This needs a clone with its history."""
+    folder = tmp_path_factory.mktemp("released")
+    archive = subprocess.check_output(
+        ["git", "archive", "70d8284", "actors", "coordinator", "protos", "topology"], cwd=ROOT
+    )
+    subprocess.run(["tar", "-x"], input=archive, cwd=folder, check=True)
+    return folder
+
+
+def couple(pilot):
+    """Wait until both regions have new schedules in which the east exports."""
+    since_ms = 1000 * time.time()
+
+    def coupled(region):
+        schedules = pilot.history(region).schedules.items()
+        return {at for at, one in schedules if one.time_ms > since_ms and one.schedule.transfer}
+
+    pilot.until(lambda: coupled("east") & coupled("west"))
+
+
+def propose_daily_charge(pilot):
+    """Propose a contract that needs two rules of version 2. It pays 7 in each interval."""
+    begins = datetime.fromtimestamp(int(time.time()) + 3 * DURATION_S, UTC).isoformat()
+    formula = "1 / injected_wh > 0 || day_s == 86400 ? 7 : 0"
+    terms = {**FEE, "name": "daily", "begins": begins, "formula": formula}
+    return gridaccord("contract", "propose", pilot.home("works"), pilot.write("daily.yaml", {"contracts": [terms]}))
+
+
+def payments(pilot, name):
+    books = RegionContracts.of(pilot.view("east"))
+    return [paid for key, one in books.all().items() if one.terms.name == name for _, paid in books.payments(key)]
+
+
+def test_a_live_market_is_upgraded_node_by_node(released, tmp_path):
+    with Pilot(tmp_path, MEMBERS, duration_s=DURATION_S, gate_closure_s=8, contracts=[FEE]) as pilot:
+        pilot.init(released)
+        pilot.serve(*MEMBERS, source=released)
+        for region in OWNERS:
+            pilot.gateway(region, released)
+        assert "this node runs version 1, not 2" in gridaccord("signal", pilot.home("grid"), *SIGNAL).err
+        couple(pilot)
+
+        # With two nodes of each release, every block and every statement needs both releases to agree.
+        for name in MEMBERS[:2]:
+            pilot.serve(name)
+        assert "must first signal version 2" in propose_daily_charge(pilot).err
+        before = pilot.bills("load-e2")
+        couple(pilot)
+        pilot.until(lambda: any(at not in before and not one.substituted for at, one in pilot.bills("load-e2").items()))
+        for name in MEMBERS[2:]:
+            pilot.serve(name)
+        for region in OWNERS:
+            pilot.gateway(region)
+
+        # Each chain switches at its own moment, and the market goes on in between.
+        for chain, seats in (("east", MEMBERS[:3]), ("hub", MEMBERS[:3]), ("west", ["rival"])):
+            assert not in_force(pilot.view(chain), VERSION_2)
+            for name in seats:
+                succeed("signal", pilot.home(name), *SIGNAL, "--chain", chain)
+            pilot.until(lambda chain=chain: in_force(pilot.view(chain), VERSION_2))
+            if chain == "east":
+                accept = ("contract", "accept", pilot.home("grid"), propose_daily_charge(pilot).out.split()[0])
+                pilot.until(lambda accept=accept: gridaccord(*accept).code == 0, 20)
+            couple(pilot)
+        assert set(pilot.until(lambda: payments(pilot, "daily"))) == {7}
+        for name in (*OWNERS, *MEMBERS):
+            pilot.stop(name)
+
+    for ledger in tmp_path.glob("homes/*/chains/*/ledger.sqlite"):
+        succeed("audit", ledger, "--quiet")
+    assert sum(payments(pilot, "fee")) == -sum(one.metered_wh for one in pilot.bills("load-e2").values()) > 0
+    check, history = Check("contracts", 0.0, ""), pilot.history("east")
+    check_contracts(check, history, settled_intervals(history))
+    assert not check.failures
