@@ -6,6 +6,7 @@ runner/    runs a scenario, interval after interval
 results/   tables and checks from the ledgers of a run
 report/    the report of a run, as a web page
 sweep/     runs a scenario with many combinations of parameters
+meter_files/  reads files of meter readings
 gateway/   connects meters and devices to a node
 backup/    backs up and restores the folder of a node
 serving/   serves an application over HTTP, with TLS and limits
