@@ -19,19 +19,20 @@ from topology.regions import regions_automatic, regions_by_area, regions_from_fi
 BY_AREA = "area"
 
 
-def read_case(path: Path) -> Case:
+def read_case(path: Path, *, plan: bool = False) -> Case:
     """Read a folder of CSV files, a PyPSA network, or a MATPOWER `.m` file with an optional `series.csv` beside it.
 
+    With `plan`, the stores and commitment of a PyPSA network follow PyPSA's results (see `topology.pypsa.plan`).
     Raise GridError with the name of the file.
     """
-    return check_plausibility(_read_case(path), str(path))
+    return check_plausibility(_read_case(path, plan), str(path))
 
 
-def _read_case(path: Path) -> Case:
+def _read_case(path: Path, plan: bool) -> Case:
     if path.suffix == ".m":
         return with_series(read_matpower(path), path.parent)
     if is_pypsa(path):
-        return read_pypsa(path)
+        return read_pypsa(path, plan=plan)
     if not path.is_dir():
         problem = "is neither a .m file, a .nc file nor a folder" if path.exists() else "does not exist"
         raise GridError(str(path), "", problem, "give a MATPOWER .m file, a PyPSA network or a folder of CSV files")

@@ -22,7 +22,7 @@ import numpy as np
 import scipy.sparse as sp
 import scipy.sparse.linalg as spl
 
-from topology.arrays import FloatArray, IntArray
+from topology.arrays import BoolArray, FloatArray, IntArray
 from topology.errors import GridError
 from topology.grid import INSIDE, Branch, Grid, Measure
 from topology.grid import Convention as Convention
@@ -53,6 +53,11 @@ class Conversions:
     converter: IntArray
     bus: IntArray
     ratio: IntArray
+
+    @property
+    def is_input(self) -> BoolArray:
+        """True for the first entry of each converter, which is its input. Other entries may be negative too."""
+        return np.asarray(np.diff(self.converter, prepend=-1) != 0)
 
     def part(self, converters: IntArray, bus_position: IntArray) -> Conversions:
         """Return a copy with only these converters. `bus_position` maps old bus positions to new ones."""

@@ -15,7 +15,7 @@ import numpy as np
 from topology.errors import GridError
 from topology.grid import INSIDE, LINK_LOSSES, Case, CostRow
 from topology.validation import counted
-from topology.varying import check_series
+from topology.varying import check_series, series_warnings
 
 ROUNDING_PER_H = 0.01
 """The largest deviation from a convex cost curve that is repaired as a rounding error, in money per hour."""
@@ -40,7 +40,7 @@ def check_plausibility(case: Case, source: str) -> Case:
         if error_per_h > _SMALLEST_MONEY:
             repaired.append(f"unit {cost.resource} by {error_per_h:.6f} per hour")
     warnings = [counted("costs repaired, because a rounding error made them non-convex", repaired)] if repaired else []
-    warnings += [*_demand_warnings(case, source), *_available_warnings(case)]
+    warnings += [*_demand_warnings(case, source), *_available_warnings(case), *series_warnings(case.table)]
     return replace(case, costs=tuple(costs), warnings=(*case.warnings, *warnings))
 
 
@@ -78,7 +78,7 @@ def _repaired(cost: CostRow) -> tuple[tuple[Point, ...], float]:
 
 def _demand_warnings(case: Case, source: str) -> Iterator[str]:
     """Compare the highest demand with the capacity of all units, and with the sum of the demands in `Grid.buses`."""
-    yields = {one.id: math.fsum(output.efficiency for output in one.outputs) for one in case.grid.converters}
+    yields = {one.id: math.fsum(max(output.efficiency, 0) for output in one.outputs) for one in case.grid.converters}
     units = [unit for unit in case.grid.resources if unit.in_service and unit.carrier != INSIDE]
     units = [unit for unit in units if unit.kind != LINK_LOSSES]
     capacity_mw = math.fsum(max(unit.max_mw, 0.0) * yields.get(unit.bus, 1.0) for unit in units)

@@ -258,7 +258,7 @@ def _conversions(fields: _Fields, buses: int) -> Conversions:
         ids=ids,
         converter=converter,
         bus=fields.positions("conversion_bus", len(converter), buses),
-        ratio=fields.integers("conversion_ratio", len(converter), -1 << RATIO_BITS, most),
+        ratio=fields.integers("conversion_ratio", len(converter), -most, most),
     )
 
 

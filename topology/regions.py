@@ -194,7 +194,7 @@ def cut_network(network: DcNetwork, region_of_bus: Sequence[str]) -> RegionCut:
 def _check_converters(network: DcNetwork, region_of_bus: Sequence[str], owner: IntArray) -> None:
     """Raise GridError if a converter has buses in two regions. A converter is private to a single region."""
     conversions = network.conversions
-    drawn = conversions.bus[conversions.ratio < 0][conversions.converter]
+    drawn = conversions.bus[conversions.is_input][conversions.converter]
     for end in np.flatnonzero(owner[conversions.bus] != owner[drawn])[:1]:
         regions = " and ".join(region_of_bus[bus] for bus in (drawn[end], conversions.bus[end]))
         where = f"converter {conversions.ids[conversions.converter[end]]}"

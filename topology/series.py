@@ -68,10 +68,15 @@ class Series(Sequence[SeriesRow]):
         return tuple(map(_start_s, self.times))
 
     @cached_property
+    def steps_s(self) -> tuple[int, ...]:
+        """The distances between consecutive times."""
+        return tuple(later - start for start, later in pairwise(self.starts_s))
+
+    @cached_property
     def durations_s(self) -> tuple[int, ...]:
         """The length of the interval that starts at each time. The series `duration` overrides the usual rule."""
         stated_h = self.columns.get(DURATION, np.full(len(self.times), np.nan)).tolist()
-        pairs = zip(stated_h, _usual_durations_s(self.starts_s), strict=True)
+        pairs = zip(stated_h, _usual_durations_s(self.steps_s), strict=False)
         return tuple(usual_s if math.isnan(hours) else round(hours * SECONDS_PER_HOUR) for hours, usual_s in pairs)
 
     @cached_property
@@ -146,15 +151,14 @@ def _start_s(time: str) -> int:
     return int(datetime.fromisoformat(time).timestamp())
 
 
-def _usual_durations_s(starts_s: Sequence[int]) -> list[int]:
+def _usual_durations_s(steps_s: Sequence[int]) -> list[int]:
     """Return the lengths of intervals. Each lasts until the next one starts, unless a gap lies between them.
 
     A step is a gap if it is longer than the steps on both sides, or longer than both a day and the shortest step.
     Before a gap, and at the end, an interval is as long as the previous one.
     """
-    steps_s = [later - start for start, later in pairwise(starts_s)]
     if len(set(steps_s)) <= 1:
-        return (steps_s[:1] or [SECONDS_PER_HOUR]) * len(starts_s)
+        return [*steps_s, steps_s[0] if steps_s else SECONDS_PER_HOUR]
     found, longest_s = [min(steps_s)], max(_SECONDS_PER_DAY, min(steps_s))
     for before, step, after in zip([SECONDS_PER_HOUR, *steps_s], steps_s, [*steps_s[1:], 0], strict=False):
         is_gap = step > min(max(before, after), longest_s)

@@ -52,12 +52,13 @@ class _Problem(NamedTuple):
     remedy: str
 
 
-def validate(grid: Grid) -> tuple[str, ...]:
+def validate(grid: Grid, *, any_converter: bool = False) -> tuple[str, ...]:
     """Raise GridError for the first problem that makes the grid unusable.
 
-    Return one-line warnings about everything that is only suspicious.
+    Return one-line warnings about everything that is only suspicious. With `any_converter`, converters may run
+    backwards, have several inputs, or feed their own carrier. In a table that was typed, these are likely mistakes.
     """
-    problem = next(_problems(grid), None)
+    problem = next(_problems(grid, any_converter), None)
     if problem is not None:
         raise GridError(grid.name, *problem)
     return tuple(_warnings(grid))
@@ -97,7 +98,7 @@ def counted(problem: str, ids: Sequence[str]) -> str:
     return f"{problem}: {len(ids)} ({', '.join(ids[:_SHOWN_IDS])}{more})"
 
 
-def _problems(grid: Grid) -> Iterator[_Problem]:
+def _problems(grid: Grid, any_converter: bool) -> Iterator[_Problem]:
     if not _is_line(grid.name):
         yield _Problem("", "the name of the grid is empty or has a line break", "give it a one-line name")
     if not grid.buses:
@@ -121,6 +122,8 @@ def _problems(grid: Grid) -> Iterator[_Problem]:
     yield from _carrier_problems(grid)
     for converter in grid.converters:
         yield from _converter_problems(converter, grid)
+        if not any_converter:
+            yield from _unusual_conversions(converter, grid)
     for branch in grid.branches:
         yield from _branch_problems(branch)
     limited: tuple[Resource | ControllableLink, ...] = (*grid.resources, *grid.links)
@@ -222,11 +225,23 @@ def _loops_of_pipes(grid: Grid) -> Iterator[_Problem]:
 
 
 def _converter_problems(converter: Converter, grid: Grid) -> Iterator[_Problem]:
-    where, carrier_of = label(converter), grid.carrier_of
+    where = label(converter)
     if converter.id in grid.bus_position:
         yield _Problem(where, f"a bus is named {converter.id}, too", "give the converter another id")
     if not any(unit.bus == converter.id for unit in grid.resources):
         yield _Problem(where, "it has no unit that offers its power", "add a resource whose bus is the converter")
+    for bus, efficiency in converter.outputs:
+        if not abs(efficiency) <= HIGHEST_EFFICIENCY:
+            yield _wrong_efficiency(where, bus, efficiency)
+
+
+def _wrong_efficiency(where: str, bus: str, efficiency: float) -> _Problem:
+    problem = f"its efficiency at bus {bus} is {efficiency:g}"
+    return _Problem(where, problem, f"give a number above 0, and at most {HIGHEST_EFFICIENCY}")
+
+
+def _unusual_conversions(converter: Converter, grid: Grid) -> Iterator[_Problem]:
+    where, carrier_of = label(converter), grid.carrier_of
     drawn = carrier_of[grid.drawn_from.get(converter.from_bus, converter.from_bus)]
     is_link = any(unit.bus == converter.id and unit.kind == LINK_LOSSES for unit in grid.resources)
     if is_link and sum(output.efficiency for output in converter.outputs) > 1:
@@ -235,9 +250,8 @@ def _converter_problems(converter: Converter, grid: Grid) -> Iterator[_Problem]:
         if carrier_of[bus] == drawn and not is_link:
             problem = f"it turns {drawn} into {drawn}"
             yield _Problem(where, problem, "correct a bus or its carrier, or declare a link instead")
-        if not 0 < efficiency <= HIGHEST_EFFICIENCY:
-            problem = f"its efficiency at bus {bus} is {efficiency:g}"
-            yield _Problem(where, problem, f"give a number above 0, and at most {HIGHEST_EFFICIENCY}")
+        if efficiency <= 0:
+            yield _wrong_efficiency(where, bus, efficiency)
     for unit in grid.resources:
         if unit.bus == converter.id and unit.min_mw < 0:
             yield _Problem(label(unit), "a converter cannot run in reverse", "give a min_mw of 0 or more")

@@ -7,7 +7,7 @@ ordinary case that `varied` returns.
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
 from typing import Literal, NamedTuple
 
@@ -28,7 +28,7 @@ from topology.grid import (
     Resource,
     StoreRow,
 )
-from topology.series import SECONDS_PER_HOUR, WHOLE_CASE, Key
+from topology.series import DURATION, SECONDS_PER_HOUR, WEIGHT, WHOLE_CASE, Key, Series
 
 Values = Mapping[Key, float]
 """The values of series in one interval."""
@@ -110,6 +110,16 @@ def check_series(case: Case, source: str) -> None:
         raise GridError(source, "", problem, "shorten its duration; use `weight` to make it count for more hours")
 
 
+def series_warnings(series: Series) -> Iterator[str]:
+    """Yield a warning if the lengths of intervals had to be inferred from unequal steps."""
+    if len(set(series.steps_s)) > 1 and DURATION not in series.columns and WEIGHT not in series.columns:
+        lengths = " or ".join(f"{length_s / 60:g}" for length_s in sorted(set(series.durations_s)))
+        steps = zip(series.times[1:], series.steps_s, series.durations_s, strict=False)
+        gaps = [time for time, step_s, length_s in steps if step_s > length_s]
+        skipped = f", and gaps count for nothing (the first ends at {gaps[0]})" if gaps else ""
+        yield f"times have unequal steps: intervals last {lengths} minutes{skipped}; the series `duration` sets lengths"
+
+
 def of_network(values: Values) -> dict[Key, float]:
     """Return the values that change the network, as opposed to offers and demand."""
     return {key: value for key, value in values.items() if QUANTITIES[key[0]].changes_network}
@@ -123,7 +133,9 @@ def varied_grid(grid: Grid, values: Values) -> Grid:
     return replace(
         grid,
         branches=tuple(_branch(one, values) if one.id in names else one for one in grid.branches),
-        links=tuple(_link(one, values, has_losses=one.to_bus in grid.link_ends) for one in grid.links),
+        links=tuple(
+            _link(one, values, has_losses=one.to_bus in grid.link_ends and one.min_mw >= 0) for one in grid.links
+        ),
         converters=tuple(_converter(one, values) if one.id in names else one for one in grid.converters),
     )
 
@@ -155,7 +167,7 @@ def _unit(unit: Resource, values: Values, arriving_mw: float) -> Resource:
     if is_off(unit.id, values):
         return replace(unit, min_mw=0.0, max_mw=0.0)
     # The converter that deducts a link's losses must never be the narrower of the two.
-    return replace(unit, max_mw=max(unit.max_mw, 2 * arriving_mw)) if unit.kind == LINK_LOSSES else unit
+    return replace(unit, max_mw=2 * arriving_mw) if unit.kind == LINK_LOSSES and arriving_mw > unit.max_mw else unit
 
 
 def _branch(branch: Branch, values: Values) -> Branch:

@@ -36,6 +36,8 @@ class Run:
     parts: tuple[Part, ...]
     warnings: tuple[str, ...] = ()
     """Warnings about the case, one line each."""
+    outages: tuple[Fault, ...] = ()
+    """The outages in the series of the case."""
 
 
 class Driver:
@@ -126,7 +128,7 @@ class Driver:
     async def _announce_outages(self, number: int) -> None:
         """Announce the outages that begin in interval `number`. Each cuts one tie-line or isolates a whole region."""
         starts = dict(enumerate(interval.start_s for interval in self._run.intervals))
-        for fault in faults_at(self._run.scenario.faults, number):
+        for fault in faults_at((*self._run.scenario.faults, *self._run.outages), number):
             if fault.kind in OUTAGES and fault.region is not None and number in starts:
                 until_s = starts.get(number + fault.intervals)
                 await self._regions[fault.region].open_ties(starts[number], until_s, fault.line)

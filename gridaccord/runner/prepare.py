@@ -46,7 +46,7 @@ def prepare(scenario: Scenario, folder: RunFolder, *, resume: bool) -> Run:
         folder.write_manifest(scenario, RUNNING, places=market.places)
         meters = {name: list(key_of.items()) for name, key_of in keys.items()}
         folder.write_stores([site.store for site in market.parameters.stores])
-        stores = stores_of(scenario, market.case)
+        stores = stores_of(scenario, market.case, market.intervals)
         write_consortium(scenario, market.region_of_site, market.intervals, stores, meters, ports, folder.consortium)
     return Run(
         scenario,
@@ -55,6 +55,7 @@ def prepare(scenario: Scenario, folder: RunFolder, *, resume: bool) -> Run:
         tuple(interval.time for interval in market.intervals),
         tuple(_part(scenario, folder, market.owners[name], plan, keys[name]) for name, plan in plans.items()),
         market.case.warnings,
+        market.outages,
     )
 
 

@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from actors.fleet.errors import FleetError
 from actors.fleet.plan import PER_MILLE, FleetPlan, Late, Lying, PlannedResource, PlannedStore, PlannedStrategy
@@ -22,6 +22,7 @@ from coordinator.market.costs import DEFAULT_SEGMENTS
 from coordinator.market.offers import MICRO, MarketRules, Step
 from gridaccord.scenario.cases import MarketInterval, interval_demand_w, interval_offers
 from gridaccord.scenario.forecast import expected_prices
+from gridaccord.scenario.price_caps import within_limits
 from topology.dc import build_dc_network
 from topology.grid import Case, load_name
 
@@ -75,6 +76,8 @@ class FleetParameters:
     forecast_error_per_mille: int = 50
     lying: tuple[Lying, ...] = ()
     late: tuple[Late, ...] = ()
+    rules: MarketRules = field(default_factory=MarketRules)
+    cap_offers: bool = False
 
     def __post_init__(self) -> None:
         if not 0 <= self.flexible_per_mille <= PER_MILLE or not 0 <= self.forecast_error_per_mille <= PER_MILLE:
@@ -102,7 +105,7 @@ def plans_of_case(
     Units and loads have the names that `coordinator.node.setup.interval_genesis` gives them. Raises OfferError and
     FleetError.
     """
-    units, stores = _units(case, markets, parameters.strategies), [site.store for site in parameters.stores]
+    units, stores = _units(case, markets, parameters), [site.store for site in parameters.stores]
     homes = {home.resource.name: (home.resource, home.bus) for home in parameters.homes}
     single = sum(one.meters for one, _ in (*units.values(), *homes.values())) + sum(one.meters for one in stores)
     found = {**units, **_loads(case, markets, parameters, parameters.meters - single), **homes}
@@ -139,22 +142,22 @@ def prices_of_stores(
     """Return the prices that each store can expect if these units and loads bid honestly."""
     names, by_interval = [one.name for one in resources], zip(*(one.curves for one in resources), strict=True)
     offers = (dict(zip(names, curves, strict=True)) for curves in by_interval)
-    return expected_prices(build_dc_network(case.grid), buses_of_resources(case, parameters), offers)
+    return expected_prices(build_dc_network(case.grid), buses_of_resources(case, parameters), offers, parameters.rules)
 
 
 Placed = dict[str, tuple[PlannedResource, str]]
 """Resources with their buses, by the names of the resources."""
 
 
-def _units(case: Case, markets: Sequence[MarketInterval], strategies: Sequence[PlannedStrategy]) -> Placed:
-    strategy_of = {case.grid.resource_names[strategy.unit]: strategy for strategy in strategies}
+def _units(case: Case, markets: Sequence[MarketInterval], parameters: FleetParameters) -> Placed:
+    strategy_of = {case.grid.resource_names[strategy.unit]: strategy for strategy in parameters.strategies}
     curves: dict[str, list[Curve]] = {}
     bus_of: dict[str, str] = {}
     for market in markets:
         for offer in interval_offers(case, market, segments=DEFAULT_SEGMENTS, relax_minimum=True, asset="EUR"):
             name = case.grid.resource_names[offer.id]
-            curve = Curve.of(offer)
-            check_curve(offer.id, offer.bus, curve, MarketRules())
+            curve = Curve.of(within_limits(offer, parameters.rules, may_cap=parameters.cap_offers))
+            check_curve(offer.id, offer.bus, curve, parameters.rules)
             curves.setdefault(name, []).append(curve)
             bus_of[name] = offer.bus
     found = {}

@@ -15,9 +15,11 @@ from coordinator.market.fixed_point import PRICE_BITS
 from coordinator.market.offers import MarketRules
 from topology.dc import DcNetwork
 
+_USUAL = MarketRules()
+
 
 def expected_prices(
-    network: DcNetwork, site_of: Mapping[str, str], offers: Iterable[Mapping[str, Curve]]
+    network: DcNetwork, site_of: Mapping[str, str], offers: Iterable[Mapping[str, Curve]], rules: MarketRules = _USUAL
 ) -> dict[str, tuple[int, ...]]:
     """Return the prices that each store can expect, in micro-units per MWh, given the offers of each interval.
 
@@ -28,8 +30,7 @@ def expected_prices(
     buses = {name: site for name, site in site_of.items() if name.startswith(STORES)}
     if len(network.markets) == 1 or not buses:
         return dict.fromkeys(buses, tuple(unlimited_price(one.items()) for one in offers))
-    problems = (without_stores(network, site_of, one) for one in offers)
-    rules = MarketRules()
+    problems = (without_stores(network, site_of, one, rules) for one in offers)
     prices = [rounded_clearing(problem, solve_central(problem)).price >> PRICE_BITS for problem in problems]
     # Stay well inside the market's price limits, or forecast errors and losses could push a store's offer beyond them.
     prices = [price.clip(rules.price_floor_micro_per_mwh // 4, rules.price_cap_micro_per_mwh // 4) for price in prices]
@@ -37,8 +38,10 @@ def expected_prices(
     return {name: tuple(int(price[place]) for price in prices) for name, place in places.items()}
 
 
-def without_stores(network: DcNetwork, site_of: Mapping[str, str], offers: Mapping[str, Curve]) -> Problem:
+def without_stores(
+    network: DcNetwork, site_of: Mapping[str, str], offers: Mapping[str, Curve], rules: MarketRules = _USUAL
+) -> Problem:
     """Return the clearing problem of all offers except those of stores."""
-    others, rules = {name: curve for name, curve in offers.items() if not name.startswith(STORES)}, MarketRules()
+    others = {name: curve for name, curve in offers.items() if not name.startswith(STORES)}
     resources = {name: Resource(site_of[name], "") for name in others}
     return Problem(network, offered(others, resources, network, rules).table.steps, rules)

@@ -11,10 +11,19 @@ from actors.fleet.plan import MILLION, PER_MILLE, FleetPlan, Late, Lie, Lying
 from actors.fleet.storage import check_store
 from coordinator.node.setup.errors import ConfigurationError
 from gridaccord.scenario.case_plan import FleetParameters, StoreSite, case_intervals, plans_of_case, prices_of_stores
-from gridaccord.scenario.cases import MarketInterval, run_intervals, with_load_profile
+from gridaccord.scenario.cases import SECONDS_PER_HOUR, MarketInterval, run_intervals, with_load_profile
 from gridaccord.scenario.consortium import owner_of
+from gridaccord.scenario.horizon import (
+    announced_outages,
+    check_gapless,
+    check_stores,
+    of_one_length,
+    without_gaps,
+    without_series,
+)
 from gridaccord.scenario.households import battery_sites, homes_of
-from gridaccord.scenario.scenario import FaultKind, Scenario
+from gridaccord.scenario.price_caps import rules_for
+from gridaccord.scenario.scenario import Fault, FaultKind, Scenario
 from gridaccord.scenario.stores import CaseStore, Store, planned_at
 from topology.case_files import choose_regions
 from topology.dc import DcNetwork, build_dc_network
@@ -32,11 +41,18 @@ class ScenarioMarket:
     owners: Mapping[str, str]
     parameters: FleetParameters
     plans: Mapping[str, FleetPlan]
+    outages: tuple[Fault, ...] = ()
+    """The outages in the series of the case, which regions announce on their chains."""
 
     @property
     def regions(self) -> list[str]:
         """The names of the regions."""
         return list(self.plans)
+
+    @property
+    def repetitions(self) -> float:
+        """How many times the intervals count in totals, on average. Without weights, this is 1."""
+        return fmean(one.hours / (one.duration_s / SECONDS_PER_HOUR) for one in self.intervals)
 
     def expected_prices(self) -> dict[str, tuple[int, ...]]:
         """Return the prices that each store would expect if its forecast had no random error."""
@@ -53,11 +69,13 @@ class ScenarioMarket:
         return {region: (fmean(at[0] for at in spots), fmean(at[1] for at in spots)) for region, spots in found.items()}
 
 
-def market_of(scenario: Scenario, case: Case) -> ScenarioMarket:
-    """Return the market of a scenario and its case.
+def market_of(scenario: Scenario, case: Case, *, on_chains: bool = True) -> ScenarioMarket:
+    """Return the market of a scenario and its case. A sweep is not `on_chains`, so it is free of their limits.
 
     Raises ConfigurationError, GridError, OfferError, FleetError.
     """
+    case = without_series(case, scenario.ignore_series)
+    check_stores(case, scenario.shown_case)
     network = build_dc_network(case.grid)
     region_of_site = case.grid.region_of_site(choose_regions(case.grid, network, scenario.regions))
     for key, store in scenario.stores.items():
@@ -70,11 +88,17 @@ def market_of(scenario: Scenario, case: Case) -> ScenarioMarket:
     regions = list(dict.fromkeys(region_of_site.values()))
     owners = {region: owner_of(scenario, regions, region) for region in regions}
     intervals = _intervals(scenario, case)
+    if not (on_chains or scenario.households or stores_of(scenario, case)):
+        intervals = without_gaps(intervals)
+    check_gapless(intervals, scenario.shown_case)
+    outages = announced_outages(case.grid, region_of_site, intervals, scenario.shown_case) if on_chains else ()
     parameters = fleet_parameters(scenario, case, intervals, network)
+    if not (on_chains or scenario.cap_offers):
+        parameters = replace(parameters, rules=rules_for(case))
     for site in parameters.stores:
         check_store(site.store, len(intervals), intervals[0].duration_s)
     plans = plans_of_case(case, intervals, region_of_site, owners, parameters)
-    return ScenarioMarket(case, region_of_site, intervals, owners, parameters, plans)
+    return ScenarioMarket(case, region_of_site, intervals, owners, parameters, plans, outages)
 
 
 def _check_households(scenario: Scenario, buses: Collection[str]) -> None:
@@ -115,7 +139,7 @@ def _intervals(scenario: Scenario, case: Case) -> tuple[MarketInterval, ...]:
         if case.series:
             raise ConfigurationError(f"load_profile: {scenario.shown_case} has series.csv; use only one of the two")
         case = with_load_profile(case, profile.start, timedelta(minutes=profile.minutes), profile.factors)
-    intervals = run_intervals(case, scenario.shown_case, None)
+    intervals = tuple(of_one_length(run_intervals(case, scenario.shown_case, None), scenario.shown_case))
     if profile is not None:
         intervals = tuple(replace(interval, duration_s=60 * profile.minutes) for interval in intervals)
     if wanted is not None and wanted > len(intervals):
@@ -134,7 +158,8 @@ def fleet_parameters(
     )
     strategies = {unit: given.class_for(unit) for given in scenario.strategies for unit in given.units}
     of_units = {unit.id: strategies.pop(unit.id) for unit in case.grid.resources if unit.id in strategies}
-    stores = [(one.bus, planned_at(network, one, case_intervals(intervals))) for one in stores_of(scenario, case)]
+    devices = stores_of(scenario, case, intervals)
+    stores = [(one.bus, planned_at(network, one, case_intervals(intervals))) for one in devices]
     return FleetParameters(
         seed=scenario.seed,
         meters=scenario.devices.meters,
@@ -150,6 +175,7 @@ def fleet_parameters(
             *(Lying(one.share_ppm, (Lie.SLOW,), one.from_s, one.until_s, one.factor_per_mille) for one in slow),
         ),
         late=tuple(Late(one.share_ppm, one.from_s, one.until_s) for one in late),
+        cap_offers=scenario.cap_offers,
     )
 
 
@@ -176,6 +202,7 @@ def _timed(scenario: Scenario, kind: FaultKind, intervals: Sequence[MarketInterv
     ]
 
 
-def stores_of(scenario: Scenario, case: Case) -> list[Store]:
-    """Return the stores of a scenario, then those of its case."""
-    return [*scenario.stores.values(), *map(CaseStore.of, case.stores)]
+def stores_of(scenario: Scenario, case: Case, intervals: Sequence[MarketInterval] = ()) -> list[Store]:
+    """Return the stores of a scenario, then those of its case, with their series in these intervals."""
+    changes = [one.changes for one in intervals]
+    return [*scenario.stores.values(), *(CaseStore.of(row, changes) for row in case.stores)]

@@ -245,6 +245,10 @@ class Scenario(Strict):
     case: File
     load_profile: LoadProfile | None = None
     """Demand over time, for a case without `series.csv`."""
+    ignore_series: tuple[str, ...] = ()
+    """Series to leave out, such as `rating` or `weight`. The constant values of the case then apply."""
+    cap_offers: bool = False
+    """Whether a unit that costs more than the price cap offers at the cap. Otherwise a run refuses such a unit."""
     regions: str = "area"
     """How the grid is divided: `area` for the areas of the case, a number of regions, or a CSV file `bus,region`."""
     seed: Annotated[int, Field(ge=0)] = 0

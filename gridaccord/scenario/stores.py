@@ -13,7 +13,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import replace
 from itertools import pairwise
-from typing import Annotated, ClassVar
+from typing import Annotated, Any, ClassVar
 
 from pydantic import BeforeValidator, ConfigDict, Field, JsonValue, model_validator
 
@@ -26,6 +26,7 @@ from coordinator.node.setup.setting_errors import CLASS_FORM
 from topology.dc import DcNetwork
 from topology.grid import ELECTRICITY, Measure, StoreRow, resource_name
 from topology.units import W_PER_MW
+from topology.varying import Values
 
 Share = Annotated[float, Field(ge=0, le=1)]
 Positive = Annotated[float, Field(gt=0)]
@@ -293,17 +294,25 @@ class CaseStore(Store):
 
     name: str
     row: StoreRow
+    rows: tuple[StoreRow, ...] = ()
+    """The store in each interval, if series change it."""
 
     @staticmethod
-    def of(row: StoreRow) -> CaseStore:
-        """Return the device for a row of the case."""
-        return CaseStore(name=row.id, bus=row.bus, initial=row.initial_mwh / row.max_mwh, row=row)
+    def of(row: StoreRow, changes: Sequence[Values] = ()) -> CaseStore:
+        """Return the device for a row of the case. `changes` has the values of the series in each interval."""
+        fields = [name for name in row._fields if changes and (name, row.id) in changes[0]]
+        own: list[dict[str, Any]] = [{name: one[name, row.id] for name in fields} for one in changes if fields]
+        rows = tuple(row._replace(**one) for one in own)
+        return CaseStore(name=row.id, bus=row.bus, initial=row.initial_mwh / row.max_mwh, row=row, rows=rows)
 
     def planned(self, intervals: Sequence[Interval]) -> PlannedStore:
         row, hours = self.row, _hours(intervals)
-        limits = Limits(*map(_whole, (row.charge_mw, row.discharge_mw, -row.inflow_mw * hours, row.min_mwh)))
+        limits = [
+            Limits(*map(_whole, (one.charge_mw, one.discharge_mw, -one.inflow_mw * hours, one.min_mwh)))
+            for one in self.rows or [row]
+        ]
         efficiencies = row.charge_efficiency, row.discharge_efficiency
-        return self.store([limits], row.max_mwh, efficiencies, (1 - row.loss_per_h) ** hours)
+        return self.store(limits, row.max_mwh, efficiencies, (1 - row.loss_per_h) ** hours)
 
 
 class OwnClass(Strict):

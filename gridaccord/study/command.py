@@ -53,6 +53,15 @@ Commitment = Annotated[
         help="Whether units may run below their minimum power. By default, they may if the case has time series.",
     ),
 ]
+Planning = Annotated[
+    bool | None,
+    typer.Option(
+        "--plan/--no-plan",
+        show_default=False,
+        help="Whether stores, commitment, ramps and budgets of a PyPSA network follow PyPSA's results. "
+        "By default they do, unless you choose a rule for minimums.",
+    ),
+]
 Window = Annotated[
     float,
     typer.Option(
@@ -105,11 +114,12 @@ def clear(
     flows: Annotated[bool, typer.Option("--flows", help="Show the flow on every line; --json always has it.")] = False,
     as_json: AsJson = False,
     quiet: Quiet = False,
+    plan: Planning = None,
 ) -> None:
     """Clear one interval of a case: prices, flows and dispatch."""
     settings = Settings(regions, convention.value, segments, relax_minimum, window, round_limit, seed, asset)
     _progress(f"reading {case}", quiet)
-    content = read_case(case)
+    content = read_case(case, plan=_plans(plan, relax_minimum))
     interval = interval_at(market_intervals(content, str(case)), time, str(case))
     study = Study(content, settings)
     _progress(f"coupling {len(study.region_names)} regions", quiet)
@@ -143,6 +153,7 @@ def couple(
     output: Annotated[Path | None, typer.Option(help="Write CSV files and a manifest to this new folder.")] = None,
     as_json: AsJson = False,
     quiet: Quiet = False,
+    plan: Planning = None,
 ) -> None:
     """Clear all intervals of a case, without ledgers or devices."""
     settings = Settings(
@@ -160,16 +171,23 @@ def couple(
     documents = []
     for scenario in scenarios:
         target = output / scenario.name if output is not None and len(scenarios) > 1 else output
-        documents.append(_run_scenario(scenario, settings, hours, target, as_json, quiet))
+        documents.append(_run_scenario(scenario, settings, hours, target, as_json, quiet, plan))
     if as_json:
         _print_json(display.run_json(settings, documents))
 
 
 def _run_scenario(
-    folder: Path, settings: Settings, hours: int | None, target: Path | None, as_json: bool, quiet: bool
+    folder: Path,
+    settings: Settings,
+    hours: int | None,
+    target: Path | None,
+    as_json: bool,
+    quiet: bool,
+    plan: bool | None,
 ) -> display.Json:
     """Couple the intervals of one folder. Show and write each result, and the totals at the end."""
-    case = read_case(folder)
+    plan = _plans(plan, settings.relax_minimum)
+    case = read_case(folder, plan=plan)
     intervals = run_intervals(case, str(folder), hours)
     study = Study(case, settings)
 
@@ -196,7 +214,7 @@ def _run_scenario(
 
         summary = summarize(coupled(), case.grid.resources, study.setup_bytes, relaxes_minimum(case, settings))
         if written is not None:
-            written.finish(asdict(settings) | {"hours": hours}, input_files(folder, settings.regions))
+            written.finish(asdict(settings) | {"hours": hours, "plan": plan}, input_files(folder, settings.regions))
     if not as_json:
         display.show_summary(case.grid.name, summary, settings.asset, study.warnings)
     return display.scenario_json(str(folder), case.grid.name, study.warnings, summary, documents)
@@ -224,6 +242,10 @@ def convert(
     for warning in warnings:
         _progress(f"warning: {warning}", quiet)
     _progress(f"{target}: {len(content.grid.buses)} buses, {len(content.grid.resources)} units", quiet)
+
+
+def _plans(plan: bool | None, relax_minimum: bool | None) -> bool:
+    return relax_minimum is None if plan is None else plan
 
 
 def _progress(line: str, quiet: bool) -> None:

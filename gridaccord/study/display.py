@@ -88,6 +88,7 @@ def interval_json(result: IntervalResult) -> Json:
     return {
         "time": result.interval.time,
         "duration_s": result.interval.duration_s,
+        "weight_h": result.interval.hours,
         "objective": result.objective,
         "production_cost": result.production_cost,
         "rounds": result.rounds,

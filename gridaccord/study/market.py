@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 
 from coordinator.interval.party.region_party import message_interval
 from coordinator.interval.statements.topics import Interval
@@ -12,7 +12,9 @@ from coordinator.market.coupling.interval_state import PublicationWindow
 from coordinator.market.coupling.session import DEFAULT_ROUND_LIMIT, CouplingSession, Outcome, combined_table
 from coordinator.market.offers import MICRO, MarketRules, StepTable
 from gridaccord.scenario.cases import price_seed
+from topology.grid import Grid
 from topology.regions import RegionCut
+from topology.varying import Values, of_network, varied_grid
 
 DEFAULT_WINDOW_PER_MWH = 3.0
 
@@ -32,9 +34,10 @@ class RegionalMarket:
         seed: int = 0,
         window_per_mwh: float = DEFAULT_WINDOW_PER_MWH,
         round_limit: int = DEFAULT_ROUND_LIMIT,
+        rules: MarketRules | None = None,
     ) -> None:
         self.cut = cut
-        self.rules = MarketRules()
+        self.rules = rules or MarketRules()
         self._session = CouplingSession(cut, self.rules, asset=asset, seed=seed)
         self._window = PublicationWindow(round(window_per_mwh * MICRO))
         self._round_limit = round_limit
@@ -57,3 +60,24 @@ class RegionalMarket:
     def central(self, steps: Sequence[StepTable]) -> CentralSolution:
         """Solve one interval centrally, as one optimization with the data of all regions. Raises SolverError."""
         return solve_central(Problem(self.cut.network, combined_table(self.cut, steps), self.rules))
+
+
+class ChangingMarket:
+    """The market of a network that changes over time. Regions start anew at each change, as after an outage.
+
+    `market_on` creates the market of a grid. `setup_bytes` counts the boundary equivalents of all networks so far.
+    """
+
+    def __init__(self, grid: Grid, market_on: Callable[[Grid], RegionalMarket]) -> None:
+        self._grid, self._market_on = grid, market_on
+        self._values: Values = {}
+        self.latest = market_on(grid)
+        self.setup_bytes = self.latest.setup_bytes
+
+    def at(self, values: Values) -> RegionalMarket:
+        """Return the market of an interval, given the values of its series. Raises GridError."""
+        if (changed := of_network(values)) != self._values:
+            self.latest = self._market_on(varied_grid(self._grid, changed))
+            self.setup_bytes = self.latest.setup_bytes + (self.setup_bytes if self._values else 0)
+            self._values = changed
+        return self.latest

@@ -132,9 +132,8 @@ def _demand_w(coupled: CoupledInterval, site_w: IntArray) -> IntArray:
     for certificate in coupled.outcome.certificates:
         for bus, shed_w in certificate.shed_w.items():
             demand_w[position[bus]] -= shed_w
-    draws = network.conversions.ratio < 0
-    drawn_w = site_w[network.bus_count :][network.conversions.converter[draws]]
-    np.add.at(demand_w, network.conversions.bus[draws], drawn_w)
+    ends = network.conversions
+    np.add.at(demand_w, ends.bus, np.maximum(-scaled(site_w[network.bus_count :][ends.converter], ends.ratio), 0))
     return demand_w[: network.bus_count]
 
 
@@ -193,9 +192,9 @@ def _conversions(cut: RegionCut, site_w: IntArray) -> tuple[LinkFlow, ...]:
     """Return the power that each converter delivers to each of its buses, from all its operating points together."""
     network, conversions = cut.network, cut.network.conversions
     delivered_w = scaled(site_w[network.bus_count :][conversions.converter], conversions.ratio).tolist()
-    from_bus = conversions.bus[conversions.ratio < 0].tolist()
+    from_bus = conversions.bus[conversions.is_input].tolist()
     ends = list(zip(conversions.converter.tolist(), conversions.bus.tolist(), delivered_w, strict=True))
-    fed = [end for end, ratio in zip(ends, conversions.ratio.tolist(), strict=True) if ratio > 0]
+    fed = [end for end, is_input in zip(ends, conversions.is_input.tolist(), strict=True) if not is_input]
     whole_of = {bus: converter for converter, bus, _ in fed if network.carriers[bus] == INSIDE}
     total_w: dict[tuple[int, int], int] = {}
     for converter, bus, power_w in fed:

@@ -10,12 +10,13 @@ from coordinator.market.costs import DEFAULT_SEGMENTS
 from coordinator.market.coupling.session import DEFAULT_ROUND_LIMIT, regional_book
 from coordinator.market.offers import MICRO, MarketRules, Offer, OfferBook, TabulatedBook, build_book, tabulate
 from gridaccord.scenario.cases import MarketInterval, interval_demand_w, interval_offers
+from gridaccord.scenario.price_caps import rules_for
 from gridaccord.study.coupled import CentralReference, IntervalResult, area_label
-from gridaccord.study.market import DEFAULT_WINDOW_PER_MWH, RegionalMarket
+from gridaccord.study.market import DEFAULT_WINDOW_PER_MWH, ChangingMarket, RegionalMarket
 from gridaccord.study.reading import CoupledInterval, read_outcome
 from topology.case_files import BY_AREA, choose_regions
 from topology.dc import Convention, build_dc_network
-from topology.grid import Case
+from topology.grid import Case, Grid
 from topology.regions import cut_network
 from topology.validation import counted
 
@@ -44,7 +45,7 @@ def check_case(case: Case, intervals: Sequence[MarketInterval]) -> None:
     The values of time series are checked for every interval.
     """
     build_dc_network(case.grid)
-    rules = MarketRules()
+    rules = rules_for(case)
     for interval in intervals:
         _book(case, interval, _offers(case, interval, Settings()), rules)
 
@@ -56,14 +57,20 @@ class Study:
         self.case = case
         self.settings = settings
         network = build_dc_network(case.grid, settings.convention)
-        self._cut = cut_network(network, choose_regions(case.grid, network, settings.regions))
-        self._market = RegionalMarket(
-            self._cut,
-            asset=settings.asset,
-            seed=settings.seed,
-            window_per_mwh=settings.window_per_mwh,
-            round_limit=settings.round_limit,
-        )
+        regions, self._rules = choose_regions(case.grid, network, settings.regions), rules_for(case)
+
+        def market_on(grid: Grid) -> RegionalMarket:
+            return RegionalMarket(
+                cut_network(network if grid is case.grid else build_dc_network(grid, settings.convention), regions),
+                asset=settings.asset,
+                seed=settings.seed,
+                window_per_mwh=settings.window_per_mwh,
+                round_limit=settings.round_limit,
+                rules=self._rules,
+            )
+
+        self._markets = ChangingMarket(case.grid, market_on)
+        self._cut = self._markets.latest.cut
 
     @property
     def region_names(self) -> tuple[str, ...]:
@@ -78,7 +85,7 @@ class Study:
     @property
     def setup_bytes(self) -> int:
         """The size of the boundary equivalents in bytes. Regions send them once for each topology."""
-        return self._market.setup_bytes
+        return self._markets.setup_bytes
 
     @property
     def warnings(self) -> tuple[str, ...]:
@@ -86,6 +93,9 @@ class Study:
         choice, count, found = self.settings.regions, len(self.region_names), self.case.warnings
         if stores := [store.id for store in self.case.stores]:
             found += (counted("stores that stay idle, because only `run` and `sweep` plan ahead", stores),)
+        if self._rules != MarketRules():
+            lost = self._rules.value_of_lost_load_micro_per_mwh // MICRO
+            found += (f"some costs are beyond the usual price cap, so unserved demand counts {lost:,} per MWh",)
         if choice.isdecimal() and int(choice) != count:
             found += (f"automatic regions: asked for {choice}, but the grid is divided into {count}",)
         return found
@@ -93,20 +103,19 @@ class Study:
     def couple(self, interval: MarketInterval) -> IntervalResult:
         """Couple one interval. Raises OfferError, RoundLimitError, CertificateError, SolverError."""
         offers, book, tables = self._offered(interval)
-        outcome = self._market.couple(
-            Interval(interval.start_s, interval.duration_s), [table.steps for table in tables]
-        )
-        return read_outcome(CoupledInterval(self._cut, self._market.rules, interval, offers, book, tables, outcome))
+        market = self._markets.at(interval.changes)
+        outcome = market.couple(Interval(interval.start_s, interval.duration_s), [table.steps for table in tables])
+        return read_outcome(CoupledInterval(market.cut, self._rules, interval, offers, book, tables, outcome))
 
     def central(self, interval: MarketInterval) -> CentralReference:
         """Solve one interval centrally, with the data of all regions. Raises OfferError, SolverError."""
         _, _, tables = self._offered(interval)
-        solution = self._market.central([table.steps for table in tables])
+        solution = self._markets.at(interval.changes).central([table.steps for table in tables])
         return CentralReference(solution.objective_micro_per_h / MICRO, solution.seconds)
 
     def _offered(self, interval: MarketInterval) -> tuple[list[Offer], OfferBook, list[TabulatedBook]]:
         """Return all offers, their book, and a table of offer steps for each region."""
-        offers, rules = _offers(self.case, interval, self.settings), self._market.rules
+        offers, rules = _offers(self.case, interval, self.settings), self._rules
         book = _book(self.case, interval, offers, rules)
         regions = range(len(self._cut.regions))
         return offers, book, [tabulate(regional_book(self._cut, book, region), rules) for region in regions]

@@ -14,6 +14,7 @@ from statistics import fmean
 from actors.fleet.area_price import PricedDemand, weighted_lmp
 from gridaccord.study.coupled import IntervalResult, NamedPower, UnitDispatch
 from topology.grid import Resource
+from topology.series import SECONDS_PER_HOUR
 
 RELAXED_COMMITMENT = "relaxed commitment: no start-up costs, units may run below their published minimum"
 KEPT_MINIMUMS = "kept minimums: every unit in service runs, at its published minimum or above"
@@ -180,7 +181,8 @@ def _commitment(
     below = [unit for unit in running if unit.mw < unit_of[unit.unit].min_mw - _TOLERANCE_MW]
     gapless = previous is not None and previous.interval.end_s == result.interval.start_s
     before = {unit.unit: unit.mw for unit in previous.dispatch} if previous is not None and gapless else {}
-    breaches = [unit for unit in result.dispatch if _breaches(unit_of[unit.unit], before, unit, hours)]
+    length_h = result.interval.duration_s / SECONDS_PER_HOUR
+    breaches = [unit for unit in result.dispatch if _breaches(unit_of[unit.unit], before, unit, length_h)]
     return CommitmentReport(len(running) * hours, len(below) * hours, len(breaches))
 
 

@@ -25,6 +25,7 @@ from coordinator.market.offers import MICRO, MarketRules, StepKind
 from gridaccord.scenario.market import ScenarioMarket
 from topology.arrays import FloatArray
 from topology.regions import RegionCut
+from topology.series import SECONDS_PER_HOUR
 from topology.units import W_PER_MW
 
 
@@ -42,38 +43,42 @@ class Foresight:
 
 def foresight(
     market: ScenarioMarket,
-    cut: RegionCut,
+    cut: RegionCut | Sequence[RegionCut],
     rules: MarketRules,
     resources: Mapping[str, Resource],
     prices_micro_per_mwh: Mapping[str, Sequence[int]],
 ) -> Foresight:
-    """Solve all intervals in one program, with all regions coupled.
+    """Solve all intervals in one program, with all regions coupled. `cut` may have a network for each interval.
 
     `prices_micro_per_mwh` has a series of prices for each store. The mean of a series determines the value of the
     energy that is left in the store at the end.
 
     Raises SolverError if no proven optimum is found.
     """
-    hours = market.intervals[0].hours
-    problems = [_problem(market, cut, rules, resources, place) for place in range(len(market.intervals))]
-    position = {bus: place for place, bus in enumerate(cut.network.bus_ids)}
+    length_h, weights_h = market.intervals[0].duration_s / SECONDS_PER_HOUR, [one.hours for one in market.intervals]
+    cuts = [cut] * len(weights_h) if isinstance(cut, RegionCut) else cut
+    problems = [_problem(market, one, rules, resources, place) for place, one in enumerate(cuts)]
+    position = {bus: place for place, bus in enumerate(cuts[0].network.bus_ids)}
     stores = [store for plan in market.plans.values() for store in plan.stores]
     buses = [position[resources[store.name].bus] for store in stores]
-    worth = [stored_price(prices_micro_per_mwh[store.name], store) / MICRO for store in stores]
+    worth = [stored_price(prices_micro_per_mwh[store.name], store) * market.repetitions / MICRO for store in stores]
     blocks = [angle_program(problem, elastic=True) for problem in problems]
-    program = _with_stores(blocks, stores, buses, worth, hours)
+    program = _with_stores(
+        blocks, stores, buses, worth, length_h, weights_h, rules.value_of_lost_load_micro_per_mwh / MICRO
+    )
     columns = LinearProgram(*program, algorithm="ipm").solve().columns * (POWER_UNIT_W / W_PER_MW)
-    curves = (curve for plan in market.plans.values() for one in plan.resources for curve in one.curves)
-    cost = hours * sum(curve.fixed_cost_micro_per_h for curve in curves if curve.fixed_w >= 0) / MICRO
+    offering = [one for plan in market.plans.values() for one in plan.resources]
+    curves = (pair for one in offering for pair in zip(weights_h, one.curves, strict=True))
+    cost = sum(hours * curve.fixed_cost_micro_per_h for hours, curve in curves if curve.fixed_w >= 0) / MICRO
     shed_mwh, first = 0.0, 0
-    for problem, block in zip(problems, blocks, strict=True):
+    for hours, problem, block in zip(weights_h, problems, blocks, strict=True):
         steps, start = problem.steps, first + problem.network.bus_count
         accepted_mw, is_offer = columns[start : start + steps.count], steps.kind == StepKind.OFFER
         cost += hours * float(accepted_mw[is_offer] @ steps.price_micro_per_mwh[is_offer]) / MICRO
         shed_mwh += hours * float(accepted_mw[steps.kind == StepKind.SHED].sum())
         first += len(block.cost)
     charged_mw = columns[first:].reshape(len(blocks), 5, len(stores))[:, 0]
-    cost += hours * float((charged_mw * _fuel_per_mwh(stores)).sum())
+    cost += float((charged_mw * _fuel_per_mwh(stores)).sum(axis=1) @ weights_h)
     stored_mwh = columns[len(columns) - len(stores) :].tolist()
     for store, price, left_mwh in zip(stores, worth, stored_mwh, strict=True):
         cost -= (left_mwh - store.stored_wh / W_PER_MW) * price
@@ -97,6 +102,8 @@ def _with_stores(
     buses: Sequence[int],
     worth: Sequence[float],
     hours: float,
+    weights_h: Sequence[float],
+    lost_per_mwh: float,
 ) -> ProgramArrays:
     """Return one program for all intervals (`blocks`), connected by the energy in stores.
 
@@ -127,11 +134,12 @@ def _with_stores(
     pairs = zip(limits, capacities, strict=True)
     most = _scaled([(one.charge_w, one.discharge_w, one.solar_w, np.inf, capacity) for one, capacity in pairs])
     least = _scaled([(0, 0, 0, 0, one.least_wh) for one in limits])
-    lost = MarketRules().value_of_lost_load_micro_per_mwh / MICRO
-    price = _by_column(np.array([(hours * fuel, 0, 0, lost, 0) for fuel in _fuel_per_mwh(stores)] * length), length)
+    missing = lost_per_mwh * max(weights_h) / hours
+    prices = [(weight * fuel, 0, 0, missing, 0) for weight in weights_h for fuel in _fuel_per_mwh(stores)]
+    price = _by_column(np.array(prices), length)
     price[len(price) - count :] = np.negative(worth)
     return ProgramArrays(
-        cost=np.concatenate([*(hours * block.cost for block in blocks), price]),
+        cost=np.concatenate([*(weight * block.cost for weight, block in zip(weights_h, blocks, strict=True)), price]),
         matrix=sp.vstack([sp.hstack([inside, sp.block_diag(taken)]), sp.hstack([apart, storage])], format="csc"),
         row_lower=np.concatenate([*(block.row_lower for block in blocks), np.full_like(left, -np.inf)]),
         row_upper=np.concatenate([*(block.row_upper for block in blocks), left]),

@@ -7,7 +7,7 @@ is also cleared by a single optimization over the offers of all regions. Its res
 from __future__ import annotations
 
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 import numpy as np
@@ -30,16 +30,16 @@ from coordinator.interval.statements.topics import Interval
 from coordinator.market.offers import MICRO
 from coordinator.market.sites import electric_shares
 from gridaccord.scenario.case_plan import buses_of_resources
-from gridaccord.scenario.cases import SECONDS_PER_HOUR
+from gridaccord.scenario.cases import MarketInterval
 from gridaccord.scenario.market import ScenarioMarket, market_of
 from gridaccord.scenario.scenario import Scenario
-from gridaccord.study.market import RegionalMarket
+from gridaccord.study.market import ChangingMarket, RegionalMarket
 from gridaccord.sweep.combinations import Study
 from gridaccord.sweep.exchange import Alone, Cleared, Coupled, Exchange, ExchangeKind
 from gridaccord.sweep.foresight import Foresight, foresight
 from topology.dc import build_dc_network
-from topology.grid import Branch, Case, Ratings
-from topology.regions import cut_network
+from topology.grid import Branch, Case, Grid, Ratings
+from topology.regions import RegionCut, cut_network
 from topology.units import W_PER_MW
 
 _SMALLEST_OBJECTIVE = 1.0
@@ -98,25 +98,30 @@ def run_day(scenario: Scenario, study: Study, case: Case) -> MarketDay:
     Raises ConfigurationError, GridError, OfferError, FleetError, SolverError, CertificateError, RoundLimitError.
     """
     started = time.perf_counter()
-    market, limit = market_of(scenario, case), scenario.market.round_limit
-    grid = replace(case.grid, branches=_scaled_ties(case, market.region_of_site, study.tie_line_scale))
-    cut = cut_network(build_dc_network(grid), tuple(market.region_of_site[bus.id] for bus in grid.buses))
-    cleared_by = RegionalMarket(cut, seed=scenario.seed, window_per_mwh=study.window_per_mwh, round_limit=limit)
-    regions = _Regions(market, cleared_by)
-    exchange = Alone(cleared_by) if study.exchange is ExchangeKind.NONE else Coupled(cleared_by)
-    horizon = next(iter(market.plans.values())).intervals
-    intervals = tuple(regions.run_interval(interval, exchange) for interval in horizon)
+    market, limit = market_of(scenario, case, on_chains=False), scenario.market.round_limit
+    rules = market.parameters.rules
+
+    def market_on(grid: Grid) -> RegionalMarket:
+        grid = replace(grid, branches=_scaled_ties(grid, market.region_of_site, study.tie_line_scale))
+        cut = cut_network(build_dc_network(grid), tuple(market.region_of_site[bus.id] for bus in grid.buses))
+        return RegionalMarket(
+            cut, seed=scenario.seed, window_per_mwh=study.window_per_mwh, round_limit=limit, rules=rules
+        )
+
+    regions = _Regions(market, ChangingMarket(market.case.grid, market_on))
+    exchange = Alone if study.exchange is ExchangeKind.NONE else Coupled
+    intervals = tuple(regions.run_interval(interval, exchange) for interval in market.intervals)
     prices = market.expected_prices()
     return MarketDay(
         intervals,
         regions.stored_mwh,
-        regions.stored_value(prices),
-        foresight(market, cut, cleared_by.rules, regions.resources, prices) if study.foresight else None,
+        regions.stored_value(prices) * market.repetitions,
+        foresight(market, regions.cuts, rules, regions.resources, prices) if study.foresight else None,
         time.perf_counter() - started,
     )
 
 
-def _scaled_ties(case: Case, region_of_site: Mapping[str, str], scale: float) -> tuple[Branch, ...]:
+def _scaled_ties(grid: Grid, region_of_site: Mapping[str, str], scale: float) -> tuple[Branch, ...]:
     """Return all branches, with the ratings of tie-lines multiplied by `scale`. Unlimited ratings stay unlimited."""
     return tuple(
         branch
@@ -126,7 +131,7 @@ def _scaled_ties(case: Case, region_of_site: Mapping[str, str], scale: float) ->
             ratings=_scaled(branch.ratings, scale),
             reverse=None if branch.reverse is None else _scaled(branch.reverse, scale),
         )
-        for branch in case.grid.branches
+        for branch in grid.branches
     )
 
 
@@ -135,18 +140,16 @@ def _scaled(ratings: Ratings, scale: float) -> Ratings:
 
 
 class _Regions:
-    """The fleets of all regions, in the order of `RegionCut.regions`."""
+    """The fleets of all regions, in the order of `RegionCut.regions`. `cuts` has the network of each interval."""
 
-    def __init__(self, market: ScenarioMarket, cleared_by: RegionalMarket) -> None:
-        self._market = cleared_by
-        self._cut = cut = cleared_by.cut
+    def __init__(self, market: ScenarioMarket, markets: ChangingMarket) -> None:
+        self._markets, cut = markets, markets.latest.cut
+        self.cuts: list[RegionCut] = []
         self._fleets = [Resources(market.plans[region.name]) for region in cut.regions]
         self._stores = [store for region in cut.regions for store in market.plans[region.name].stores]
         self._honest = honest_offers(market.plans.values())
         buses = buses_of_resources(market.case, market.parameters)
         self.resources = {name: Resource(bus, "") for name, bus in buses.items()}
-        shares = electric_shares(cut.network)
-        self._electric_shares = {name: shares[bus] for name, bus in buses.items()}
 
     @property
     def stored_mwh(self) -> float:
@@ -162,36 +165,41 @@ class _Regions:
             for one in self._stores
         ) / (W_PER_MW * MICRO)
 
-    def run_interval(self, interval: Interval, exchange: Exchange) -> IntervalFigures:
+    def run_interval(self, timed: MarketInterval, exchange: Callable[[RegionalMarket], Exchange]) -> IntervalFigures:
         """Run one interval: offers, clearing and operation."""
+        interval, market = Interval(timed.start_s, timed.duration_s), self._markets.at(timed.changes)
+        self.cuts.append(market.cut)
         curves = [dict(fleet.offers(interval).curves) for fleet in self._fleets]
-        pairs = zip(self._cut.regions, curves, strict=True)
-        given = [offered(own, self.resources, region.network, self._market.rules) for region, own in pairs]
-        cleared = exchange.clear(interval, [one.table.steps for one in given])
+        pairs = zip(market.cut.regions, curves, strict=True)
+        given = [offered(own, self.resources, region.network, market.rules) for region, own in pairs]
+        cleared = exchange(market).clear(interval, [one.table.steps for one in given])
         schedules = [scheduled(own, clearing) for own, clearing in zip(given, cleared.clearings, strict=True)]
         for fleet, rows in zip(self._fleets, schedules, strict=True):
             results = np.array([(row.power_w, row.price) for row in rows], dtype=np.int64).reshape(-1, 2)
             fleet.operate(interval, *results.T)
-        return self._figures(interval, given, curves, cleared, schedules)
+        return self._figures(timed, given, curves, cleared, schedules)
 
     def _figures(
         self,
-        interval: Interval,
+        timed: MarketInterval,
         given: Sequence[Offered],
         curves: Sequence[Mapping[str, Curve]],
         cleared: Cleared,
         schedules: Sequence[Sequence[Scheduled]],
     ) -> IntervalFigures:
-        central = self._market.central([one.table.steps for one in given])
+        interval, market = Interval(timed.start_s, timed.duration_s), self._markets.latest
+        at_site = electric_shares(market.cut.network)
+        shares = {name: at_site[resource.bus] for name, resource in self.resources.items()}
+        central = market.central([one.table.steps for one in given])
         pairs = zip(curves, schedules, strict=True)
         priced = [
             (row, self._honest.get((interval, row.resource), own[row.resource])) for own, of in pairs for row in of
         ]
         units = [(row, cost) for row, cost in priced if not row.resource.startswith((LOAD, *STORES))]
-        regions = zip(self._cut.regions, schedules, strict=True)
-        prices = {region.name: scheduled_lmp(rows, self._electric_shares) for region, rows in regions}
+        regions = zip(market.cut.regions, schedules, strict=True)
+        prices = {region.name: scheduled_lmp(rows, shares) for region, rows in regions}
         return IntervalFigures(
-            hours=interval.duration_s / SECONDS_PER_HOUR,
+            hours=timed.hours,
             operation=operation((row.resource, curve, row.power_w) for row, curve in priced),
             profits={row.resource: profit(cost, row.power_w, per_mwh(row.price)) for row, cost in units},
             objective=cleared.objective_micro_per_h / MICRO,

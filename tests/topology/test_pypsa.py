@@ -25,7 +25,7 @@ ROOT = Path(__file__).resolve().parents[2]
 
 def test_the_missing_library_is_named(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setitem(sys.modules, "pypsa", None)
-    with pytest.raises(GridError, match=r"need the library pypsa; install it with `make install WITH=pypsa`"):
+    with pytest.raises(GridError, match=r"need the library pypsa; install it with `pip install pypsa`"):
         read_case(tmp_path / "network.nc")
 
 
@@ -66,23 +66,6 @@ def test_a_case_costs_the_same_in_pypsa_and_back_again(pypsa: Any, tmp_path: Pat
     expected = cost_of(case)
     assert optimum(pypsa.Network(tmp_path / name)) == pytest.approx(expected, rel=1e-6)
     assert cost_of(read_case(tmp_path / name)) == pytest.approx(expected, rel=1e-6)
-
-
-def test_everything_that_a_case_cannot_hold_is_named(pypsa: Any, tmp_path: Path) -> None:
-    network = random_network(pypsa, 1)
-    network.add("Store", "tank", bus="heat", e_nom=float("inf"))
-    network.generators.loc["coal", "ramp_limit_up"] = 0.5
-    network.links.loc["pipe", "efficiency"] = 0.99
-    network.add("Link", "boiler", bus0="gas", bus1="heat", p_nom=1.0, efficiency=[0.9, 0.8, 0.7])
-    network.export_to_netcdf(tmp_path / "network.nc")
-    warnings = read_case(tmp_path / "network.nc").warnings
-    for expected in (
-        "stores left out (give finite numbers of 0 or more): 1 (tank)",
-        "attributes of generators that are not read: ramp_limit_up",
-        "links whose losses and costs apply in both directions, unlike in PyPSA: 1 (pipe)",
-        "values of links that vary and are replaced by their average: 1 (efficiency of boiler)",
-    ):
-        assert expected in warnings
 
 
 def test_stores_come_in_save_what_they_save_in_pypsa_and_go_out_again(pypsa: Any, tmp_path: Path) -> None:

@@ -1,5 +1,11 @@
 """PyPSA networks: folders of CSV files, and netCDF files. PyPSA parses and writes them, so it has to be installed.
 
-reading  cases from PyPSA networks
-writing  cases as PyPSA networks
+elements   the attributes of a network's elements, as arrays over all snapshots
+snapshots  times and weights of snapshots, investment periods and scenarios
+operation  the limits and costs of anything that the market dispatches
+stores     storage units and stores
+plan       the decisions that link snapshots: storage, commitment, ramps and budgets
+buses      buses with their carriers, areas and positions
+reading    cases from PyPSA networks
+writing    cases as PyPSA networks
 """

@@ -1,27 +1,26 @@
-"""Reads PyPSA networks: folders of CSV files, and netCDF files. PyPSA parses them, so it has to be installed.
+"""Turns a PyPSA network into a case whose cost of operation is the one that PyPSA finds.
 
-GridAccord dispatches existing capacities and plans no investments, so it ignores many of PyPSA's attributes. The reader
-warns if an ignored attribute has a non-default value. It also warns about elements that it cannot import.
+GridAccord plans no investments, so capital costs are no part of that cost.
 """
 
 from __future__ import annotations
 
 import logging
 import math
-from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
-from datetime import datetime, timedelta
-from functools import cached_property
+from collections import defaultdict
+from collections.abc import Container
+from dataclasses import replace
 from importlib import import_module
-from itertools import pairwise
 from pathlib import Path
 from statistics import fmean
 from typing import Any
 
-from topology.composites import Mix, lossy_link
+import numpy as np
+
+from topology.arrays import FloatArray
 from topology.errors import GridError
 from topology.grid import (
-    ELECTRICITY,
+    LINK_LOSSES,
     Branch,
     Bus,
     Case,
@@ -32,30 +31,23 @@ from topology.grid import (
     Output,
     Ratings,
     Resource,
-    SeriesRow,
     StoreRow,
 )
+from topology.pypsa.buses import read_buses
+from topology.pypsa.elements import BRANCHES, CONVERTERS, DISPATCHED, STORES, Element, Elements, compact
+from topology.pypsa.operation import Operation, operation_of
+from topology.pypsa.plan import STORAGE, Plan, has_own_rules, has_results, reasons_to_plan, solved
+from topology.pypsa.snapshots import Snapshots
+from topology.pypsa.stores import Stores
 from topology.validation import counted, store_remedy, validate
+from topology.varying import COSTS, EFFICIENCIES
 
 BASE_MVA = 100.0
 NETCDF = ".nc"
-_ELECTRIC = ("AC", "DC")
-_COSTS = ("marginal_cost", "marginal_cost_quadratic")
-_POWER = frozenset({"p_nom", "p_nom_extendable", "p_min_pu", "p_max_pu"})
-_OPERATION = _POWER | {"committable", *_COSTS}
-_STORAGE = frozenset({"carrier", "standing_loss"})
-_BRANCH = frozenset({"x", "r", "type", "s_nom", "s_nom_extendable", "s_max_pu", "v_ang_max", "length", "v_nom"})
-_READ: Mapping[str, frozenset[str]] = {
-    "buses": frozenset({"v_nom", "x", "y", "carrier", "area", "country"}),
-    "loads": frozenset({"p_set", "sign", "carrier"}),
-    "generators": _OPERATION | {"carrier", "sign"},
-    "links": _OPERATION | {"carrier"},
-    "lines": _BRANCH | {"carrier", "num_parallel"},
-    "transformers": _BRANCH | {"tap_ratio", "tap_side", "tap_position", "phase_shift", "model", "num_parallel"},
-    "storage_units": _STORAGE | _POWER | {"max_hours", "state_of_charge_initial", "inflow"},
-    "stores": _STORAGE | {"e_nom", "e_nom_extendable", "e_min_pu", "e_max_pu", "e_initial"},
-}
-_LEFT_OUT = ("processes", "shunt_impedances", "global_constraints")
+_MOST_MW = 1e6
+"""People write capacities such as 1e9 for no limit. They are read as this one, or as ten times all demand if more."""
+_AMPLE = 100
+"""An infinite capacity is read as this multiple of all demand and all finite capacities together."""
 
 
 def is_pypsa(path: Path) -> bool:
@@ -68,7 +60,7 @@ def pypsa_library(source: str) -> Any:
     try:
         library = import_module("pypsa")
     except ModuleNotFoundError as error:
-        remedy = "install it with `make install WITH=pypsa` in the project's folder"
+        remedy = "install it with `pip install pypsa`"
         raise GridError(source, "", f"PyPSA networks need the library {error.name}", remedy) from None
     library.options.general.allow_network_requests = False
     library.options.api.legacy_string_dtype = True  # The default setting triggers a warning.
@@ -76,320 +68,234 @@ def pypsa_library(source: str) -> Any:
     return library
 
 
-def read_pypsa(path: Path) -> Case:
-    """Read the network at `path`."""
+def read_pypsa(path: Path, *, plan: bool = False) -> Case:
+    """Read the network at `path`. For `plan`, see `case_of_network`."""
     library, source = pypsa_library(str(path)), str(path)
     try:
         network = library.Network(path)
     except (OSError, ValueError, KeyError) as error:
         raise GridError(source, "", f"PyPSA cannot read it ({error})", "give a network that PyPSA wrote") from None
-    return _Reader(source, path.stem, network).case()
+    return case_of_network(network, source, plan=plan)
 
 
-@dataclass
-class _Elements:
-    """The active elements of one kind, such as links."""
+def case_of_network(network: Any, source: str, *, plan: bool = False) -> Case:
+    """Return the case of a `pypsa.Network`. `source` is its name in errors.
 
-    source: str
-    kind: str
-    components: Any
-    averaged: set[str] = field(default_factory=set)
-
-    @cached_property
-    def rows(self) -> dict[str, dict[str, Any]]:
-        """The constant attributes of each element."""
-        rows = self.components.static.to_dict("index")
-        return {str(name): row for name, row in rows.items() if row.get("active", True)}
-
-    @cached_property
-    def series(self) -> dict[str, dict[str, list[float]]]:
-        """The attributes that vary, by attribute and element."""
-        return {name: frame.to_dict("list") for name, frame in self.components.dynamic.items() if len(frame.columns)}
-
-    def values(self, name: str, attribute: str) -> list[float]:
-        """Return the value of an attribute in each snapshot, or a single one if it does not vary."""
-        return self.series.get(attribute, {}).get(name) or [float(self.rows[name][attribute])]
-
-    def number(self, name: str, attribute: str) -> float:
-        """Return the value of an attribute, or its average if it varies."""
-        values = self.values(name, attribute)
-        if len(set(values)) > 1:
-            self.averaged.add(f"{attribute} of {name}")
-        return fmean(values)
-
-    def capacity(self, name: str, attribute: str) -> float:
-        """Return a capacity. Raises GridError if the capacity is extendable, and so not yet fixed."""
-        if self.rows[name][f"{attribute}_extendable"]:
-            remedy = "run `n.optimize()` and `n.optimize.fix_optimal_capacities()` in PyPSA, and save the network again"
-            raise GridError(self.source, f"{self.kind} {name}", "its capacity is not chosen yet", remedy)
-        return float(self.rows[name][attribute])
-
-    def limits_mw(self, name: str, attribute: str) -> list[float]:
-        """Return the limits of power in MW that follow from `p_min_pu` or `p_max_pu`."""
-        capacity_mw = self.capacity(name, "p_nom")
-        return [capacity_mw * value if value else 0.0 for value in self.values(name, attribute)]
-
-    def unread(self) -> list[str]:
-        """Return the ignored attributes for which some element has a non-default value."""
-        defaults = self.components.defaults
-        inputs = {name for name, status in defaults["status"].items() if str(status).startswith("Input")}
-        given = {name for row in self.rows.values() for name, value in row.items() if name not in defaults.index}
-        for name in inputs & set(self.components.static.columns):
-            if any(not _same(row[name], defaults["default"][name]) for row in self.rows.values()):
-                given.add(name)
-        curves = {name for name, frame in getattr(self.components, "piecewise", {}).items() if len(frame.columns)}
-        found = (given | (inputs & self.series.keys())) - _READ[self.kind] - {"active"}
-        return [
-            *sorted(name for name in found if not name.startswith(("bus", "efficiency"))),
-            *(f"piecewise {name}" for name in sorted(curves)),
-        ]
-
-
-def _same(value: Any, default: Any) -> bool:
-    """Return whether a value is the default. PyPSA writes missing values in several ways."""
-    missing = ("", "nan", "None", "<NA>")
-    return str(default) in missing if str(value) in missing else value == default
+    With `plan`, the decisions that link snapshots are fixed in the case (see `topology.pypsa.plan`). This solves the
+    network if it has such decisions and no results. Without `plan`, stores stay free, and warnings name the rest.
+    """
+    return _Reader(Elements(source, network), plan).case(Path(source).stem)
 
 
 class _Reader:
-    """Turns a PyPSA network into a case."""
+    """Collects the parts of a case."""
 
-    def __init__(self, source: str, name: str, network: Any) -> None:
-        self._source, self._name, self._network = source, name, network
-        self._times = self._read_times()
-        steps = [later - time for time, later in pairwise(map(datetime.fromisoformat, self._times))]
-        self._step = min(steps, default=timedelta(hours=1))
-        network.calculate_dependent_values()
-        self._kinds = {kind: _Elements(source, kind, getattr(network.c, kind)) for kind in _READ}
-        self._carrier = {name: _carrier(row["carrier"]) for name, row in self._kinds["buses"].rows.items()}
-        self._units: list[Resource] = []
+    def __init__(self, elements: Elements, plan: bool) -> None:
+        self._snapshots = Snapshots(elements.network)
+        self._stores = Stores(elements, self._snapshots)
+        self._reasons = reasons_to_plan(elements, self._stores)
+        self._named = defaultdict[str, list[str]](list)
+        for one in elements.extendable:
+            self._named["capacities that are taken from the saved results, without capital costs"].append(one.name)
+        self._plan, self._origin = None, "the saved results"
+        if plan and self._reasons:
+            if not has_results(elements):
+                elements, self._origin = solved(elements), "PyPSA's optimization"
+            self._plan = Plan(elements, self._snapshots.cost_hours)
+        self._elements = elements
+        demand_mw = self._demand_mw()
+        self._buses, self._warnings = read_buses(elements, {bus: fmean(one) for bus, one in demand_mw.items()})
+        sizes = [*demand_mw.values(), *(one.capacity for one in elements.of(*DISPATCHED))]
+        finite_mw = sum(float(np.abs(size).max()) for size in sizes if np.isfinite(size).all())
+        self._most_mw = max(_MOST_MW, 10 * sum(float(np.abs(one).max()) for one in demand_mw.values()))
+        self._ample_mw = min(self._most_mw, _AMPLE * max(1.0, finite_mw))
+        self._units: dict[str, Resource] = {}
+        self._links: dict[str, ControllableLink] = {}
+        self._converters: list[Converter] = []
         self._costs: list[CostRow] = []
-        self._series: list[SeriesRow] = []
-        self._lossy: list[str] = []
-        self._one_way: list[str] = []
 
-    def case(self) -> Case:
-        """Return the case, with warnings about everything that could not be imported."""
-        buses = list(self._buses())
-        bus_of = {bus.id: bus for bus in buses}
-        for name, row in self._kinds["generators"].rows.items():
-            self._add_generator(name, row)
-        links: list[ControllableLink] = []
-        converters: list[Converter] = []
-        taken = {*self._carrier, *self._kinds["generators"].rows}
-        for name, row in self._kinds["links"].rows.items():
-            outputs = tuple(self._outputs(name, row))
-            if len(outputs) == 1 and self._carrier.get(outputs[0].bus) == self._carrier.get(row["bus0"]):
-                for part in self._link(name, row, outputs[0], bus_of):
-                    buses += part.inside
-                    links += part.links
-                    converters += part.converters
-                    self._units += part.units
-            else:
-                converters.append(self._converter(name, f"link {name}" if name in taken else name, row, outputs))
-        branches = [*self._branches("lines"), *self._branches("transformers")]
+    def case(self, name: str) -> Case:
+        """Return the case, with its warnings."""
+        for one in self._elements.of("generators"):
+            self._add_at_bus(one, self._operation(one), "generator")
+        for one in self._elements.of(*CONVERTERS):
+            self._add_link(one)
+        bidding = [one for one in self._elements.of(*STORES) if not self._add_store_as_unit(one)]
+        branches: dict[str, Branch] = {}
+        for one in self._elements.of(*BRANCHES):
+            branch = self._branch(one, _unique(one.name, "transformer", branches))
+            branches[branch.id] = branch
         grid = Grid(
-            self._name, BASE_MVA, tuple(buses), tuple(branches), tuple(self._units), tuple(links), tuple(converters)
+            name,
+            BASE_MVA,
+            tuple(self._buses.values()),
+            tuple(branches.values()),
+            tuple(self._units.values()),
+            tuple(self._links.values()),
+            tuple(self._converters),
+            convention="matpower",
         )
-        found = validate(grid)
-        remedies = {one: store_remedy(one, grid) for one in (*self._storage_units(), *self._stores(grid))}
-        for remedy in sorted(set(remedies.values()) - {""}):
-            found += (counted(f"stores left out ({remedy})", [one.id for one in remedies if remedies[one] == remedy]),)
-        stores = tuple(one for one, remedy in remedies.items() if not remedy)
-        return Case(grid, tuple(self._costs), tuple(self._series), (*self._warnings(branches), *found), stores)
+        found, stores = validate(grid, any_converter=True), self._bidding_stores(bidding, grid)
+        warnings = (*self._snapshots.notes, *self._warnings, *(counted(*one) for one in self._named.items()), *found)
+        return Case(grid, tuple(self._costs), self._snapshots.series(), warnings, stores)
 
-    def _storage_units(self) -> Iterator[StoreRow]:
-        units = self._kinds["storage_units"]
-        for name, row in units.rows.items():
-            power_mw, gained = units.capacity(name, "p_nom"), units.number(name, "efficiency_store")
-            yield StoreRow(
-                id=name,
-                bus=row["bus"],
-                max_mwh=power_mw * row["max_hours"],
-                # Reservoirs without a pump often have a charging efficiency of zero.
-                charge_mw=-power_mw * units.number(name, "p_min_pu") if gained else 0.0,
-                discharge_mw=power_mw * units.number(name, "p_max_pu"),
-                charge_efficiency=gained or 1.0,
-                discharge_efficiency=units.number(name, "efficiency_dispatch"),
-                loss_per_h=units.number(name, "standing_loss"),
-                initial_mwh=row["state_of_charge_initial"],
-                inflow_mw=units.number(name, "inflow"),
-            )
+    def _demand_mw(self) -> dict[str, FloatArray]:
+        demand_mw: dict[str, FloatArray] = {}
+        for load in self._elements.of("loads"):
+            bus = load.text("bus")
+            demand_mw[bus] = demand_mw.get(bus, 0.0) - load["sign"] * load["p_set"] * load.active
+            self._snapshots.add("demand", bus, demand_mw[bus])
+        return demand_mw
 
-    def _stores(self, grid: Grid) -> Iterator[StoreRow]:
-        """Yield PyPSA's stores. Each can fill or empty in one snapshot, unless converters limit its power."""
-        stores, hours = self._kinds["stores"], self._step / timedelta(hours=1)
-        for name, row in stores.rows.items():
-            size_mwh, (fed_mw, drawn_mw) = stores.capacity(name, "e_nom"), self._through_links_mw(grid, row["bus"])
-            yield StoreRow(
-                id=f"store {name}" if name in self._kinds["storage_units"].rows else name,
-                bus=row["bus"],
-                max_mwh=size_mwh * stores.number(name, "e_max_pu"),
-                charge_mw=min(size_mwh / hours, fed_mw),
-                discharge_mw=min(size_mwh / hours, drawn_mw),
-                loss_per_h=stores.number(name, "standing_loss"),
-                initial_mwh=row["e_initial"],
-                min_mwh=size_mwh * stores.number(name, "e_min_pu"),
-            )
+    def _reason(self, element: Element) -> str:
+        """Return why an element needs a plan, if it does, and tell the user what becomes of that."""
+        reason = self._reasons.get((element.kind, element.name), "")
+        if reason and self._plan:
+            self._named[f"elements that follow {self._origin}, because of {reason}"].append(element.name)
+        elif reason and (reason != STORAGE or has_own_rules(element)):
+            rule = "costs and targets of stores" if reason == STORAGE else reason
+            self._named[f"only the plan of `clear` and `couple` respects the {rule}"].append(element.name)
+        return reason
 
-    def _through_links_mw(self, grid: Grid, bus: str) -> tuple[float, float]:
-        """Return the maximum power that converters can feed into a store's bus, and the maximum that they can draw.
+    def _operation(self, element: Element) -> Operation:
+        reason = self._reason(element)
+        return self._plan.operation(element, reason) if reason and self._plan else operation_of(element)
 
-        Both are infinite if the bus also has a load, a generator, a branch or a link.
+    def _in_mw(self, operation: Operation, factor: FloatArray) -> Operation:
+        """Return an operation in terms of the power at a bus, with finite limits."""
+        scaled = operation.scaled(factor)
+        return scaled._replace(low=self._finite(scaled.low), high=self._finite(scaled.high))
+
+    def _finite(self, limit_mw: FloatArray) -> FloatArray:
+        return np.clip(
+            np.nan_to_num(limit_mw, posinf=self._ample_mw, neginf=-self._ample_mw), -self._most_mw, self._most_mw
+        )
+
+    def _add_at_bus(self, element: Element, operation: Operation, kind: str) -> None:
+        bus, name = self._buses[element.text("bus")], _unique(element.name, kind, self._units)
+        unit = Resource(name, bus.id, 0.0, 0.0, bus.carrier, element.text("carrier") or kind)
+        self._add_unit(unit, self._in_mw(operation, element["sign"]))
+
+    def _add_unit(self, unit: Resource, operation: Operation) -> None:
+        """Add a unit with the limits and costs of an operation.
+
+        In a case with time series, the market lets units run below `min_mw`, and an idle unit costs nothing. The series
+        `must_take` and `committed` say that this does not apply.
         """
-        lines: tuple[Branch | ControllableLink, ...] = (*grid.branches, *grid.links)
-        others = {row["bus"] for kind in ("loads", "generators") for row in self._kinds[kind].rows.values()}
-        if bus in others or any(bus in (line.from_bus, line.to_bus) for line in lines):
-            return math.inf, math.inf
-        most_mw = {unit.bus: unit.max_mw for unit in grid.resources}
-        fed = (most_mw[one.id] * end.efficiency for one in grid.converters for end in one.outputs if end.bus == bus)
-        return math.fsum(fed), math.fsum(most_mw[one.id] for one in grid.converters if one.from_bus == bus)
+        snapshots, low, high = self._snapshots, operation.low, operation.high
+        strict = compact(np.minimum(low, 0.0) if operation.may_stop else low)
+        lowest_mw = float(low.min())
+        if snapshots.times and (len(strict) > 1 or strict[0] > 0):
+            snapshots.add("must_take", unit.id, strict)
+            lowest_mw = min(lowest_mw, 0.0)
+        self._units[unit.id] = replace(unit, min_mw=lowest_mw, max_mw=snapshots.vary("available", unit.id, high))
+        if operation.fixed.any() or (operation.points and not operation.may_stop):
+            snapshots.add("committed", unit.id, np.ones(1))
+        if operation.points:
+            self._costs.append(CostRow(unit.id, points=operation.points))
+        elif operation.has_cost:
+            costs = [
+                snapshots.vary(cost, unit.id, one) for cost, one in zip(COSTS, operation.coefficients, strict=True)
+            ]
+            self._costs.append(CostRow(unit.id, tuple(costs if costs[2] else costs[:2])))
 
-    def _read_times(self) -> tuple[str, ...]:
-        """Return the times of the snapshots, or nothing if there is a single snapshot without a time."""
-        snapshots = self._network.snapshots
-        if self._network.has_scenarios:
-            raise GridError(self._source, "", "it has several scenarios", "save a network with one of them")
-        if hasattr(snapshots, "tz"):
-            return tuple(f"{time.isoformat()}+00:00" for time in snapshots)
-        if len(snapshots) > 1:
-            remedy = "give them times with `n.set_snapshots(pandas.date_range(...))`"
-            raise GridError(self._source, "snapshots", "they are not timestamps", remedy)
-        return ()
+    def _add_link(self, element: Element) -> None:
+        """Add a link or process: a controllable link within a carrier, and otherwise a converter."""
+        (first, drawn), *others = element.ports
+        if not drawn.all() or len(others) > len(EFFICIENCIES):
+            remedy = f"give it a rate0 other than 0, and at most {len(EFFICIENCIES)} further buses"
+            raise element.error("it cannot be a converter", remedy)
+        operation = self._in_mw(self._operation(element), -drawn)
+        tail, outputs = self._buses[first], [(self._buses[bus], ratio / -drawn) for bus, ratio in others]
+        head, efficiency = outputs[0]
+        if operation.low.min() < 0 and efficiency.min() < 1:
+            self._named["links that gain energy when they run backwards, as in PyPSA"].append(element.name)
+        if len(outputs) > 1 or head.carrier != tail.carrier:
+            name = _unique(element.name, "link", self._units, self._buses)
+            self._add_converter(name, element.text("carrier") or "converter", tail, outputs, operation)
+            return
+        name = _unique(element.name, "process", self._links)
+        low, high = np.minimum(operation.low, 0.0) if operation.may_stop else operation.low, operation.high
+        if operation.has_cost or (efficiency != 1).any():
+            # As in `topology.composites.lossy_link`, except that one converter serves both directions.
+            head = self._buses[f"{name}:end"] = Bus(f"{name}:end", area=head.area, carrier=head.carrier)
+            wider = self._finite(2 * np.array([[min(low.min(), 0.0)], [max(high.max(), 0.0)]]))
+            losses = operation._replace(low=wider[0], high=wider[1])
+            self._add_converter(f"{name}:losses", LINK_LOSSES, head, outputs, losses)
+        works = (low != 0) | (high != 0)
+        if works.any():
+            self._snapshots.vary("link_in_service", name, works.astype(np.float64))
+            low, high = (np.where(works, one, np.resize(one, len(works))[works.argmax()]) for one in (low, high))
+        self._snapshots.vary("link_min", name, low)
+        limits_mw = float(low.min()), self._snapshots.vary("link_max", name, high)
+        self._links[name] = ControllableLink(name, tail.id, head.id, *limits_mw)
 
-    def _add_series(self, element: str, name: str, values_mw: Sequence[float]) -> None:
-        values = values_mw if len(values_mw) > 1 else [*values_mw] * len(self._times)
-        self._series += (SeriesRow(time, element, name, value) for time, value in zip(self._times, values, strict=True))
+    def _add_converter(
+        self, name: str, kind: str, tail: Bus, outputs: list[tuple[Bus, FloatArray]], operation: Operation
+    ) -> None:
+        area, most_mw = outputs[0][0].area, max(-float(operation.low.min()), float(operation.high.max()))
+        ends = tuple(
+            Output(self._near(bus, area, most_mw * float(np.abs(one).max())), self._snapshots.vary(series, name, one))
+            for (bus, one), series in zip(outputs, EFFICIENCIES, strict=False)
+        )
+        self._converters.append(Converter(name, self._near(tail, area, most_mw), ends))
+        self._add_unit(Resource(name, name, 0.0, 0.0, tail.carrier, kind), operation)
 
-    def _buses(self) -> Iterator[Bus]:
-        loads = self._kinds["loads"]
-        demand_mw: dict[str, list[float]] = {}
-        for name, row in loads.rows.items():
-            if row["bus"] not in self._carrier:
-                problem = f"bus {row['bus']!r} does not exist"
-                raise GridError(self._source, f"load {name}", problem, "add the bus or correct the load")
-            own = [-row["sign"] * value for value in loads.values(name, "p_set")]
-            before = demand_mw.get(row["bus"], [0.0])
-            size = max(len(own), len(before))
-            parts = (values if len(values) == size else values * size for values in (own, before))
-            demand_mw[row["bus"]] = [sum(pair) for pair in zip(*parts, strict=True)]
-        for bus, values in demand_mw.items():
-            self._add_series("demand", bus, values)
-        for name, row in self._kinds["buses"].rows.items():
-            is_placed = bool(row["x"] or row["y"])
-            yield Bus(
-                id=name,
-                demand_mw=fmean(demand_mw.get(name, [0.0])),
-                area=str(row.get("area") or row.get("country") or "1"),
-                base_kv=float(row["v_nom"]),
-                latitude_deg=float(row["y"]) if is_placed else None,
-                longitude_deg=float(row["x"]) if is_placed else None,
-                carrier=self._carrier[name],
-            )
+    def _near(self, bus: Bus, area: str, most_mw: float) -> str:
+        """Return a bus in the area of a converter. A bus elsewhere gets an extension, joined by an ample link."""
+        if bus.area == area:
+            return bus.id
+        name = f"{bus.id}:{area}"
+        self._buses[name] = Bus(name, area=area, carrier=bus.carrier)
+        limit_mw = min(self._most_mw, 2 * most_mw + (self._links[name].max_mw if name in self._links else 0.0))
+        self._links[name] = ControllableLink(name, bus.id, name, -limit_mw, limit_mw)
+        return name
 
-    def _add_generator(self, name: str, row: Mapping[str, Any]) -> None:
-        if row["sign"] != 1:
-            remedy = "declare a load, or a generator with negative p_min_pu"
-            raise GridError(self._source, f"generator {name}", f"its sign is {row['sign']:g}", remedy)
-        self._add_unit("generators", name, name, row["bus"], row["carrier"] or "generator")
+    def _add_store_as_unit(self, store: Element) -> bool:
+        """Add a store that follows a plan or needs none. Return False if the store has to bid for itself."""
+        reason = self._reason(store)
+        operation = self._plan.operation(store, reason) if reason and self._plan else self._stores.as_unit(store)
+        if operation is not None:
+            self._add_at_bus(store, operation, "store")
+        return operation is not None
 
-    def _add_unit(self, kind: str, name: str, unit: str, bus: str, label: str) -> None:
-        """Add the resource that represents a generator or converter, with its costs and time series.
+    def _bidding_stores(self, stores: list[Element], grid: Grid) -> tuple[StoreRow, ...]:
+        rows: dict[str, StoreRow] = {}
+        for store in stores:
+            row, fields = self._stores.as_store(store, _unique(store.name, "store", rows))
+            if remedy := store_remedy(row, grid):
+                self._named[f"stores left out ({remedy})"].append(row.id)
+                continue
+            rows[row.id] = row
+            for field, values in fields.items():
+                self._snapshots.vary(field, row.id, values)
+        return tuple(rows.values())
 
-        In a case with time series, the market lets units run below `min_mw`. A strict minimum (`p_min_pu`) is
-        therefore stored in the series `must_take` instead.
-        """
-        elements = self._kinds[kind]
-        most_mw, least_mw = (elements.limits_mw(name, limit) for limit in ("p_max_pu", "p_min_pu"))
-        must_run = max(least_mw) > 0 and bool(self._times) and not elements.rows[name]["committable"]
-        if must_run:
-            self._add_series("must_take", unit, [max(value, 0.0) for value in least_mw])
-        if len(set(most_mw)) > 1:
-            self._add_series("available", unit, most_mw)
-        lowest_mw = 0.0 if must_run else elements.capacity(name, "p_nom") * elements.number(name, "p_min_pu")
-        if kind == "links" and lowest_mw < 0:
-            self._one_way.append(name)
-            lowest_mw = 0.0
-        carrier = self._carrier.get(elements.rows[name]["bus0"] if kind == "links" else bus, ELECTRICITY)
-        self._units.append(Resource(unit, bus, lowest_mw, max(most_mw), carrier, label))
-        self._add_cost(elements, name, unit)
-
-    def _add_cost(self, elements: _Elements, name: str, unit: str) -> None:
-        linear, quadratic = (elements.number(name, cost) for cost in _COSTS)
-        if linear or quadratic:
-            self._costs.append(CostRow(unit, (0.0, linear, quadratic) if quadratic else (0.0, linear)))
-
-    def _outputs(self, name: str, row: Mapping[str, Any]) -> Iterator[Output]:
-        """Return the buses that a link feeds. Extra outputs (`bus2` and up) are skipped if their efficiency is zero."""
-        links = self._kinds["links"]
-        yield Output(row["bus1"], links.number(name, "efficiency"))
-        for port in range(2, len(row)):
-            bus = row.get(f"bus{port}")
-            if bus and (efficiency := links.number(name, f"efficiency{port}")):
-                yield Output(bus, efficiency)
-
-    def _link(self, name: str, row: Mapping[str, Any], output: Output, bus_of: Mapping[str, Bus]) -> list[Mix]:
-        """Return the elements of a link between buses of the same carrier, and add its costs."""
-        links = self._kinds["links"]
-        capacity_mw = links.capacity(name, "p_nom")
-        low, high = (capacity_mw * links.number(name, limit) for limit in ("p_min_pu", "p_max_pu"))
-        link = ControllableLink(name, row["bus0"], output.bus, low, high)
-        is_free = output.efficiency == 1 and not any(links.number(name, cost) for cost in _COSTS)
-        if is_free or output.bus not in bus_of:
-            return [Mix((), (), links=(link,))]
-        if low < 0:
-            self._lossy.append(name)
-        parts = list(lossy_link(link, output.efficiency, bus_of[link.from_bus], bus_of[link.to_bus]))
-        for part in parts:
-            self._add_cost(links, name, part.units[0].id)
-        return parts
-
-    def _converter(self, name: str, unit: str, row: Mapping[str, Any], outputs: tuple[Output, ...]) -> Converter:
-        self._add_unit("links", name, unit, unit, row["carrier"] or "converter")
-        return Converter(unit, row["bus0"], outputs)
-
-    def _branches(self, kind: str) -> Iterator[Branch]:
-        elements = self._kinds[kind]
-        for name, row in elements.rows.items():
-            is_direct = self._kinds["buses"].rows.get(row["bus0"], {}).get("carrier") == "DC"
-            rating_mw = elements.capacity(name, "s_nom") * elements.number(name, "s_max_pu")
-            angle_deg = float(row.get("v_ang_max", math.inf))
-            yield Branch(
-                id=f"transformer {name}" if kind == "transformers" and name in self._kinds["lines"].rows else name,
-                from_bus=row["bus0"],
-                to_bus=row["bus1"],
-                resistance_pu=0.0,
-                reactance_pu=float(row["r_pu_eff" if is_direct else "x_pu_eff"]) * BASE_MVA,
-                shift_deg=elements.number(name, "phase_shift") if kind == "transformers" else 0.0,
-                ratings=Ratings(None if math.isinf(rating_mw) else rating_mw),
-                angle_min_deg=None if math.isinf(angle_deg) else -angle_deg,
-                angle_max_deg=None if math.isinf(angle_deg) else angle_deg,
-                transformer=kind == "transformers",
-            )
-
-    def _warnings(self, branches: Sequence[Branch]) -> Iterator[str]:
-        """Return a warning for each kind of data that is lost or changed on import."""
-        for kind, elements in self._kinds.items():
-            if unread := elements.unread():
-                yield f"attributes of {kind} that are not read: {', '.join(unread)}"
-            if elements.averaged:
-                yield counted(
-                    f"values of {kind} that vary and are replaced by their average", sorted(elements.averaged)
-                )
-        for kind in _LEFT_OUT:
-            if rows := _Elements(self._source, kind, getattr(self._network.c, kind)).rows:
-                yield counted(f"{kind.replace('_', ' ')} left out", list(rows))
-        weights = self._network.snapshot_weightings["objective"].tolist()
-        if {timedelta(hours=weight) for weight in weights} != {self._step}:
-            yield "the weightings of snapshots are not read: the interval length is the shortest time between snapshots"
-        if self._lossy:
-            yield counted("links whose losses and costs apply in both directions, unlike in PyPSA", self._lossy)
-        if self._one_way:
-            yield counted("links between carriers that cannot run backwards, unlike in PyPSA", self._one_way)
-        shifted = [branch.id for branch in branches if branch.shift_deg]
-        if shifted:
-            yield counted("transformers whose phase shift is ignored unless you use --convention matpower", shifted)
+    def _branch(self, element: Element, name: str) -> Branch:
+        vary, is_transformer = self._snapshots.vary, element.kind == "transformers"
+        is_direct = self._elements.buses[element.text("bus0")].text("carrier") == "DC"
+        rating_mw = element.limit("s_max_pu")
+        rating_mw = np.where(element.active > 0, rating_mw, rating_mw.max())
+        is_limited = is_transformer or element.text("carrier") == "AC"
+        angle_deg = float(element.row["v_ang_max"]) if is_limited else math.inf
+        is_planned = self._reason(element) and self._plan
+        vary("branch_in_service", name, element.active)
+        return Branch(
+            id=name,
+            from_bus=element.text("bus0"),
+            to_bus=element.text("bus1"),
+            resistance_pu=0.0,
+            reactance_pu=vary("reactance", name, element["r_pu_eff" if is_direct else "x_pu_eff"] * BASE_MVA),
+            shift_deg=vary("shift", name, element.result("phase_shift_opt") if is_planned else element["phase_shift"]),
+            ratings=Ratings(None if np.isinf(rating_mw).all() else vary("rating", name, self._finite(rating_mw))),
+            angle_min_deg=-angle_deg if math.isfinite(angle_deg) else None,
+            angle_max_deg=angle_deg if math.isfinite(angle_deg) else None,
+            transformer=is_transformer,
+        )
 
 
-def _carrier(name: str) -> str:
-    return ELECTRICITY if name in _ELECTRIC else name
+def _unique(name: str, prefix: str, *taken: Container[str]) -> str:
+    """Return an id that is not taken. In PyPSA, elements of different kinds may share a name."""
+    while any(name in names for names in taken):
+        name = f"{prefix} {name}"
+    return name

@@ -140,7 +140,7 @@ def test_a_unit_that_must_take_nothing_offers_as_one_without_that_series(tmp_pat
 
 @pytest.mark.parametrize(
     ("polynomial", "problem"),
-    [((0.0, 9_500.0), "price 9500000000 .* is outside"), ((2_000_000.0, 10.0), "the fixed cost of .* exceeds")],
+    [((0.0, 9_500.0), "it costs 9,500 per MWh, outside"), ((2_000_000.0, 10.0), "the fixed cost of .* exceeds")],
 )
 def test_a_cost_that_no_chain_takes_is_named_before_a_run_begins(
     tmp_path: Path, polynomial: tuple[float, ...], problem: str

@@ -1,0 +1,105 @@
+"""Fits the intervals of a case to devices and to chains.
+
+Devices need intervals of one length. Chains also fix the network at their start, apart from outages between regions.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import replace
+from datetime import datetime, timedelta
+from itertools import groupby, pairwise
+from math import gcd, isclose
+
+from coordinator.node.setup.errors import ConfigurationError
+from gridaccord.scenario.cases import SECONDS_PER_HOUR, MarketInterval
+from gridaccord.scenario.scenario import Fault, FaultKind
+from topology.errors import suggestion
+from topology.grid import Branch, Case, ControllableLink, Grid
+from topology.series import WEIGHT, Key, Series
+from topology.varying import QUANTITIES, of_network, varied_grid
+
+_MOST_PARTS = 1440
+_CONSTANT_FOR_STORES = ("max_mwh", "charge_efficiency", "discharge_efficiency", "loss_per_h")
+
+
+def without_series(case: Case, ignored: Collection[str]) -> Case:
+    """Return a case without the series of these quantities. Raises ConfigurationError for an unknown quantity."""
+    for name in ignored:
+        if name not in QUANTITIES:
+            raise ConfigurationError(f"ignore_series: there is no series {name}{suggestion(name, QUANTITIES)}")
+    kept = {key: values for key, values in case.table.columns.items() if key[0] not in ignored}
+    return replace(case, series=Series(case.table.times, kept)) if ignored else case
+
+
+def of_one_length(intervals: Sequence[MarketInterval], source: str) -> Iterator[MarketInterval]:
+    """Divide longer intervals into parts with the same values. Raises ConfigurationError if there would be too many."""
+    length_s = gcd(*(one.duration_s for one in intervals))
+    for one in intervals:
+        parts = one.duration_s // length_s
+        if parts > _MOST_PARTS:
+            problem = f"its intervals would have to be divided into parts of {length_s} s to get the same length"
+            raise ConfigurationError(f"{source}: {problem}; round the times")
+        part = replace(one, duration_s=length_s, weight_h=None if one.weight_h is None else one.weight_h / parts)
+        yield from (_moved(part, number * length_s) for number in range(parts))
+
+
+def without_gaps(intervals: Sequence[MarketInterval]) -> tuple[MarketInterval, ...]:
+    """Move intervals of one length together, such as those of several typical days."""
+    first_s = intervals[0].start_s
+    return tuple(_moved(one, first_s + number * one.duration_s - one.start_s) for number, one in enumerate(intervals))
+
+
+def _moved(interval: MarketInterval, later_s: int) -> MarketInterval:
+    time = datetime.fromisoformat(interval.time) + timedelta(seconds=later_s)
+    return replace(interval, time=time.isoformat(), start_s=interval.start_s + later_s) if later_s else interval
+
+
+def check_gapless(intervals: Sequence[MarketInterval], source: str) -> None:
+    """Raise ConfigurationError if there is a gap between two intervals."""
+    for count, (one, later) in enumerate(pairwise(intervals), start=1):
+        if one.end_s != later.start_s:
+            problem = f"chains and devices need intervals without gaps, but there is one before {later.time}"
+            raise ConfigurationError(f"{source}: {problem}; fill it, set `intervals: {count}`, or use `couple`")
+
+
+def check_stores(case: Case, source: str) -> None:
+    """Raise ConfigurationError if a series changes what a store cannot plan with."""
+    for key in case.table.columns:
+        if key[0] in _CONSTANT_FOR_STORES:
+            raise _refusal(source, key, "a store that bids for itself needs one value", "make it constant")
+
+
+def announced_outages(
+    grid: Grid, region_of_site: Mapping[str, str], intervals: Sequence[MarketInterval], source: str
+) -> tuple[Fault, ...]:
+    """Return the outages that regions have to announce, so that the chains follow the series.
+
+    Raises ConfigurationError, which names the series, for any other change of the network, and for weights.
+    """
+    elsewhere, found = "use `couple` or `sweep`", []
+    if not all(isclose(one.hours * SECONDS_PER_HOUR, one.duration_s) for one in intervals):
+        raise _refusal(source, WEIGHT, "chains settle each interval for its real length", elsewhere)
+    lines: dict[Key, Branch | ControllableLink] = {("branch_in_service", one.id): one for one in grid.branches}
+    lines |= {("link_in_service", one.id): one for one in grid.links}
+    for key in of_network(intervals[0].changes):
+        values, line = [one.changes[key] for one in intervals], lines.get(key)
+        if all(varied_grid(grid, {key: value}) == grid for value in set(values)):
+            continue
+        if line is None or not line.in_service or region_of_site[line.from_bus] == region_of_site[line.to_bus]:
+            raise _refusal(source, key, "chains keep one network, except for outages between regions", elsewhere)
+        if not values[0]:
+            raise _refusal(source, key, "an outage in the first interval cannot be announced ahead", elsewhere)
+        for works, numbers in groupby(range(len(values)), key=values.__getitem__):
+            if not works:
+                out, region = list(numbers), region_of_site[line.from_bus]
+                found.append(
+                    Fault(kind=FaultKind.LINE_OUTAGE, interval=out[0], intervals=len(out), region=region, line=line.id)
+                )
+    return tuple(found)
+
+
+def _refusal(source: str, key: Key, reason: str, remedy: str) -> ConfigurationError:
+    name = f"`{key[0]}`" if key == WEIGHT else f"`{key[0]}` of {key[1]}"
+    option = f"add `ignore_series: [{key[0]}]` to the scenario"
+    return ConfigurationError(f"{source}: the series {name} cannot be used, because {reason}; {remedy}, or {option}")

@@ -1,0 +1,66 @@
+"""The buses of a PyPSA network, with their carriers, areas and positions."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from importlib import import_module
+
+import networkx as nx
+
+from topology.grid import ELECTRICITY, Bus
+from topology.pypsa.elements import BRANCHES, CONVERTERS, Elements
+
+_ELECTRIC = ("AC", "DC", ELECTRICITY, "")
+_DEGREES = 4326
+"""The EPSG code of latitude and longitude."""
+
+
+def read_buses(elements: Elements, demand_mw: Mapping[str, float]) -> tuple[dict[str, Bus], list[str]]:
+    """Return the buses by their names, and warnings."""
+    wires: nx.MultiGraph[str] = nx.MultiGraph([(one.text("bus0"), one.text("bus1")) for one in elements.of(*BRANCHES)])
+    carriers, areas, places, warnings = _carriers(elements, wires), _areas(elements, wires), _places(elements), []
+    if not all(abs(latitude) <= 90 and abs(longitude) <= 180 for latitude, longitude in places.values()):
+        warnings.append("x and y of the buses are not degrees, so maps leave them out; set `n.srid` to their EPSG code")
+        places = {}
+    buses = {}
+    for name, bus in elements.buses.items():
+        latitude, longitude = places.get(name, (None, None))
+        buses[name] = Bus(
+            id=name,
+            demand_mw=demand_mw.get(name, 0.0),
+            area=areas.get(name, "1"),
+            base_kv=float(bus.row["v_nom"]),
+            latitude_deg=latitude,
+            longitude_deg=longitude,
+            carrier=carriers[name],
+        )
+    return buses, warnings
+
+
+def _carriers(elements: Elements, wires: nx.MultiGraph[str]) -> dict[str, str]:
+    """Return the carrier of each bus. Lines that form loops or join different carriers carry electricity."""
+    named = {name: bus.text("carrier") for name, bus in elements.buses.items()}
+    for island in nx.connected_components(wires):
+        if len({named[bus] for bus in island}) > 1 or sum(wires.degree(bus) for bus in island) >= 2 * len(island):
+            named |= dict.fromkeys(island, ELECTRICITY)
+    return {name: ELECTRICITY if carrier in _ELECTRIC else carrier for name, carrier in named.items()}
+
+
+def _areas(elements: Elements, wires: nx.MultiGraph[str]) -> dict[str, str]:
+    """Return the areas. A bus without an area or a country joins the nearest bus that has one."""
+    areas = {name: area for name, bus in elements.buses.items() if (area := bus.text("area") or bus.text("country"))}
+    graph = nx.Graph(wires)
+    graph.add_nodes_from(elements.buses)
+    graph.add_edges_from((one.text("bus0"), bus) for one in elements.of(*CONVERTERS) for bus, _ in one.ports[1:])
+    paths = nx.multi_source_dijkstra_path(graph, list(areas)) if areas else {}
+    return {bus: areas[path[0]] for bus, path in paths.items()}
+
+
+def _places(elements: Elements) -> dict[str, tuple[float, float]]:
+    """Return the latitude and longitude of the buses that have a position."""
+    points = {name: (float(bus.result("x")[0]), float(bus.result("y")[0])) for name, bus in elements.buses.items()}
+    points = {name: point for name, point in points.items() if any(point)}
+    if points and elements.network.srid != _DEGREES:
+        projection = import_module("pyproj").Transformer.from_crs(elements.network.crs, _DEGREES, always_xy=True)
+        points = {name: projection.transform(*point) for name, point in points.items()}
+    return {name: (y, x) for name, (x, y) in points.items()}

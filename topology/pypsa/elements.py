@@ -1,0 +1,181 @@
+"""The attributes of a PyPSA network's elements, as arrays over all snapshots.
+
+An array has a single entry if the attribute is constant. The scenarios of a stochastic network follow one another.
+"""
+
+from __future__ import annotations
+
+import re
+from dataclasses import dataclass
+from typing import Any
+
+import numpy as np
+
+from topology.arrays import FloatArray
+from topology.errors import GridError
+
+STORES = ("storage_units", "stores")
+CONVERTERS = ("links", "processes")
+BRANCHES = ("lines", "transformers")
+DISPATCHED = ("generators", *CONVERTERS, *STORES)
+_CAPACITY = dict.fromkeys(DISPATCHED, "p_nom") | dict.fromkeys(BRANCHES, "s_nom") | {"stores": "e_nom"}
+_UNSUPPORTED_CURVES = ("efficiency", "rate")
+
+
+def compact(values: FloatArray) -> FloatArray:
+    """Return a single entry if all are the same."""
+    return values[:1] if (values == values[0]).all() else values
+
+
+class _Table:
+    """The elements of one kind in one scenario."""
+
+    def __init__(self, components: Any, scenario: str | None) -> None:
+        static = components.static if scenario is None else components.static.xs(scenario, level="scenario")
+        self.rows: dict[str, dict[str, Any]] = {str(name): row for name, row in static.to_dict("index").items()}
+        self.defaults: dict[str, Any] = components.defaults["default"].to_dict()
+        self.series: dict[tuple[str, str], FloatArray] = {
+            (str(column if scenario is None else column[1]), attribute): values
+            for attribute, frame in components.dynamic.items()
+            if len(frame.columns) and attribute in self.defaults
+            for column, values in zip(frame.columns, frame.to_numpy(dtype=np.float64).T, strict=True)
+            if scenario is None or column[0] == scenario
+        }
+
+    def values(self, name: str, attribute: str, absent: float) -> FloatArray:
+        if (name, attribute) in self.series:
+            return self.series[name, attribute]
+        return np.array([self.rows[name].get(attribute, self.defaults.get(attribute, absent))], dtype=np.float64)
+
+
+@dataclass(frozen=True, eq=False)
+class Element:
+    """An element of a network. `active` is 1 in the snapshots in which it exists, and otherwise 0."""
+
+    source: str
+    kind: str
+    name: str
+    tables: tuple[_Table, ...]
+    snapshots: int
+    active: FloatArray
+    curves: dict[str, Any]
+
+    @property
+    def row(self) -> dict[str, Any]:
+        """The constant attributes."""
+        return self.tables[0].rows[self.name]
+
+    def error(self, problem: str, remedy: str) -> GridError:
+        return GridError(self.source, f"{self.kind} {self.name}", problem, remedy)
+
+    def text(self, attribute: str) -> str:
+        value = str(self.row.get(attribute, ""))
+        return "" if value in ("nan", "None", "<NA>") else value
+
+    def optional(self, attribute: str, absent: float = np.nan) -> FloatArray:
+        """Return an attribute, which is NaN where it is not set. `absent` stands in if this kind lacks it."""
+        parts = [table.values(self.name, attribute, absent) for table in self.tables]
+        return compact(parts[0] if len(parts) == 1 else np.concatenate([np.resize(p, self.snapshots) for p in parts]))
+
+    def __getitem__(self, attribute: str) -> FloatArray:
+        """Return an attribute, or zero if this kind lacks it. Raises GridError if a value is missing."""
+        values = self.optional(attribute, 0.0)
+        if np.isnan(values).any():
+            snapshot = int(np.isnan(values).argmax()) % self.snapshots + 1
+            raise self.error(f"{attribute} has no value in snapshot {snapshot}", "give a number for every snapshot")
+        return values
+
+    def result(self, attribute: str) -> FloatArray:
+        """Return a result of the optimization."""
+        return np.nan_to_num(self.optional(attribute)) * self.active
+
+    def is_set(self, *attributes: str) -> bool:
+        """Return whether one of these attributes has a finite value in some snapshot."""
+        return any(np.isfinite(self.optional(attribute)).any() for attribute in attributes)
+
+    @property
+    def is_extendable(self) -> bool:
+        return bool(self.row[f"{_CAPACITY[self.kind]}_extendable"])
+
+    @property
+    def optimal_capacity(self) -> FloatArray:
+        return np.maximum(self.optional(f"{_CAPACITY[self.kind]}_opt"), 0.0)
+
+    @property
+    def capacity(self) -> FloatArray:
+        return self.optimal_capacity if self.is_extendable else self[_CAPACITY[self.kind]]
+
+    def limit(self, share: str) -> FloatArray:
+        """Return a share of the capacity, such as `p_max_pu`. None of an infinite capacity is zero."""
+        shares = self[share] * self.active
+        return np.where(shares == 0, 0.0, self.capacity) * shares
+
+    @property
+    def ports(self) -> list[tuple[str, FloatArray]]:
+        """The element's buses, each with the power that it receives for each unit of the element's `p`."""
+        if self.kind not in CONVERTERS:
+            return [(self.text("bus"), self["sign"])]
+        found = []
+        for port in sorted(int(name[3:]) for name in self.row if re.fullmatch(r"bus\d+", name) and self.text(name)):
+            if self.kind == "processes":
+                ratio = self[f"rate{port}"]
+            else:
+                ratio = self[f"efficiency{port if port > 1 else ''}"] if port else np.array([-1.0])
+            if port < 2 or ratio.any():
+                found.append((self.text(f"bus{port}"), ratio))
+        return found
+
+
+class Elements:
+    """The active elements of a network. Raises GridError if the market cannot represent one of them."""
+
+    def __init__(self, source: str, network: Any) -> None:
+        self.source, self.network = source, network
+        network.calculate_dependent_values()
+        self._kinds = {
+            kind: self._read(kind) for kind in ("buses", "loads", "carriers", "global_constraints", *_CAPACITY)
+        }
+        self.buses = {bus.name: bus for bus in self.of("buses")}
+        for element in self.of("loads", *_CAPACITY):
+            self._check(element)
+        self.extendable = [one for one in self.of(*_CAPACITY) if one.is_extendable]
+        if self.extendable and not network.is_solved and not any(one.optimal_capacity.any() for one in self.extendable):
+            remedy = "run `n.optimize()` in PyPSA and save the network again, because GridAccord plans no investments"
+            raise self.extendable[0].error("its capacity is not chosen yet", remedy)
+
+    def of(self, *kinds: str) -> list[Element]:
+        return [element for kind in kinds for element in self._kinds[kind]]
+
+    def _read(self, kind: str) -> list[Element]:
+        network, components = self.network, getattr(self.network.c, kind)
+        if components.static.empty:
+            return []
+        tables = tuple(_Table(components, one) for one in (network.scenarios if network.has_scenarios else [None]))
+        curves = {attribute: frame for attribute, frame in components.piecewise.items() if len(frame.columns)}
+        count, found = len(network.snapshots), []
+        period = network.snapshots.get_level_values(0).to_numpy() if network.has_periods else None
+        for name in tables[0].rows:
+            active = compact(np.concatenate([np.resize(_active(one.rows[name], period), count) for one in tables]))
+            own = {attribute: frame[name] for attribute, frame in curves.items() if name in frame}
+            if active.any():
+                found.append(Element(self.source, kind, name, tables, count, active.copy(), own))
+        return found
+
+    def _check(self, element: Element) -> None:
+        for attribute, value in element.row.items():
+            is_needed = attribute in element.tables[0].defaults and attribute in ("bus", "bus0", "bus1")
+            is_further = element.kind in CONVERTERS and re.fullmatch(r"bus\d+", attribute) and element.text(attribute)
+            if (is_needed or is_further) and element.text(attribute) not in self.buses:
+                raise element.error(f"bus {value!r} does not exist", "add the bus or correct the name")
+            if element.kind in CONVERTERS and re.fullmatch(r"delay\d*", attribute) and value > 0:
+                raise element.error(f"it has a {attribute}, but the market delivers at once", "set it to 0")
+        for attribute in element.curves:
+            if element.kind in CONVERTERS and attribute.startswith(_UNSUPPORTED_CURVES):
+                raise element.error(f"its {attribute} is piecewise", "declare a link for each piece")
+
+
+def _active(row: dict[str, Any], period: FloatArray | None) -> FloatArray:
+    active = np.array([row.get("active", True)], dtype=np.float64)
+    if period is None or "build_year" not in row:
+        return active
+    return np.where((row["build_year"] <= period) & (period < row["build_year"] + row["lifetime"]), active, 0.0)

@@ -1,0 +1,93 @@
+"""Puts the snapshots of a PyPSA network on one time line, and collects the series of the case along it.
+
+Investment periods and scenarios repeat the same times. Each repetition moves to a year of its own. Its weights include
+the weight of the period and the probability of the scenario, so that totals are PyPSA's expected cost of operation.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from datetime import MAXYEAR, UTC, datetime, timedelta
+from itertools import groupby
+from typing import Any
+
+import numpy as np
+
+from topology.arrays import FloatArray
+from topology.pypsa.elements import compact
+from topology.series import DURATION, SECONDS_PER_HOUR, WEIGHT, Key, Series
+
+_FIRST_HOUR = datetime(2000, 1, 1, tzinfo=UTC)
+"""The time of the first snapshot, if snapshots have numbers or names instead of times."""
+
+
+class Snapshots:
+    """The snapshots of a network. `times` is empty if there is only one, and it has no time.
+
+    `cost_hours` weigh costs within a scenario. `store_hours` are the hours for which stores fill or empty.
+    """
+
+    def __init__(self, network: Any) -> None:
+        self.notes: list[str] = []
+        weights, cost_hours = network.snapshot_weightings, network.snapshot_weightings["objective"]
+        if network.has_periods:
+            cost_hours = cost_hours.mul(network.investment_period_weightings["objective"], level=0)
+        chances = network.scenario_weightings["weight"].to_dict() if network.has_scenarios else {"": 1.0}
+        self.cost_hours: FloatArray = np.tile(cost_hours.to_numpy(dtype=np.float64), len(chances))
+        self.store_hours: FloatArray = np.tile(weights["stores"].to_numpy(dtype=np.float64), len(chances))
+        self._weights_h = self.cost_hours * np.repeat(list(chances.values()), len(weights))
+        is_undated = len(self._weights_h) == 1 and not isinstance(network.snapshots[0], datetime)
+        self.times = [] if is_undated else self._time_line(network, list(chances))
+        self._columns: dict[Key, FloatArray] = {}
+
+    def add(self, element: str, name: str, values: FloatArray) -> None:
+        """Add a series, even if it is constant."""
+        self._columns[element, name] = np.resize(values, len(self.times))
+
+    def vary(self, element: str, name: str, values: FloatArray) -> float:
+        """Add a series unless it is constant. Return its highest value."""
+        if len(compact(values)) > 1:
+            self.add(element, name, values)
+        return float(values.max())
+
+    def series(self) -> Series:
+        """Return all series in order of time. Lengths and weights are stated unless they follow from the times."""
+        if not self.times:
+            return Series()
+        order = sorted(range(len(self.times)), key=self.times.__getitem__)
+        bare = Series(tuple(self.times[place].isoformat() for place in order))
+        columns = {key: values[order] for key, values in self._columns.items()}
+        hours, lengths_h = self.store_hours[order], bare.weights_h
+        is_gapless = np.allclose(hours[:-1] * SECONDS_PER_HOUR, bare.steps_s, rtol=0, atol=0.1)
+        if is_gapless and hours[-1] > 0 and len(set(bare.steps_s)) > 1:
+            columns[DURATION] = lengths_h = hours
+        if not columns or not np.allclose(self._weights_h[order], lengths_h, rtol=1e-9):
+            columns[WEIGHT] = self._weights_h[order]
+        return Series(bare.times, columns)
+
+    def _time_line(self, network: Any, scenarios: Sequence[str]) -> list[datetime]:
+        times: list[datetime] = []
+        starts, periods, free_year = [], list(self._periods(network)), 0
+        for scenario in scenarios:
+            for period, own in periods:
+                first = min(own)
+                year = max(period if period and _FIRST_HOUR.year <= period < MAXYEAR else first.year, free_year)
+                later = first.replace(year=year, day=1) - first.replace(day=1)
+                times += (time + later for time in own)
+                starts.append(f"{scenario} {'' if period is None else period}".strip() + f" in {year}")
+                free_year = (max(own) + later).year + 1
+        if len(starts) > 1:
+            self.notes.append(f"scenarios and periods follow one another, and totals weigh them: {', '.join(starts)}")
+        return times
+
+    def _periods(self, network: Any) -> Iterator[tuple[int | None, list[datetime]]]:
+        labels = list(network.snapshots) if network.has_periods else [(None, one) for one in network.snapshots]
+        are_times = all(isinstance(label, datetime) for _, label in labels) and len(set(labels)) == len(labels)
+        if not are_times:
+            self.notes.append("snapshots have no distinct times, so they are shown as hours from 1 January")
+        step = timedelta(hours=1)
+        for period, own in groupby(labels, key=lambda label: label[0]):
+            if are_times:
+                yield period, [label.to_pydatetime().replace(tzinfo=label.tzinfo or UTC) for _, label in own]
+            else:
+                yield period, [_FIRST_HOUR + number * step for number, _ in enumerate(own)]
