@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
+from hashlib import sha256
 from pathlib import Path
 
 from actors.fleet.area_price import scheduled_lmp
@@ -38,8 +40,13 @@ class Program:
 
     @property
     def id(self) -> str:
-        """The region's name with each dot replaced by `__`, because OpenADR allows no dots in an id."""
-        return self.ledger.parent.name.replace(".", "__")
+        """The region's name in the characters that OpenADR allows in an id.
+
+        A dot becomes `__`. If other characters must be replaced, a hash of the name keeps the id unique.
+        """
+        name = self.ledger.parent.name.replace(".", "__")
+        plain = re.sub(r"[^A-Za-z0-9_-]", "_", name)
+        return name if plain == name else f"{plain}_{sha256(name.encode()).hexdigest()[:8]}"
 
     def document(self) -> Json:
         """Return the program as an OpenADR JSON object."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import re
 import socket
 import ssl
 from collections.abc import Iterator
@@ -28,6 +29,7 @@ from coordinator.node.setup.errors import ConfigurationError
 from gridaccord.openadr.clients import Tokens
 from gridaccord.openadr.command import opened_server
 from gridaccord.openadr.journal import Journal
+from gridaccord.openadr.prices import Program
 from gridaccord.results.run_ledgers import read_ledger
 from gridaccord_base.stamps import FormatError
 
@@ -163,6 +165,13 @@ def test_a_client_with_a_bus_sees_the_price_there(address: tuple[str, int], home
     prices = [books.positions(interval)["load-101"].price for interval in books.scheduled()]
     shown = [event["intervals"][0]["payloads"][0]["values"][0] for event in events]
     assert shown == pytest.approx([price / (MICRO << PRICE_BITS) / 1000 for price in prices], abs=1e-9)
+
+
+def test_every_name_of_a_region_gives_a_valid_id_of_its_own():
+    ids = {Program(Path(name, "ledger.sqlite")).id for name in ("Köln Süd", "Käln Süd", "K_ln_S_d", "a.b")}
+    assert len(ids) == 4
+    assert {"K_ln_S_d", "a__b"} < ids
+    assert all(re.fullmatch("[a-zA-Z0-9_-]+", one) for one in ids)
 
 
 def test_events_can_be_filtered(address: tuple[str, int]) -> None:

@@ -21,6 +21,7 @@ from statistics import median
 from typing import Any
 
 from coordinator.consensus.core.core import Core
+from coordinator.consensus.core.rejoin import NEVER
 from coordinator.consensus.core.state import Anchor
 from coordinator.consensus.effects import (
     Broadcast,
@@ -50,6 +51,7 @@ from coordinator.consensus.inputs import (
     TimerFired,
     WorkWaiting,
 )
+from coordinator.consensus.journal import FloorRecord
 from coordinator.consensus.messages import Message, Payload, Proposal, decode, encode
 from coordinator.consensus.signing import Ed25519Scheme, Signer
 from coordinator.interval.chain.hub_books import NAME as HUB
@@ -198,7 +200,9 @@ class ChainHost:
         )
         self._commits.start(self.core.checkpoint)
         height, must_rejoin = store.state.header.height, recovered.must_rejoin
-        self._log.info("opened", height=height, journal=recovered.message, rejoin=must_rejoin)
+        floors = [record.view for record in recovered.records if isinstance(record, FloorRecord)]
+        rejoins = must_rejoin or floors[-1:] == [NEVER]  # A restore notes the loss in the journal.
+        self._log.info("opened", height=height, journal=recovered.message, rejoin=rejoins)
         if not recovered.is_new:
             self._step(Recovered(recovered.records))
         self._step(Start(secrets.randbits(63) if must_rejoin else None))

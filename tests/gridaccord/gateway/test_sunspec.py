@@ -1,6 +1,8 @@
 """The SunSpec adapter against devices that are built from the SunSpec Alliance's model definitions."""
 
+import json
 import os
+from importlib.resources import files
 from pathlib import Path
 
 import pytest
@@ -60,6 +62,16 @@ def test_every_base_address_is_found(base):
 def test_a_counter_that_is_not_implemented_is_no_reading(model):
     with device(model, METER) as server, pytest.raises(DeviceError, match="not implement"):
         meter(server).read()
+
+
+def test_the_sample_device_of_the_sunspec_alliance():
+    text = (files("sunspec2") / "tests/test_data/device_1547.json").read_text()
+    sample = json.loads(text.replace("WMaxLim", "WMaxLimPct"))  # Its names differ from the published model 704.
+    with device(*sample["models"][1:]) as server:
+        energy_wh = [meter(server, register).read() for register in ("injected", "withdrawn")]
+        assert energy_wh == server.points(701, "TotWhInj", "TotWhAbs")
+        control(server).write(int(server.points(702, "WMax")[0]) // 4)
+        assert server.points(704, "WMaxLimPct", "WMaxLimPctEna") == [25, 1]
 
 
 def test_the_user_chooses_among_several_counters():
