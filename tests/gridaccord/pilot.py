@@ -19,7 +19,8 @@ OWNERS = {"east": "grid", "west": "rival"}
 YEARS = {"begins": "2020-01-01T00:00:00+00:00", "ends": "2090-01-01T00:00:00+00:00"}
 _GRID = {
     "buses": "id,area,demand_mw,base_kv\ne1,east,0,110\ne2,east,1,110\nw1,west,0,110\nw2,west,9,110",
-    "branches": "id,from_bus,to_bus,reactance_pu,rating_a_mw\nL1,e1,e2,0.08,100\nL2,w1,w2,0.08,100\nT1,e2,w2,0.1,5",
+    "branches": "id,from_bus,to_bus,resistance_pu,reactance_pu,rating_a_mw\n"
+    "L1,e1,e2,0,0.08,100\nL2,w1,w2,0,0.08,100\nT1,e2,w2,0,0.1,5",
     "units": "id,bus,kind,min_mw,max_mw\nchp,e1,gas,0,90\npeak,w1,oil,0,40\nwind,e1,wind,0,30",
     "system": "key,value\nbase_mva,100",
 }

@@ -36,6 +36,7 @@ def chain(tmp_path_factory):
     waiting = Agreement(("alice", "carol"), chain.state.header.time_ms + 10**6, "contracts", later)
     assert chain.block(("propose", waiting.encode()), signer="carol") == [""]
     with chain.store:
+        chain.store.commit(chain.blocks)
         yield chain
 
 
