@@ -6,7 +6,7 @@ offers, dispatch orders and readings between a fleet and its gateway.
 settings        the machines on which the actors run
 sources         packs the source code for Ray's workers, and computes its hash
 connection      the connection to a Ray cluster
-machines        runs on several machines that share no folder
+machines/       runs on several machines that share no folder
 restarts        retries a call if its actor was killed and restarted
 equivocator     validators that break the rules on purpose
 node_thread     a node in a thread with its own event loop

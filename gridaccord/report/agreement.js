@@ -26,7 +26,8 @@ const CHECK_MEANINGS = {
   zero_sum: "transfers and settlements sum to zero",
   neutral_accounts: "each area's balance equals what it received minus what it paid",
   audits: "every chain is valid from its genesis, block by block",
-  tips: "all organizations have the same blocks",
+  tips: "no copy of a ledger has a different block, as far as it goes",
+  complete: "a finished run has all its intervals, offers and schedules",
 };
 
 // Money.
@@ -189,7 +190,7 @@ function showProof() {
   const chains = DATA.chains.map((chain) => [
     chain.chain, el("code", { title: chain.chain_id }, `${chain.chain_id.slice(0, 16)}…`), number(chain.height), el("code", { title: chain.tip }, `${chain.tip.slice(0, 16)}…`),
     el("span", { class: chain.valid ? "good-text" : "bad-text" }, chain.valid ? `✓ ${number(chain.certificates)} certificates` : `✗ ${chain.finding}`),
-    chain.agreeing.join(", "),
+    `${chain.agreeing.join(", ")} (the shortest has ${number(chain.common_height)} blocks)`,
   ]);
   put("chains", grid(["chain", "id", "height", "tip", "audit from genesis", "ledgers that agree"], chains, "ttnttt"));
 }

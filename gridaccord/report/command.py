@@ -95,10 +95,16 @@ def verdict(verification: Verification) -> dict[str, object]:
         for check in verification.checks
     }
     failures = [str(failure) for failure in verification.failures]
-    return {"verified": verification.passed, "checks": checks, "failures": failures}
+    return {
+        "verified": verification.passed,
+        "checks": checks,
+        "failures": failures,
+        "unchecked": [*verification.unchecked],
+    }
 
 
 _QUESTIONS = {
+    "complete": ("complete",),
     "optimal": ("coupled", "optimum", "schedule_cost", "shadow_prices", "prices", "acceptance"),
     "feasible": ("balance", "limits"),
     "paid": (
@@ -116,10 +122,11 @@ _QUESTIONS = {
 }
 """The checks that answer each question about a run."""
 _ANSWERS = {
+    "complete": "every interval of the run has ended, with the offers and schedules of every area",
     "optimal": "no other dispatch of the same offers costs less, and the prices fit it",
     "feasible": "supply meets demand, and no line carries more than its limit",
     "paid": "every bill follows from schedule, price and meter, and all money adds up",
-    "proven": "a quorum signed every block, and all organizations hold the same ledgers",
+    "proven": "a quorum signed every block, and no copy of a ledger has a different one",
 }
 
 
@@ -128,15 +135,21 @@ def show(verification: Verification, file: Path) -> None:
     for name, total in production_totals(file.parent).items():
         label, _, unit = name.replace("_", " ").replace("eur", "EUR").replace("mwh", "MWh").rpartition(" ")
         typer.echo(f"{label:<16} {'unknown' if total is None else f'{total:,.2f} {unit}'}")
-    typer.echo(
-        f"{'verified':<16} from the ledgers alone, {sum(one.checked for one in verification.checks):,} conditions:"
-    )
+    heading = "verified" if verification.passed else "NOT verified"
+    typer.echo(f"{heading:<16} from the ledgers alone, {sum(one.checked for one in verification.checks):,} conditions:")
     answers = {question: f"yes: {answer}" for question, answer in _ANSWERS.items()}
+    whole = [check for check in verification.checks if check.name == "complete" and check.checked]
+    if not whole:
+        answers["complete"] = "not checked: this is no finished run, so totals and answers cover the intervals so far"
+    elif whole[0].failures:
+        answers |= dict.fromkeys(("optimal", "feasible", "paid"), "unknown: only a part of the run could be checked")
     if used := _last_resorts(file.parent):
         answers["feasible"] = f"only with {' and '.join(used)}, which the market allows as a last resort"
     for question, names in _QUESTIONS.items():
         failed = sum(len(check.failures) for check in verification.checks if check.name in names)
         typer.echo(f"  {question:<14} {f'NO: {failed:,} conditions fail' if failed else answers[question]}")
+    for line in verification.unchecked:
+        typer.echo(f"{'not checked':<16} {line}")
     ties = pq.read_table(file.parent / FOLDER / "tie_lines.parquet", columns=["branch", "disputed"]).to_pylist()
     disputed = sorted({row["branch"] for row in ties if row["disputed"]})
     if disputed:

@@ -102,14 +102,16 @@ def _dispatched(regions: Sequence[RegionHistory], interval: Interval, costs: Cos
 def production_totals(run: Path) -> dict[str, float | None]:
     """Return the run's total for each column in `PRODUCTION`, in EUR or MWh.
 
-    A sum is None if an interval lacks the value.
+    A sum is None if an interval lacks the value, or if the verification has found the run incomplete.
     """
     names = [column.name for column in PRODUCTION]
     table = pq.read_table(run / FOLDER / "intervals.parquet", columns=["duration_s", *names])
     hours = [seconds / SECONDS_PER_HOUR for seconds in table["duration_s"].to_pylist()]
+    failures = run / FOLDER / "failures.parquet"
+    is_partial = failures.exists() and "complete" in pq.read_table(failures, columns=["check"])["check"].to_pylist()
     totals: dict[str, float | None] = {}
     for name in names:
         values = table[name].to_pylist()
         total = name.removesuffix("_per_h") if name.endswith("_per_h") else f"{name}h"
-        totals[total] = None if None in values else sum(v * h for v, h in zip(values, hours, strict=True))
+        totals[total] = None if is_partial or None in values else sum(v * h for v, h in zip(values, hours, strict=True))
     return totals

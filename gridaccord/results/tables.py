@@ -405,7 +405,10 @@ FAULTS = Table(
         Column("time", _TIME, "UTC", "time of the event"),
         Column("elapsed_s", _REAL, "s", "time since the run was started or resumed"),
         Column(
-            "kind", _TEXT, "", "fault, recovered, refused_readings, refused_dispatch, bills_open or validators_absent"
+            "kind",
+            _TEXT,
+            "",
+            "fault, recovered, refused_readings, refused_dispatch, bills_open, validators_absent or ledgers_left",
         ),
         Column("fault", _TEXT, "", "kind of the fault in the scenario; null for other events"),
         Column("interval", _TIME, "UTC", "interval of the event; null if the event has no interval"),
@@ -489,8 +492,8 @@ CHAINS = Table(
         Column("transactions", _WHOLE, "", "transactions that the audit verified"),
         Column("certificates", _WHOLE, "", "certificates that the audit verified"),
         Column("readings", _WHOLE, "", "readings that the audit verified, with their devices' signatures"),
-        Column("agreeing", _NAMES, "", "organizations whose ledgers have the same block at common_height"),
-        Column("common_height", _WHOLE, "", "greatest height that all organizations have reached"),
+        Column("agreeing", _NAMES, "", "organizations whose ledgers have the same blocks, as far as they go"),
+        Column("common_height", _WHOLE, "", "greatest height that all copies in the folder have reached"),
     ),
 )
 CHECKS = Table(

@@ -2,7 +2,8 @@
 
 verdict         the results of checks
 audits          audits of all ledgers, each in its own process
-ledgers         are the ledgers valid, and the same for all organizations?
+ledgers         are the ledgers valid, and do the copies agree?
+completeness    do the ledgers hold every interval, offer and bill of the run?
 market          are the outcomes feasible, optimal and priced correctly?
 bill_rules      recomputes a resource's metered energy and bill, by the documented rules
 contract_rules  recomputes the payments of contracts, by the documented rules

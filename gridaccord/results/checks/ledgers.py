@@ -1,11 +1,11 @@
-"""Checks of the ledgers: every chain is valid from its genesis on, and all organizations have the same blocks."""
+"""Checks of the ledgers: every chain is valid from its genesis on, and no copy has a different block."""
 
 from __future__ import annotations
 
 from gridaccord.results.checks.audits import Audits
 from gridaccord.results.checks.verdict import ChainProof, Check
 from gridaccord.results.run_grid import RunLedgers
-from gridaccord.results.run_ledgers import ChainFile, chain_files, organizations
+from gridaccord.results.run_ledgers import CONSORTIUM, ChainFile, chain_files, organizations
 
 
 class LedgerChecks:
@@ -17,6 +17,12 @@ class LedgerChecks:
         self.audits = Check("audits", 0.0, "")
         self.tips = Check("tips", 0.0, "")
         self.proofs: list[ChainProof] = []
+        self._lacking: dict[str, list[str]] = {}
+
+    @property
+    def unchecked(self) -> list[str]:
+        """A line for each organization whose copies are missing or lack transactions."""
+        return [f"the ledgers of {name}: {', '.join(gaps)}" for name, gaps in sorted(self._lacking.items())]
 
     @property
     def checks(self) -> tuple[Check, ...]:
@@ -29,17 +35,30 @@ class LedgerChecks:
         for chain in self._folder.chains:
             copies = {name: chains[chain.name] for name, chains in others.items() if chain.name in chains}
             self.proofs.append(self._chain(chain, copies))
+            self._note_gaps(chain, copies)
+
+    def _note_gaps(self, chain: ChainFile, copies: dict[str, ChainFile]) -> None:
+        """Note the copies that lack transactions. Nodes never stop at the same moment, so empty blocks do not count."""
+        with chain.reading() as connection:
+            # An empty block has only one receipt, its own.
+            (needed,) = connection.execute("SELECT coalesce(max(height), 0) FROM receipts WHERE place > 0").fetchone()
+        for name, copy in copies.items():
+            if copy.height < needed:
+                self._lacking.setdefault(name, []).append(f"{chain.name} ends at block {copy.height} of {chain.height}")
+        for home in (self._folder.path / CONSORTIUM).glob("*"):
+            if home.name not in copies and (home / "chains" / chain.name / "genesis.json").exists():
+                self._lacking.setdefault(home.name, []).append(f"{chain.name} is missing")
 
     def _chain(self, chain: ChainFile, copies: dict[str, ChainFile]) -> ChainProof:
         report = self._audits[chain.name].result()
         finding = "" if report.finding is None else str(report.finding)
         self.audits.add_condition(report.valid, None, "", chain.name, finding)
         common = min(copy.height for copy in copies.values())
-        own = digest_at(chain, common)
         agreeing = []
         for name, copy in copies.items():
-            same = copy.genesis.chain_id == chain.genesis.chain_id and digest_at(copy, common) == own
-            self.tips.add_condition(same, None, "", f"{chain.name} of {name}", f"a different block at height {common}")
+            last = min(copy.height, chain.height)
+            same = copy.genesis.chain_id == chain.genesis.chain_id and digest_at(copy, last) == digest_at(chain, last)
+            self.tips.add_condition(same, None, "", f"{chain.name} of {name}", f"a different block at height {last}")
             agreeing += [name] if same else []
         return ChainProof(
             chain=chain.name,

@@ -61,8 +61,8 @@ class Check:
 class ChainProof:
     """The result of auditing one organization's ledger of a chain.
 
-    `common_height` is the last height that all organizations have reached. `agreeing` lists the organizations whose
-    block at that height matches the audited one.
+    `common_height` is the last height that all copies have reached. `agreeing` lists the organizations whose copy
+    matches the audited one, as far as both go.
     """
 
     chain: str
@@ -86,6 +86,8 @@ class Verification:
 
     checks: tuple[Check, ...]
     chains: tuple[ChainProof, ...]
+    unchecked: tuple[str, ...] = ()
+    """The things that could not be checked, such as a ledger that is missing. They are no failures."""
 
     @property
     def failures(self) -> Iterator[Failure]:

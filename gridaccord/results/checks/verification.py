@@ -9,6 +9,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from gridaccord.results.checks.audits import audits
+from gridaccord.results.checks.completeness import Completeness
 from gridaccord.results.checks.ledgers import LedgerChecks
 from gridaccord.results.checks.market import MarketChecks
 from gridaccord.results.checks.money import MoneyChecks
@@ -26,9 +27,11 @@ def verify_record(record: RunRecord) -> Verification:
     """Verify a run that has already been read. Raises RunError if a ledger has disappeared meanwhile."""
     with audits(record.folder.chains) as under_way:
         market, money, ledgers = MarketChecks(record), MoneyChecks(record), LedgerChecks(record.folder, under_way)
-        for part in (market, money, ledgers):
+        whole = Completeness(record)
+        for part in (market, money, whole, ledgers):
             part.run()
-    return Verification((*market.checks, *money.checks, *ledgers.checks), tuple(ledgers.proofs))
+    checks = (*market.checks, *money.checks, *ledgers.checks, whole.check)
+    return Verification(checks, tuple(ledgers.proofs), (*whole.unchecked, *ledgers.unchecked))
 
 
 def write_verification(run: Path, verification: Verification) -> dict[str, int]:

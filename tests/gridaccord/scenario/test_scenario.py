@@ -72,7 +72,7 @@ def test_the_resolved_scenario_reads_as_the_same_one(tmp_path: Path) -> None:
         ),
         (
             "faults: [{kind: earthquake, interval: 1}]\n",
-            r"faults\[0\].kind: 'earthquake' is not allowed; use",
+            r"faults\[0\].kind: 'earthquake' is not allowed; ",
         ),
         (
             "faults: [{kind: silent, interval: 1, validators: alpha}]\n",
