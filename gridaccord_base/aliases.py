@@ -7,14 +7,17 @@ is imported before a program asks for it.
 from __future__ import annotations
 
 import sys
-from collections.abc import Sequence
-from functools import partial
+from collections.abc import Callable, Mapping, Sequence
+from functools import partial, reduce, wraps
 from importlib import import_module
 from importlib.machinery import ModuleSpec, PathFinder, SourceFileLoader
 from importlib.util import find_spec
+from operator import attrgetter
 from types import CodeType, ModuleType
 
-from gridaccord_base.moved import MODULES, NAMES
+from gridaccord_base.moved import MEMBERS, MODULES, NAMES, PARAMETERS
+
+_WITH_OLD_NAMES = {*NAMES, *MEMBERS, *PARAMETERS}
 
 
 def install() -> None:
@@ -40,7 +43,7 @@ class _Finder:
         if current != name:
             found = find_spec(current)
             return found and ModuleSpec(name, _OldModule(current, str(found.origin)), origin=found.origin)
-        spec = PathFinder.find_spec(name, path) if name in NAMES else None
+        spec = PathFinder.find_spec(name, path) if name in _WITH_OLD_NAMES else None
         if spec and isinstance(spec.loader, SourceFileLoader):
             spec.loader = _WithOldNames(name, spec.loader.path)
         return spec
@@ -64,11 +67,41 @@ class _WithOldNames(SourceFileLoader):
 
     def exec_module(self, module: ModuleType) -> None:
         super().exec_module(module)
-        vars(module)["__getattr__"] = partial(_old_name, self.name)
+        if self.name in NAMES:
+            vars(module)["__getattr__"] = partial(_old_name, self.name)
+        for path, new_name in MEMBERS.get(self.name, {}).items():
+            setattr(*_place(module, path), _OldMember(new_name))
+        for path, new_names in PARAMETERS.get(self.name, {}).items():
+            place = _place(module, path)
+            setattr(*place, _with_old_parameters(getattr(*place), new_names))
+
+
+def _place(module: ModuleType, path: str) -> tuple[object, str]:
+    *owners, name = path.split(".")
+    return reduce(getattr, owners, module), name
+
+
+class _OldMember:
+    """Stands for a method or a field that has another name today."""
+
+    def __init__(self, name: str) -> None:
+        self._name = name
+
+    def __get__(self, instance: object, owner: type) -> object:
+        return getattr(owner, self._name, self) if instance is None else attrgetter(self._name)(instance)
+
+
+def _with_old_parameters(function: Callable[..., object], new_names: Mapping[str, str]) -> Callable[..., object]:
+    @wraps(function)
+    def call(*arguments: object, **named: object) -> object:
+        return function(*arguments, **{new_names.get(name, name): value for name, value in named.items()})
+
+    vars(call)["old_parameters"] = new_names
+    return call
 
 
 def _old_name(module: str, name: str) -> object:
     if name not in NAMES[module]:
         raise AttributeError(f"module {module!r} has no attribute {name!r}")
     home, _, new_name = NAMES[module][name].partition(":")
-    return getattr(import_module(home), new_name or name)
+    return attrgetter(new_name or name)(import_module(home))

@@ -81,6 +81,8 @@ def _accepts(value, words):
     parameters = _parameters(value)
     if parameters is None:
         return callable(value)
+    renamed = _renamed(value)
+    words = [word.replace(name := word.strip("*="), renamed.get(name, name)) for word in words]
     then = [word.rstrip("=") for word in words if word[0] != "*"]
     now = [one.name for one in parameters if one.kind in _POSITIONAL]
     try:
@@ -90,6 +92,14 @@ def _accepts(value, words):
     except TypeError:
         return False
     return all(old == new for old, new in zip(then, now, strict=False))
+
+
+def _renamed(value):
+    """Return the earlier names that a function or a class still takes, each with today's."""
+    if inspect.isclass(value) and issubclass(value, BaseModel):
+        fields = value.model_fields.items()
+        return {key: name for name, field in fields for key in getattr(field.validation_alias, "choices", ())}
+    return getattr(value.__init__ if inspect.isclass(value) else value, "old_parameters", {})
 
 
 def command_lines(command=None, path="command gridaccord"):

@@ -89,6 +89,8 @@ class AuditReport:
     finding: Finding | None = None
     scope: str = ""
     """What the audit checks, if that is less than everything."""
+    base_height: int = 0
+    """The height at which the audit began. Every audit begins with genesis."""
 
     @property
     def valid(self) -> bool:

@@ -14,8 +14,10 @@ from coordinator.ledger.verification.proof_file import FILE_MAX, ProofFile, deco
 from coordinator.node.parties.remote import ALL_INTERVALS
 from coordinator.node.setup.errors import ConfigurationError
 from gridaccord.cli.accounts.party import read_excerpt, remote_region
+from gridaccord.cli.consortium.serve import Address, AsJson
 from gridaccord.cli.proofs.audit import ChainId, read_chain_id
 from gridaccord.cli.proofs.provable import KINDS, prove_from, prove_own, sentence_of
+from gridaccord.cli.proofs.short_form import is_short_form, prove_short
 from gridaccord.results.run_ledgers import chain_files
 from topology.errors import suggestion
 
@@ -25,27 +27,34 @@ _FORMS = [f"{name} {' '.join(kind.arguments)}" for name, kind in KINDS.items()]
 def prove(
     home: Annotated[Path, typer.Argument(metavar="HOME", help="The folder of a node, also in a run, or of a party.")],
     kind: Annotated[str, typer.Argument(metavar="KIND", help=f"One of {', '.join(KINDS)}.")],
-    subject: Annotated[list[str], typer.Argument(metavar="SUBJECT", help=f"{'; '.join(_FORMS)}.")],
+    subject: Annotated[list[str] | None, typer.Argument(metavar="SUBJECT", help=f"{'; '.join(_FORMS)}.")] = None,
     output: Annotated[Path | None, typer.Option("-o", "--output", metavar="FILE", help="Write the proof here.")] = None,
     chain: Annotated[str, typer.Option(help="Name of the chain. Needed only if SUBJECT is on several chains.")] = "",
+    address: Address = "",
+    as_json: AsJson = False,
 ) -> None:
     """Prove a fact from the node's ledgers, such as a payment, a bill or a reading. Anybody can check the proof.
 
     TIME is the start of the interval, such as 2030-01-31T06:00Z. The command also works while the node runs.
+    With OWNER ASSET or DIGEST in place of KIND SUBJECT, it asks a running node and checks the answer.
     """
+    subject = subject or []
+    if kind not in KINDS and output is None and is_short_form(home, [kind, *subject]):
+        prove_short(home, [kind, *subject], chain, address, as_json)
+        return
     if kind not in KINDS:
         raise ConfigurationError(f"there is no proof of the kind {kind}{suggestion(kind, KINDS)}")
     if len(subject) != len(KINDS[kind].arguments):
         raise ConfigurationError(f"write: gridaccord prove {home} {kind} {' '.join(KINDS[kind].arguments)}")
-    proof = _prove(home, kind, subject, chain)
-    typer.echo(proof.statement)
+    proof = _prove(home, kind, subject, chain, address)
+    typer.echo(proof.to_json().rstrip() if as_json else proof.statement)
     if output is not None:
         output.write_text(proof.to_json(), encoding="utf-8")
 
 
-def _prove(home: Path, kind: str, subject: list[str], chain: str) -> ProofFile:
+def _prove(home: Path, kind: str, subject: list[str], chain: str, address: str) -> ProofFile:
     """Return the proof from the only chain that contains the subject."""
-    if remote := remote_region(home, chain, ""):
+    if remote := remote_region(home, chain, address):
         return prove_own(read_excerpt(remote, ALL_INTERVALS if "TIME" in KINDS[kind].arguments else 0), kind, subject)
     ledgers = {name: file for name, file in chain_files(home, "").items() if chain in ("", name)}
     if not ledgers:
