@@ -19,18 +19,19 @@ from topology.regions import regions_automatic, regions_by_area, regions_from_fi
 BY_AREA = "area"
 
 
-def read_case(path: Path, *, plan: bool = False) -> Case:
+def read_case(path: Path, *, plan: bool = False, ideal_dc_lines: bool = False) -> Case:
     """Read a folder of CSV files, a PyPSA network, or a MATPOWER `.m` file with an optional `series.csv` beside it.
 
     With `plan`, the stores and commitment of a PyPSA network follow PyPSA's results (see `topology.pypsa.plan`).
+    With `ideal_dc_lines`, the DC lines of a MATPOWER file have neither losses nor costs.
     Raise GridError with the name of the file.
     """
-    return check_plausibility(_read_case(path, plan), str(path))
+    return check_plausibility(_read_case(path, plan, ideal_dc_lines), str(path))
 
 
-def _read_case(path: Path, plan: bool) -> Case:
+def _read_case(path: Path, plan: bool, ideal_dc_lines: bool) -> Case:
     if path.suffix == ".m":
-        return with_series(read_matpower(path), path.parent)
+        return with_series(read_matpower(path, ideal_dc_lines=ideal_dc_lines), path.parent)
     if is_pypsa(path):
         return read_pypsa(path, plan=plan)
     if not path.is_dir():

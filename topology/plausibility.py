@@ -13,15 +13,17 @@ from dataclasses import replace
 import numpy as np
 
 from topology.errors import GridError
-from topology.grid import INSIDE, LINK_LOSSES, Case, CostRow
+from topology.grid import INSIDE, LINK_LOSSES, Case, CostRow, Grid
 from topology.validation import counted
-from topology.varying import check_series, series_warnings
+from topology.varying import COSTS, check_series, series_warnings
 
 ROUNDING_PER_H = 0.01
 """The largest deviation from a convex cost curve that is repaired as a rounding error, in money per hour."""
 _SMALLEST_MONEY = 1e-6
 _FAR = 100
 """A power that is too high or too low by this factor is probably in another unit, such as kW."""
+_WITHOUT_FUEL = ("wind", "solar", "pv", "csp", "hydro", "ror")
+"""A unit whose kind contains one of these words needs no cost."""
 
 Point = tuple[float, float]
 """(MW, cost per hour)."""
@@ -40,8 +42,27 @@ def check_plausibility(case: Case, source: str) -> Case:
         if error_per_h > _SMALLEST_MONEY:
             repaired.append(f"unit {cost.resource} by {error_per_h:.6f} per hour")
     warnings = [counted("costs repaired, because a rounding error made them non-convex", repaired)] if repaired else []
-    warnings += [*_demand_warnings(case, source), *_available_warnings(case), *series_warnings(case.table)]
+    warnings += [*_demand_warnings(case, source), *_available_warnings(case), *_cost_warnings(case), *series_warnings(case.table)]
     return replace(case, costs=tuple(costs), warnings=(*case.warnings, *warnings))
+
+
+def convention_warnings(grid: Grid) -> tuple[str, ...]:
+    """Return a warning if the grid has phase shifts that its convention ignores."""
+    shifted = [one.id for one in grid.branches if one.in_service and one.shift_deg and grid.convention == "pglib"]
+    problem = "phase shifts that the convention pglib ignores (choose the convention matpower to apply them)"
+    return (counted(problem, shifted),) if shifted else ()
+
+
+def _cost_warnings(case: Case) -> Iterator[str]:
+    priced = {cost.resource for cost in case.costs}.union(*map(case.table.of_element, COSTS))
+    free = [
+        unit.id
+        for unit in case.grid.resources
+        if unit.in_service and unit.bus in case.grid.bus_position and unit.max_mw > max(unit.min_mw, 0)
+        if unit.id not in priced and not any(word in unit.kind.lower() for word in _WITHOUT_FUEL)
+    ]
+    if free:
+        yield counted("units without a cost, which produce for free (give each a cost, even if it is 0)", free)
 
 
 def lower_convex_envelope(points: Sequence[Point]) -> list[Point]:

@@ -9,6 +9,9 @@ from __future__ import annotations
 import math
 from dataclasses import dataclass, replace
 
+_DOUBLINGS = 30
+MOST_EXTRA_STEPS = 2 * _DOUBLINGS + 4
+"""The most steps that a focus, the two knees and 0 MW add to the equal steps."""
 _FINEST_PER_MWH = 2e-5
 """The rise in price across the narrowest step. Congestion can multiply this error at other buses."""
 _NARROWEST_MW = 16e-6
@@ -81,12 +84,12 @@ class QuadraticCost:
         return max(_FINEST_PER_MWH / (2 * self.quadratic), _NARROWEST_MW)
 
     def cuts_mw(self, focus_mw: float | None, equal_steps: int) -> list[float]:
-        """Return the ends of `equal_steps` steps over the whole range, and of at most 64 more, in ascending order."""
+        """Return the ends of `equal_steps` steps over the whole range, and of narrower ones at the focus."""
         range_mw = self.high_mw - self.low_mw
         cuts = [self.low_mw + range_mw * number / equal_steps for number in range(1, equal_steps)]
         if focus_mw is not None:
             centre_mw = self._knee_mw(focus_mw) or focus_mw
-            distances = (self.finest_mw * 2**power for power in range(30))
+            distances = (self.finest_mw * 2**power for power in range(_DOUBLINGS))
             near = [distance for distance in distances if distance < range_mw / equal_steps]
             cuts += [centre_mw, *(centre_mw + sign * distance for distance in near for sign in (-1, 1))]
         corners = (self.low_mw, self.high_mw, 0.0, *self.knees_mw)

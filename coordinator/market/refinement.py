@@ -13,7 +13,7 @@ from typing import NamedTuple
 
 import numpy as np
 
-from coordinator.market.central import CentralSolution, rounded_clearing, solve_central
+from coordinator.market.central import CentralSolution, rounded_clearing, solve_central, solve_central_flowgates
 from coordinator.market.clearing import Problem
 from coordinator.market.errors import SolverError
 from coordinator.market.fixed_point import PRICE_BITS
@@ -76,7 +76,7 @@ def refined(
     for _ in range(_MOST_PASSES):
         stepped = [focused(offer, rules, focus.get(offer.id)) for offer in offers]
         table = _tabulated(network, stepped, demand_w, rules)
-        accepted_w = solve_central(Problem(network, table.steps, rules)).accepted_w
+        accepted_w = solve_central_flowgates(Problem(network, table.steps, rules)).accepted_w
         power_w = np.array([offer.fixed_w for offer in stepped], dtype=np.int64)
         whole_w = np.rint(accepted_w).astype(np.int64).clip(0, table.steps.width_w)
         np.add.at(power_w, table.book.offer, table.accepted_by_row(whole_w))
@@ -96,6 +96,8 @@ def true_optimum(
     """
     problem = Problem(network, _tabulated(network, offers, demand_w, rules).steps, rules)
     solution = solve_central(problem)
+    if all(offer.true_cost is None for offer in offers):
+        return solution
     prices = price_at_sites(network, rounded_clearing(problem, solution).price) / (MICRO << PRICE_BITS)
     price_at, gain_per_h = dict(zip(network.site_ids, prices.tolist(), strict=True)), 0.0
     for offer in offers:
@@ -108,7 +110,7 @@ def true_optimum(
 
 
 def step_error(offer: Offer) -> StepError:
-    """Return the largest errors of a `focused` offer at any dispatch."""
+    """Return the largest errors of an offer at any dispatch."""
     cost = offer.true_cost
     if cost is None:
         return StepError(0.0, 0.0)

@@ -14,6 +14,7 @@ from gridaccord.runner.driver import Run
 from gridaccord.runner.network import check_network_faults
 from gridaccord.runner.ports import free_ports
 from gridaccord.runner.run_folder import RUNNING, RunFolder
+from gridaccord.runner.run_market import store_market, stored_market
 from gridaccord.scenario.case_plan import case_intervals
 from gridaccord.scenario.consortium import write_consortium
 from gridaccord.scenario.market import ScenarioMarket, market_of, stores_of
@@ -31,7 +32,8 @@ def prepare(scenario: Scenario, folder: RunFolder, *, resume: bool) -> Run:
 
     Raises ConfigurationError, GridError, OfferError, FleetError and FileExistsError.
     """
-    market = market_of(scenario, read_case(scenario.case))
+    has_begun = resume and folder.has_chains(scenario)
+    market = stored_market(folder, scenario) if has_begun else market_of(scenario, read_case(scenario.case))
     for plan in market.plans.values():
         check_strategies(plan)
     _check_faults(scenario, market)
@@ -40,10 +42,11 @@ def prepare(scenario: Scenario, folder: RunFolder, *, resume: bool) -> Run:
     ties = {region: _metered_ties(scenario, market, region) for region in market.regions}
     plans = {region: replace(plan, ties=ties[region]) for region, plan in market.plans.items()}
     keys = {region: dict(device_keys(plan)) for region, plan in plans.items()}
-    if not resume or not folder.has_chains(scenario):
+    if not has_begun:
         ports = _ports(scenario)
         folder.begin(scenario, again=resume)
-        folder.write_manifest(scenario, RUNNING, places=market.places)
+        folder.write_manifest(scenario, RUNNING, places=market.places, convention=market.case.grid.convention)
+        store_market(folder, market)
         meters = {name: list(key_of.items()) for name, key_of in keys.items()}
         folder.write_stores([site.store for site in market.parameters.stores])
         stores = stores_of(scenario, market.case, market.intervals)
@@ -54,7 +57,7 @@ def prepare(scenario: Scenario, folder: RunFolder, *, resume: bool) -> Run:
         case_intervals(market.intervals),
         tuple(interval.time for interval in market.intervals),
         tuple(_part(scenario, folder, market.owners[name], plan, keys[name]) for name, plan in plans.items()),
-        market.case.warnings,
+        market.warnings,
         market.outages,
     )
 

@@ -2,6 +2,7 @@
 
 scenario.yaml    the scenario with every default written out
 manifest.json    versions, hash of the scenario, seed, times, and the state: running or complete
+market.json      the convention, the regions, and where quadratic costs have their narrowest steps
 stores.json      the limits of each store, so that a report never has to run user-defined classes
 consortium/      each organization's folder with its ledgers. All results are computed from these ledgers
 events.jsonl     the events of the run

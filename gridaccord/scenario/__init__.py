@@ -6,6 +6,7 @@ scenario    the keys of a scenario file
 cases       the intervals of a case, with the demand and the offers in each
 horizon     fits the intervals of a case to devices and to chains
 price_caps  costs beyond the market's usual price cap
+units       the offers of units, with the steps of quadratic costs
 forecast    the prices that stores can expect
 case_plan   derives each region's devices and their offers from the case
 households  the offers and batteries of households with accounts of their own

@@ -16,15 +16,19 @@ from dataclasses import dataclass, field
 
 from actors.fleet.errors import FleetError
 from actors.fleet.plan import PER_MILLE, FleetPlan, Late, Lying, PlannedResource, PlannedStore, PlannedStrategy
-from coordinator.interval.statements.schedules import Curve, check_curve
+from coordinator.interval.statements.schedules import Curve
 from coordinator.interval.statements.topics import Interval
-from coordinator.market.costs import DEFAULT_SEGMENTS
-from coordinator.market.offers import MICRO, MarketRules, Step
-from gridaccord.scenario.cases import MarketInterval, interval_demand_w, interval_offers
+from coordinator.market.offers import MICRO, MarketRules, Offer, Step
+from coordinator.market.refinement import refined
+from gridaccord.scenario.cases import MarketInterval, interval_demand_w
 from gridaccord.scenario.forecast import expected_prices
-from gridaccord.scenario.price_caps import within_limits
+from gridaccord.scenario.units import has_quadratic_costs, unit_offers
 from topology.dc import build_dc_network
 from topology.grid import Case, load_name
+from topology.varying import of_network, varied_grid
+
+Focus = Mapping[int, Mapping[str, int]]
+"""The expected power of each unit with a quadratic cost, by the start of the interval (see `units`)."""
 
 _METERS_WITHOUT_FEEDER = 2
 """If a bus has more meters than this, one of them is a feeder meter."""
@@ -78,6 +82,12 @@ class FleetParameters:
     late: tuple[Late, ...] = ()
     rules: MarketRules = field(default_factory=MarketRules)
     cap_offers: bool = False
+    focus_w: Focus | None = None
+
+    def unit_offers(self, case: Case, market: MarketInterval) -> list[Offer]:
+        """Return the offers of all units in an interval, under the names of their resources."""
+        focus_w = None if self.focus_w is None else self.focus_w.get(market.start_s, {})
+        return unit_offers(case, market, self.rules, focus_w, may_cap=self.cap_offers)
 
     def __post_init__(self) -> None:
         if not 0 <= self.flexible_per_mille <= PER_MILLE or not 0 <= self.forecast_error_per_mille <= PER_MILLE:
@@ -128,6 +138,24 @@ def plans_of_case(
     return plans
 
 
+def expected_dispatch(case: Case, markets: Sequence[MarketInterval], parameters: FleetParameters) -> Focus:
+    """Return the optimal power of the units with quadratic costs, if stores stay idle and all units bid honestly."""
+    if not has_quadratic_costs(case):
+        return {}
+    usual, found = build_dc_network(case.grid), {}
+    flexible = (parameters.flexible_per_mille, parameters.willingness_micro_per_mwh)
+    for number, market in enumerate(markets):
+        changes, demand_w = of_network(market.changes), interval_demand_w(case.grid, market)
+        offers = [
+            *unit_offers(case, market, parameters.rules, {}, may_cap=parameters.cap_offers),
+            *(load_curve(demand_w[bus], *flexible).offer(load_name(bus), bus) for bus in case.load_buses),
+            *(home.resource.curves[number].offer(home.resource.name, home.bus) for home in parameters.homes),
+        ]
+        network = build_dc_network(varied_grid(case.grid, changes)) if changes else usual
+        found[market.start_s] = refined(network, offers, {}, parameters.rules).focus_w
+    return found
+
+
 def buses_of_resources(case: Case, parameters: FleetParameters) -> dict[str, str]:
     """Return the bus of each resource in the plans of a case."""
     units = {case.grid.resource_names[unit.id]: unit.bus for unit in case.grid.resources if unit.in_service}
@@ -154,10 +182,8 @@ def _units(case: Case, markets: Sequence[MarketInterval], parameters: FleetParam
     curves: dict[str, list[Curve]] = {}
     bus_of: dict[str, str] = {}
     for market in markets:
-        for offer in interval_offers(case, market, segments=DEFAULT_SEGMENTS, relax_minimum=True, asset="EUR"):
-            name = case.grid.resource_names[offer.id]
-            curve = Curve.of(within_limits(offer, parameters.rules, may_cap=parameters.cap_offers))
-            check_curve(offer.id, offer.bus, curve, parameters.rules)
+        for offer in parameters.unit_offers(case, market):
+            name, curve = offer.id, Curve.of(offer)
             curves.setdefault(name, []).append(curve)
             bus_of[name] = offer.bus
     found = {}

@@ -74,6 +74,7 @@ def _interval_settings(
     market, first = scenario.market, intervals[0]
     return IntervalSettings(
         grid=scenario.case,
+        convention=scenario.convention,
         regions=scenario.regions,
         asset=market.asset,
         opens=datetime.datetime.fromtimestamp(first.start_s, datetime.UTC),

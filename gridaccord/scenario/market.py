@@ -10,7 +10,15 @@ from statistics import fmean
 from actors.fleet.plan import MILLION, PER_MILLE, FleetPlan, Late, Lie, Lying
 from actors.fleet.storage import check_store
 from coordinator.node.setup.errors import ConfigurationError
-from gridaccord.scenario.case_plan import FleetParameters, StoreSite, case_intervals, plans_of_case, prices_of_stores
+from gridaccord.scenario.case_plan import (
+    FleetParameters,
+    Focus,
+    StoreSite,
+    case_intervals,
+    expected_dispatch,
+    plans_of_case,
+    prices_of_stores,
+)
 from gridaccord.scenario.cases import SECONDS_PER_HOUR, MarketInterval, run_intervals, with_load_profile
 from gridaccord.scenario.consortium import owner_of
 from gridaccord.scenario.horizon import (
@@ -25,10 +33,21 @@ from gridaccord.scenario.households import battery_sites, homes_of
 from gridaccord.scenario.price_caps import rules_for
 from gridaccord.scenario.scenario import Fault, FaultKind, Scenario
 from gridaccord.scenario.stores import CaseStore, Store, planned_at
+from gridaccord.scenario.units import error_warnings, has_quadratic_costs
 from topology.case_files import choose_regions
 from topology.dc import DcNetwork, build_dc_network
 from topology.errors import suggestion
-from topology.grid import Case
+from topology.grid import Case, Convention
+from topology.plausibility import convention_warnings
+
+
+@dataclass(frozen=True, slots=True)
+class Choices:
+    """The parts of a market that another release or solver might derive differently from the same scenario."""
+
+    convention: Convention
+    region_of_site: Mapping[str, str]
+    focus_w: Focus | None
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,6 +73,13 @@ class ScenarioMarket:
         """How many times the intervals count in totals, on average. Without weights, this is 1."""
         return fmean(one.hours / (one.duration_s / SECONDS_PER_HOUR) for one in self.intervals)
 
+    @property
+    def warnings(self) -> tuple[str, ...]:
+        """The warnings about the case, and about what a run leaves out of it."""
+        intervals = self.intervals if has_quadratic_costs(self.case) else ()
+        errors = error_warnings(self.parameters.unit_offers(self.case, one) for one in intervals)
+        return (*self.case.warnings, *convention_warnings(self.case.grid), *errors)
+
     def expected_prices(self) -> dict[str, tuple[int, ...]]:
         """Return the prices that each store would expect if its forecast had no random error."""
         resources = [one for plan in self.plans.values() for one in plan.resources]
@@ -69,15 +95,19 @@ class ScenarioMarket:
         return {region: (fmean(at[0] for at in spots), fmean(at[1] for at in spots)) for region, spots in found.items()}
 
 
-def market_of(scenario: Scenario, case: Case, *, on_chains: bool = True) -> ScenarioMarket:
+def market_of(
+    scenario: Scenario, case: Case, *, on_chains: bool = True, choices: Choices | None = None
+) -> ScenarioMarket:
     """Return the market of a scenario and its case. A sweep is not `on_chains`, so it is free of their limits.
 
     Raises ConfigurationError, GridError, OfferError, FleetError.
     """
-    case = without_series(case, scenario.ignore_series)
+    case = without_series(case, scenario.ignore_series).with_convention((choices or scenario).convention)
     check_stores(case, scenario.shown_case)
     network = build_dc_network(case.grid)
-    region_of_site = case.grid.region_of_site(choose_regions(case.grid, network, scenario.regions))
+    chosen = zip(network.bus_ids, choose_regions(case.grid, network, scenario.regions), strict=True)
+    kept = choices.region_of_site if choices else {}
+    region_of_site = case.grid.region_of_site([kept.get(bus, region) for bus, region in chosen])
     for key, store in scenario.stores.items():
         if store.bus not in case.grid.bus_position:
             known = suggestion(store.bus, case.grid.bus_position)
@@ -97,6 +127,8 @@ def market_of(scenario: Scenario, case: Case, *, on_chains: bool = True) -> Scen
         parameters = replace(parameters, rules=rules_for(case))
     for site in parameters.stores:
         check_store(site.store, len(intervals), intervals[0].duration_s)
+    focus_w = choices.focus_w if choices else expected_dispatch(case, intervals, parameters)
+    parameters = replace(parameters, focus_w=focus_w)
     plans = plans_of_case(case, intervals, region_of_site, owners, parameters)
     return ScenarioMarket(case, region_of_site, intervals, owners, parameters, plans, outages)
 

@@ -47,6 +47,7 @@ from gridaccord.scenario.stores import (
 )
 from gridaccord_base.identities import counted_settings
 from topology.case_files import case_files, regions_file
+from topology.grid import Convention
 
 Share = Annotated[float, Field(ge=0, le=1)]
 _Model = TypeVar("_Model", bound=BaseModel)
@@ -291,6 +292,8 @@ class Scenario(Strict):
     """Contracts between organizations or households, which are in force from the first interval on."""
     communities: tuple[Community, ...] = ()
     events: tuple[Event, ...] = ()
+    convention: Convention | None = None
+    """The DC model, `pglib` or `matpower`. Without this key, the case has its own."""
 
     @model_validator(mode="after")
     def _every_organization_has_a_host(self) -> Scenario:

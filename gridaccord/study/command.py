@@ -12,7 +12,6 @@ from typing import Annotated
 
 import typer
 
-from coordinator.market.costs import DEFAULT_SEGMENTS
 from coordinator.market.coupling.session import DEFAULT_ROUND_LIMIT
 from gridaccord.scenario.cases import interval_at, market_intervals, run_intervals
 from gridaccord.study import display
@@ -23,6 +22,7 @@ from gridaccord.study.study import Settings, Study, check_case, relaxes_minimum
 from gridaccord.study.summary import summarize
 from topology.case_files import BY_AREA, input_files, read_case, scenario_folders
 from topology.csv_folder import write_csv_folder
+from topology.plausibility import convention_warnings
 from topology.pypsa.reading import NETCDF
 from topology.pypsa.writing import write_pypsa
 
@@ -44,7 +44,9 @@ Regions = Annotated[
         help="How to divide the grid: into N regions, by the case's areas, or by a CSV file with columns bus,region.",
     ),
 ]
-ConventionOption = Annotated[ConventionName, typer.Option(help="The DC model of PGLib-OPF or that of MATPOWER.")]
+ConventionOption = Annotated[
+    ConventionName | None, typer.Option(help="The DC model of PGLib-OPF or that of MATPOWER; default: the case's own.")
+]
 Commitment = Annotated[
     bool | None,
     typer.Option(
@@ -88,9 +90,10 @@ def validate(case: CasePath, as_json: AsJson = False, quiet: Quiet = False) -> N
         intervals = market_intervals(content, str(path))
         check_case(content, intervals)
         facts = display.case_facts(content, len(intervals) if content.series else 0)
+        warnings = [*content.warnings, *convention_warnings(content.grid)]
         if not as_json:
-            display.show_case(facts, content.warnings)
-        documents.append({"valid": True, **facts, "warnings": list(content.warnings)})
+            display.show_case(facts, warnings)
+        documents.append({"valid": True, **facts, "warnings": warnings})
     if as_json:
         _print_json(documents[0] if len(documents) == 1 else {"valid": True, "scenarios": documents})
 
@@ -98,8 +101,11 @@ def validate(case: CasePath, as_json: AsJson = False, quiet: Quiet = False) -> N
 def clear(
     case: CasePath,
     regions: Regions = BY_AREA,
-    convention: ConventionOption = ConventionName.PGLIB,
-    segments: Annotated[int, typer.Option(min=1, help="Number of steps for a quadratic cost.")] = DEFAULT_SEGMENTS,
+    convention: ConventionOption = None,
+    segments: Annotated[
+        int | None,
+        typer.Option(min=1, help="Cut quadratic costs into this many equal steps, instead of refining them."),
+    ] = None,
     relax_minimum: Commitment = None,
     time: Annotated[str | None, typer.Option(help="Start of the interval (ISO 8601); default: the first one.")] = None,
     window: Window = DEFAULT_WINDOW_PER_MWH,
@@ -117,7 +123,9 @@ def clear(
     plan: Planning = None,
 ) -> None:
     """Clear one interval of a case: prices, flows and dispatch."""
-    settings = Settings(regions, convention.value, segments, relax_minimum, window, round_limit, seed, asset)
+    settings = Settings(
+        regions, convention.value if convention else None, segments, relax_minimum, window, round_limit, seed, asset
+    )
     _progress(f"reading {case}", quiet)
     content = read_case(case, plan=_plans(plan, relax_minimum))
     interval = interval_at(market_intervals(content, str(case)), time, str(case))
@@ -125,7 +133,7 @@ def clear(
     _progress(f"coupling {len(study.region_names)} regions", quiet)
     result = study.couple(interval)
     report = display.ClearReport(
-        settings=settings,
+        settings=study.settings,
         relaxed_minimum=relaxes_minimum(content, settings),
         result=result,
         bytes_setup=study.setup_bytes,
@@ -144,7 +152,7 @@ def couple(
     case: Annotated[Path, typer.Argument(metavar="CASE", help="A case with series, or a folder of such cases.")],
     hours: Annotated[int | None, typer.Option(min=1, help="Clear only this number of hours, from the start.")] = None,
     regions: Regions = BY_AREA,
-    convention: ConventionOption = ConventionName.PGLIB,
+    convention: ConventionOption = None,
     relax_minimum: Commitment = None,
     window: Window = DEFAULT_WINDOW_PER_MWH,
     round_limit: RoundLimit = DEFAULT_ROUND_LIMIT,
@@ -158,7 +166,7 @@ def couple(
     """Clear all intervals of a case, without ledgers or devices."""
     settings = Settings(
         regions,
-        convention.value,
+        convention.value if convention else None,
         relax_minimum=relax_minimum,
         window_per_mwh=window,
         round_limit=round_limit,
@@ -198,6 +206,7 @@ def _run_scenario(
 
     show_line(
         f"{case.grid.name}: {len(case.grid.buses)} buses, {len(case.grid.resources)} units, {len(intervals)} intervals"
+        f", convention {study.settings.convention}"
     )
     show_line(display.interval_heading(study.area_labels, settings.asset))
     documents: list[display.Json] = []
@@ -214,10 +223,13 @@ def _run_scenario(
 
         summary = summarize(coupled(), case.grid.resources, study.setup_bytes, relaxes_minimum(case, settings))
         if written is not None:
-            written.finish(asdict(settings) | {"hours": hours, "plan": plan}, input_files(folder, settings.regions))
+            written.finish(
+                asdict(study.settings) | {"hours": hours, "plan": plan}, input_files(folder, settings.regions)
+            )
     if not as_json:
         display.show_summary(case.grid.name, summary, settings.asset, study.warnings)
-    return display.scenario_json(str(folder), case.grid.name, study.warnings, summary, documents)
+    document = display.scenario_json(str(folder), case.grid.name, study.warnings, summary, documents)
+    return document | {"convention": study.settings.convention}
 
 
 def convert(

@@ -118,7 +118,9 @@ def scenario_json(folder: str, name: str, warnings: Sequence[str], summary: RunS
 
 def run_json(settings: Settings, scenarios: Sequence[Json]) -> Json:
     """Return the object that `gridaccord couple --json` prints."""
-    return _heading(settings) | {"convention": settings.convention, "scenarios": list(scenarios)}
+    conventions = {scenario.get("convention", settings.convention) for scenario in scenarios}
+    shared = conventions.pop() if len(conventions) == 1 else None
+    return _heading(settings) | {"convention": shared, "scenarios": list(scenarios)}
 
 
 def _heading(settings: Settings) -> Json:
@@ -170,6 +172,7 @@ def case_facts(case: Case, intervals: int) -> Json:
             sum(max(0.0, unit.max_mw) for unit in grid.resources if unit.in_service and unit.carrier != INSIDE), 6
         ),
         "intervals": intervals,
+        "convention": grid.convention,
     }
 
 
@@ -214,6 +217,7 @@ def show_clear(report: ClearReport, case: str) -> None:
         pairs["LMP" if own.regions == result.regions else f"LMP of {carrier}"] = (
             f"{low} to {high} {asset}/{measure.unit}, demand-weighted average {mean}"
         )
+    pairs["convention"] = str(report.settings.convention)
     pairs["commitment"] = commitment_note(report.relaxed_minimum)
     _show_pairs(console, pairs)
     _show_regions(console, result, asset)

@@ -3,20 +3,22 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from coordinator.interval.statements.topics import Interval
 from coordinator.market.costs import DEFAULT_SEGMENTS
 from coordinator.market.coupling.session import DEFAULT_ROUND_LIMIT, regional_book
 from coordinator.market.offers import MICRO, MarketRules, Offer, OfferBook, TabulatedBook, build_book, tabulate
+from coordinator.market.refinement import focused, refined, true_optimum
 from gridaccord.scenario.cases import MarketInterval, interval_demand_w, interval_offers
 from gridaccord.scenario.price_caps import rules_for
 from gridaccord.study.coupled import CentralReference, IntervalResult, area_label
 from gridaccord.study.market import DEFAULT_WINDOW_PER_MWH, ChangingMarket, RegionalMarket
 from gridaccord.study.reading import CoupledInterval, read_outcome
 from topology.case_files import BY_AREA, choose_regions
-from topology.dc import Convention, build_dc_network
+from topology.dc import Convention, DcNetwork, build_dc_network
 from topology.grid import Case, Grid
+from topology.plausibility import convention_warnings
 from topology.regions import cut_network
 from topology.validation import counted
 
@@ -27,11 +29,14 @@ class Settings:
 
     In the first round, regions publish only the offers within `window_per_mwh` of the last prices. `relax_minimum` lets
     units run below their minimum power. By default, they may do so if the case has time series.
+
+    Without a `convention`, the case keeps its own. `segments` cuts each quadratic cost into this many equal steps. By
+    default, steps are refined where the optimum lies.
     """
 
     regions: str = BY_AREA
-    convention: Convention = "pglib"
-    segments: int = DEFAULT_SEGMENTS
+    convention: Convention | None = None
+    segments: int | None = None
     relax_minimum: bool | None = None
     window_per_mwh: float = DEFAULT_WINDOW_PER_MWH
     round_limit: int = DEFAULT_ROUND_LIMIT
@@ -47,21 +52,21 @@ def check_case(case: Case, intervals: Sequence[MarketInterval]) -> None:
     build_dc_network(case.grid)
     rules = rules_for(case)
     for interval in intervals:
-        _book(case, interval, _offers(case, interval, Settings()), rules)
+        _book(case, interval, [focused(one, rules) for one in _offers(case, interval, Settings())], rules)
 
 
 class Study:
     """A case divided into regions, and the market that couples its intervals."""
 
     def __init__(self, case: Case, settings: Settings) -> None:
-        self.case = case
-        self.settings = settings
-        network = build_dc_network(case.grid, settings.convention)
+        self.case = case = case.with_convention(settings.convention)
+        self.settings = replace(settings, convention=case.grid.convention)
+        network = build_dc_network(case.grid)
         regions, self._rules = choose_regions(case.grid, network, settings.regions), rules_for(case)
 
         def market_on(grid: Grid) -> RegionalMarket:
             return RegionalMarket(
-                cut_network(network if grid is case.grid else build_dc_network(grid, settings.convention), regions),
+                cut_network(network if grid is case.grid else build_dc_network(grid), regions),
                 asset=settings.asset,
                 seed=settings.seed,
                 window_per_mwh=settings.window_per_mwh,
@@ -91,6 +96,7 @@ class Study:
     def warnings(self) -> tuple[str, ...]:
         """The case's warnings, plus a warning if stores stay idle or the number of regions is not as requested."""
         choice, count, found = self.settings.regions, len(self.region_names), self.case.warnings
+        found += convention_warnings(self.case.grid)
         if stores := [store.id for store in self.case.stores]:
             found += (counted("stores that stay idle, because only `run` and `sweep` plan ahead", stores),)
         if self._rules != MarketRules():
@@ -108,14 +114,22 @@ class Study:
         return read_outcome(CoupledInterval(market.cut, self._rules, interval, offers, book, tables, outcome))
 
     def central(self, interval: MarketInterval) -> CentralReference:
-        """Solve one interval centrally, with the data of all regions. Raises OfferError, SolverError."""
-        _, _, tables = self._offered(interval)
-        solution = self._markets.at(interval.changes).central([table.steps for table in tables])
+        """Solve one interval centrally, with all data and the true costs. Raises OfferError, SolverError."""
+        network, demand_w = self._network_and_demand(interval)
+        solution = true_optimum(network, self._refined(interval), demand_w, self._rules)
         return CentralReference(solution.objective_micro_per_h / MICRO, solution.seconds)
+
+    def _network_and_demand(self, interval: MarketInterval) -> tuple[DcNetwork, dict[str, int]]:
+        return self._markets.at(interval.changes).cut.network, interval_demand_w(self.case.grid, interval)
+
+    def _refined(self, interval: MarketInterval) -> list[Offer]:
+        network, demand_w = self._network_and_demand(interval)
+        return refined(network, _offers(self.case, interval, self.settings), demand_w, self._rules).offers
 
     def _offered(self, interval: MarketInterval) -> tuple[list[Offer], OfferBook, list[TabulatedBook]]:
         """Return all offers, their book, and a table of offer steps for each region."""
-        offers, rules = _offers(self.case, interval, self.settings), self._rules
+        settings, rules = self.settings, self._rules
+        offers = self._refined(interval) if settings.segments is None else _offers(self.case, interval, settings)
         book = _book(self.case, interval, offers, rules)
         regions = range(len(self._cut.regions))
         return offers, book, [tabulate(regional_book(self._cut, book, region), rules) for region in regions]
@@ -128,9 +142,8 @@ def relaxes_minimum(case: Case, settings: Settings) -> bool:
 
 def _offers(case: Case, interval: MarketInterval, settings: Settings) -> list[Offer]:
     relax_minimum = relaxes_minimum(case, settings)
-    return interval_offers(
-        case, interval, segments=settings.segments, relax_minimum=relax_minimum, asset=settings.asset
-    )
+    segments = DEFAULT_SEGMENTS if settings.segments is None else settings.segments
+    return interval_offers(case, interval, segments=segments, relax_minimum=relax_minimum, asset=settings.asset)
 
 
 def _book(case: Case, interval: MarketInterval, offers: Sequence[Offer], rules: MarketRules) -> OfferBook:

@@ -12,6 +12,7 @@ from coordinator.market.alone import clear_alone
 from coordinator.market.clearing import Clearing
 from coordinator.market.offers import StepTable
 from gridaccord.study.market import RegionalMarket
+from topology.dc import DcNetwork
 
 
 class ExchangeKind(StrEnum):
@@ -38,6 +39,9 @@ class Cleared:
 class Exchange(Protocol):
     """Clears intervals in order of time."""
 
+    networks: Sequence[DcNetwork]
+    """The parts of the grid that clear independently of each other."""
+
     def clear(self, interval: Interval, steps: Sequence[StepTable]) -> Cleared:
         """Clear an interval. `steps` has one table of offer steps for each region."""
 
@@ -47,6 +51,7 @@ class Coupled:
 
     def __init__(self, market: RegionalMarket) -> None:
         self._market = market
+        self.networks: Sequence[DcNetwork] = [market.cut.network]
 
     def clear(self, interval: Interval, steps: Sequence[StepTable]) -> Cleared:
         """Couple the regions. Raises RoundLimitError, CertificateError, SolverError."""
@@ -66,6 +71,7 @@ class Alone:
 
     def __init__(self, market: RegionalMarket) -> None:
         self._market = market
+        self.networks: Sequence[DcNetwork] = [region.network for region in market.cut.regions]
 
     def clear(self, interval: Interval, steps: Sequence[StepTable]) -> Cleared:
         """Clear each region separately. Raises CertificateError, SolverError."""

@@ -28,6 +28,7 @@ from coordinator.interval.party.dispatch import Offered, offered, scheduled
 from coordinator.interval.statements.schedules import Curve, Scheduled
 from coordinator.interval.statements.topics import Interval
 from coordinator.market.offers import MICRO
+from coordinator.market.refinement import refined
 from coordinator.market.sites import electric_shares
 from gridaccord.scenario.case_plan import buses_of_resources
 from gridaccord.scenario.cases import MarketInterval
@@ -37,7 +38,7 @@ from gridaccord.study.market import ChangingMarket, RegionalMarket
 from gridaccord.sweep.combinations import Study
 from gridaccord.sweep.exchange import Alone, Cleared, Coupled, Exchange, ExchangeKind
 from gridaccord.sweep.foresight import Foresight, foresight
-from topology.dc import build_dc_network
+from topology.dc import DcNetwork, build_dc_network
 from topology.grid import Branch, Case, Grid, Ratings
 from topology.regions import RegionCut, cut_network
 from topology.units import W_PER_MW
@@ -144,6 +145,7 @@ class _Regions:
 
     def __init__(self, market: ScenarioMarket, markets: ChangingMarket) -> None:
         self._markets, cut = markets, markets.latest.cut
+        self._planned = market
         self.cuts: list[RegionCut] = []
         self._fleets = [Resources(market.plans[region.name]) for region in cut.regions]
         self._stores = [store for region in cut.regions for store in market.plans[region.name].stores]
@@ -170,6 +172,7 @@ class _Regions:
         interval, market = Interval(timed.start_s, timed.duration_s), self._markets.at(timed.changes)
         self.cuts.append(market.cut)
         curves = [dict(fleet.offers(interval).curves) for fleet in self._fleets]
+        self._refine(timed, curves, exchange(market).networks)
         pairs = zip(market.cut.regions, curves, strict=True)
         given = [offered(own, self.resources, region.network, market.rules) for region, own in pairs]
         cleared = exchange(market).clear(interval, [one.table.steps for one in given])
@@ -178,6 +181,21 @@ class _Regions:
             results = np.array([(row.power_w, row.price) for row in rows], dtype=np.int64).reshape(-1, 2)
             fleet.operate(interval, *results.T)
         return self._figures(timed, given, curves, cleared, schedules)
+
+    def _refine(self, timed: MarketInterval, curves: Sequence[dict[str, Curve]], networks: Sequence[DcNetwork]) -> None:
+        """Move the narrow steps of honest units in `curves` to the optimum, which stores and strategies have moved."""
+        parameters, interval = self._planned.parameters, Interval(timed.start_s, timed.duration_s)
+        if not parameters.focus_w:
+            return
+        offers = {name: one.offer(name, self.resources[name].bus) for own in curves for name, one in own.items()}
+        units = parameters.unit_offers(self._planned.case, timed)
+        offers |= {one.id: one for one in units if (interval, one.id) not in self._honest}
+        for network in networks:
+            sites = set(network.site_ids)
+            here = [one for one in offers.values() if one.bus in sites]
+            found = refined(network, here, {}, parameters.rules, parameters.focus_w[timed.start_s]).offers
+            for own in curves:
+                own.update((one.id, Curve.of(one)) for one in found if one.id in own)
 
     def _figures(
         self,

@@ -70,7 +70,7 @@ from coordinator.node.setup.home import EQUIVALENTS, GRID, INTERCONNECTION, SECR
 from coordinator.node.setup.interval_files import SECRET_BYTES
 from coordinator.node.setup.roles import Blocks, Micro, Sections
 from topology.case_files import choose_regions, read_case, regions_file
-from topology.dc import build_dc_network
+from topology.dc import Convention, build_dc_network
 from topology.errors import GridError, suggestion
 from topology.grid import Case, load_name
 from topology.region_files import write_interconnection, write_region
@@ -188,6 +188,8 @@ class IntervalSettings(Strict):
     that closes the gate, which nobody can predict."""
     connections: dict[str, Connection] = Field(default_factory=dict)
     """Limits by resource. By default, a unit of the grid has its rating in both directions; others have no limit."""
+    convention: Convention | None = None
+    """The DC model, `pglib` or `matpower`. Without this key, the case has its own."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -321,7 +323,7 @@ def cut_grid(settings: IntervalSettings, base: Path, regions: Sequence[str], fir
     """
     try:
         case = read_case(base / settings.grid)
-        network = build_dc_network(case.grid)
+        network = build_dc_network(case.grid, settings.convention)
         file = regions_file(settings.regions)
         choice = settings.regions if file is None else str(base / file)
         region_of_bus = choose_regions(case.grid, network, choice)

@@ -4,9 +4,9 @@ import random
 
 import pytest
 
+from benchmarks.exact_dispatch import exact_dispatch
 from gridaccord.scenario.cases import MarketInterval
 from gridaccord.study.study import Settings, Study
-from tests.support.exact_dispatch import exact_dispatch
 from topology.grid import Branch, Bus, Case, CostRow, Grid, Ratings, Resource
 
 
@@ -30,7 +30,7 @@ def random_case(seed, *, couplers=(), scale=1.0, quadratic=False, size=12):
 
 
 def cleared(case):
-    return Study(case, Settings(convention="matpower")).couple(MarketInterval())
+    return Study(case, Settings()).couple(MarketInterval())
 
 
 @pytest.mark.parametrize("seed", range(8))
@@ -38,3 +38,11 @@ def cleared(case):
 def test_extreme_reactances_give_the_exact_cost(seed, couplers, scale):
     case = random_case(seed, couplers=couplers, scale=scale)
     assert cleared(case).objective == pytest.approx(exact_dispatch(case)[0], rel=2e-5)
+
+
+@pytest.mark.parametrize("seed", range(10))
+def test_quadratic_costs_give_the_exact_cost_and_prices(seed):
+    case = random_case(seed, quadratic=True)
+    result, (cost, prices) = cleared(case), exact_dispatch(case)
+    assert result.objective == pytest.approx(cost, rel=1e-7)
+    assert {one.bus: one.lmp for one in result.prices} == pytest.approx(prices, abs=0.002)

@@ -3,20 +3,23 @@
 Flows are variables, so a reactance may be zero. Costs are true polynomials.
 """
 
+from collections.abc import Iterable
 from math import radians
 
 import clarabel
 import numpy as np
 import scipy.sparse as sp
 
+from topology.grid import Case
 
-def exact_dispatch(case):
+
+def exact_dispatch(case: Case) -> tuple[float, dict[str, float]]:
     """Return the cost per hour and the price of each bus, with MATPOWER's physics and no angle limits."""
     grid, cost_of = case.grid, {cost.resource: (*cost.polynomial, 0, 0)[:3] for cost in case.costs}
-    units, lines = ([one for one in elements if one.in_service] for elements in (grid.resources, grid.branches))
+    units, lines = [one for one in grid.resources if one.in_service], [one for one in grid.branches if one.in_service]
     size, others = len(grid.buses), len(lines) + len(grid.buses) - 1
 
-    def at(buses):
+    def at(buses: Iterable[str]) -> sp.csc_matrix:
         return sp.identity(size, format="csc")[:, [grid.bus_position[bus] for bus in buses]]
 
     leaving = at(line.from_bus for line in lines) - at(line.to_bus for line in lines)
@@ -38,5 +41,6 @@ def exact_dispatch(case):
         [clarabel.ZeroConeT(len(given)), clarabel.NonnegativeConeT(len(limits))],
         settings,
     ).solve()
-    assert str(solution.status).endswith("Solved"), solution.status
+    if not str(solution.status).endswith("Solved"):
+        raise ArithmeticError(f"Clarabel ends with {solution.status}")
     return solution.obj_val + constant.sum(), dict(zip(grid.bus_position, -np.array(solution.z[:size]), strict=True))

@@ -1,0 +1,46 @@
+"""Keeps the market of a run the same when the run is resumed or reported, also by another release or solver."""
+
+from __future__ import annotations
+
+import json
+
+from pydantic import TypeAdapter, ValidationError
+
+from coordinator.ledger.storage.files import replace_file
+from coordinator.node.setup.errors import ConfigurationError
+from coordinator.node.setup.home import GRID
+from gridaccord.runner.run_folder import RunFolder
+from gridaccord.scenario.market import Choices, ScenarioMarket, market_of
+from gridaccord.scenario.scenario import Scenario
+from gridaccord_base.stamps import Format
+from topology.case_files import read_case
+from topology.region_files import read_region
+
+_FILE = "market.json"
+_FORMAT = Format("market")
+_CHOICES = TypeAdapter(Choices)
+
+
+def store_market(folder: RunFolder, market: ScenarioMarket) -> None:
+    """Write the choices that the market of a run rests on."""
+    choices = Choices(market.case.grid.convention, market.region_of_site, market.parameters.focus_w)
+    replace_file(folder.path / _FILE, json.dumps(_FORMAT.stamped(_CHOICES.dump_python(choices, mode="json"))).encode())
+
+
+def stored_market(folder: RunFolder, scenario: Scenario) -> ScenarioMarket:
+    """Return the market with which a run began. Raises the errors of `market_of`, and FormatError."""
+    path = folder.path / _FILE
+    if not path.exists():
+        return _market_of_early_release(folder, scenario)
+    try:
+        choices = _CHOICES.validate_python(_FORMAT.read_json(path))
+    except ValidationError:
+        raise ConfigurationError(f"{path}: the file is damaged; restore it") from None
+    return market_of(scenario, read_case(scenario.case), choices=choices)
+
+
+def _market_of_early_release(folder: RunFolder, scenario: Scenario) -> ScenarioMarket:
+    """Releases that wrote no such file used PGLib's convention, ideal DC lines, and equal steps for quadratic costs."""
+    files = {path.parent.name: path for path in folder.consortium.glob(f"*/chains/*/{GRID}")}
+    region_of = {site: one.name for one in map(read_region, files.values()) for site in one.network.site_ids}
+    return market_of(scenario, read_case(scenario.case, ideal_dc_lines=True), choices=Choices("pglib", region_of, None))
