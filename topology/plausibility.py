@@ -42,7 +42,12 @@ def check_plausibility(case: Case, source: str) -> Case:
         if error_per_h > _SMALLEST_MONEY:
             repaired.append(f"unit {cost.resource} by {error_per_h:.6f} per hour")
     warnings = [counted("costs repaired, because a rounding error made them non-convex", repaired)] if repaired else []
-    warnings += [*_demand_warnings(case, source), *_available_warnings(case), *_cost_warnings(case), *series_warnings(case.table)]
+    warnings += [
+        *_demand_warnings(case, source),
+        *_available_warnings(case),
+        *_cost_warnings(case),
+        *series_warnings(case.table),
+    ]
     return replace(case, costs=tuple(costs), warnings=(*case.warnings, *warnings))
 
 

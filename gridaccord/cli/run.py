@@ -96,6 +96,7 @@ class _Progress(running.RunListener):
         for warning in prepared.warnings:
             self.say(f"warning: {warning}")
         self.say(RELAXED_COMMITMENT)
+        self.say(f"flows follow the convention {prepared.folder.manifest().get('convention', 'pglib')}")
         columns = "".join(f"{_area(region):>{_price_width(region)}}" for region in regions)
         self._columns = f"{'':<26}{'demand MW':>10}{'traded MW':>11}{columns}  {asset}/MWh"
         self.say(f"{len(prepared.intervals)} market intervals follow; starting the nodes")

@@ -20,11 +20,10 @@ from coordinator.market.offers import MICRO
 from gridaccord.results.region_history import RegionHistory
 from gridaccord.results.tables import FOLDER, PRODUCTION, Row
 from gridaccord.runner.run_folder import RunFolder
+from gridaccord.runner.run_market import stored_market
 from gridaccord.scenario.cases import SECONDS_PER_HOUR
 from gridaccord.scenario.forecast import expected_prices
-from gridaccord.scenario.market import market_of
 from gridaccord.scenario.scenario import read_scenario
-from topology.case_files import read_case
 from topology.dc import DcNetwork
 from topology.units import W_PER_MW
 
@@ -50,7 +49,7 @@ def true_costs(run: Path) -> Costs | None:
     own = {store.resource for store in scenario.own_stores}
     others = [one.model_copy(update={"units": tuple({*one.units} - own)}) for one in scenario.strategies]
     scenario = scenario.model_copy(update={"own_stores": (), "strategies": tuple(others)})
-    return honest_offers(market_of(scenario, read_case(scenario.case)).plans.values())
+    return honest_offers(stored_market(RunFolder(run), scenario).plans.values())
 
 
 def production_rows(
