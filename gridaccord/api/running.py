@@ -82,18 +82,24 @@ def run(
     # These imports take seconds, and an error in the scenario should not wait for them.
     from gridaccord.report.command import REPORT, create_report
     from gridaccord.results.production import production_totals
+    from gridaccord.runner.first_release import EARLIER, begin_again, is_of_first_release
     from gridaccord.runner.prepare import prepare
-    from gridaccord.runner.run_folder import RunFolder
+    from gridaccord.runner.run_folder import COMPLETE, RunFolder
 
     folder = RunFolder(new_results_folder(given.name) if output is None else Path(output))
     listener = listener or RunListener()
     with locked_folder(folder.path, create=not resume):
         doing = "continuing the run" if resume else "creating keys, ledgers and devices"
         listener.say(f"{given.name}: {doing} in {folder.path}")
-        prepared = prepare(given, folder, resume=resume)
-        listener.heading(prepared)
-        _drive(prepared, _backend(given, folder, in_process), listener)
-        folder.complete(prepared.scenario)
+        is_old = resume and is_of_first_release(folder, given)
+        if not is_old or folder.manifest().get("state") != COMPLETE:
+            if is_old:
+                listener.say(f"ledgers of format 2 cannot grow: they move to {EARLIER}/, and all intervals run again")
+                begin_again(folder, given)
+            prepared = prepare(given, folder, resume=resume)
+            listener.heading(prepared)
+            _drive(prepared, _backend(given, folder, in_process), listener)
+            folder.complete(prepared.scenario)
         verification, _ = create_report(folder.path, listener.say)
         return RunResult(folder.path, folder.path / REPORT, production_totals(folder.path), verification)
 

@@ -1,11 +1,12 @@
 """Run a scenario, interval after interval, and keep everything that is needed to resume the run later.
 
-ports        finds free ports
-locking      locks a results folder for one process
-events       the events of a run, one JSON object per line
-run_folder   the folder of a run
-run_market   stores the market of a run, and rebuilds it
-network      delays and cuts the links between organizations
-driver       runs the intervals one after another, and causes the faults
-prepare      creates the consortium and the fleets
+ports          finds free ports
+locking        locks a results folder for one process
+events         the events of a run, one JSON object per line
+run_folder     the folder of a run
+run_market     stores the market of a run, and rebuilds it
+network        delays and cuts the links between organizations
+driver         runs the intervals one after another, and causes the faults
+prepare        creates the consortium and the fleets
+first_release  resumes a run with ledgers of format 2
 """

@@ -17,6 +17,7 @@ from __future__ import annotations
 
 import hashlib
 import json
+import math
 from collections.abc import Container, Sequence
 from enum import StrEnum
 from functools import lru_cache
@@ -24,7 +25,7 @@ from pathlib import Path
 from typing import Annotated, Literal, TypeVar
 
 import yaml
-from pydantic import AwareDatetime, BaseModel, Field, JsonValue, model_validator
+from pydantic import AliasChoices, AwareDatetime, BaseModel, Field, JsonValue, model_validator
 
 from actors.cluster.settings import Cluster
 from coordinator.node.setup.contract_file import ContractTerms
@@ -211,9 +212,9 @@ class Market(Strict):
     """Money that each region sets aside to cover its possible debts to other regions, in micro-units."""
     imbalance_spread_per_mwh: Annotated[float, Field(ge=0)] = 0.0
     """Penalty for each MWh that deviates from the schedule."""
-    step_s: Seconds = 15
+    step_s: Seconds = Field(default=15, validation_alias=AliasChoices("step_s", "step_blocks"))
     """Seconds that the other regions wait for a silent region before they continue without it."""
-    absent_s: Seconds = 5
+    absent_s: Seconds = Field(default=5, validation_alias=AliasChoices("absent_s", "absent_blocks"))
     """Like `step_s`, but for a region that was already excluded from the previous interval."""
     round_limit: Blocks = 20
     fallback: Literal["zero_exchange", "held"] = "zero_exchange"
@@ -223,6 +224,15 @@ class Market(Strict):
     """
     suspects: SuspectSettings | None = SuspectSettings(losses_per_mille=0, resistance_per_mille=0)
     """Rules for meters that show too little. The default assumes lossless lines, as in the simulation."""
+
+    @model_validator(mode="before")
+    @classmethod
+    def _blocks_as_seconds(cls, given: object) -> object:
+        """The first release counted the waits in blocks. The hub of a run made four blocks each second."""
+        if not isinstance(given, dict):
+            return given
+        in_blocks = [key for key in ("step_blocks", "absent_blocks") if isinstance(given.get(key), int)]
+        return given | {key: math.ceil(given[key] / 4) for key in in_blocks}
 
 
 STORE_KEYS = (

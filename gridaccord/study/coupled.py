@@ -7,6 +7,8 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
+from math import nan
+from statistics import fmean
 
 from actors.fleet.area_price import PricedDemand, weighted_lmp
 from gridaccord.scenario.cases import MarketInterval
@@ -123,6 +125,8 @@ class RegionResult:
     supply_mw: float
     demand_mw: float
     net_position_mw: float
+    lmp_mean: float = nan
+    """The plain mean of the LMPs of the buses."""
 
     @property
     def label(self) -> str:
@@ -191,6 +195,11 @@ class IntervalResult:
     def lmp_max(self) -> float:
         """The highest LMP."""
         return max(price.lmp for price in self.prices)
+
+    @property
+    def lmp_mean(self) -> float:
+        """The plain mean of the LMPs of all buses."""
+        return fmean(price.lmp for price in self.prices)
 
     @property
     def lmp_weighted(self) -> float | None:

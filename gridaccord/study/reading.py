@@ -115,6 +115,7 @@ def _regions(coupled: CoupledInterval, price: FloatArray, site_w: IntArray) -> t
                     bytes_sent=coupled.outcome.traffic.by_sender[region.name],
                     lmp_min=float(price[buses].min()),
                     lmp_weighted=weighted_lmp(part for bus in buses.tolist() for part in priced[bus]),
+                    lmp_mean=float(price[buses].mean()),
                     lmp_max=float(price[buses].max()),
                     supply_mw=(net_w + own_demand_w) / W_PER_MW,
                     demand_mw=own_demand_w / W_PER_MW,

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from statistics import fmean
 
 from actors.fleet.area_price import PricedDemand, weighted_lmp
@@ -70,6 +70,8 @@ class RunSummary:
     shed_mwh: dict[str, float]
     violation_mwh: dict[str, float]
     commitment: CommitmentReport
+    region_lmp_mean: dict[str, float] = field(default_factory=dict)
+    """The plain mean of the LMPs over each region's buses and all intervals."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -88,6 +90,7 @@ class _IntervalFigures:
     lmp_min: float
     lmp_max: float
     region_prices: tuple[PricedDemand, ...]
+    region_lmp_mean: tuple[float, ...]
     tie_bound: bool
     commitment: CommitmentReport
 
@@ -116,6 +119,7 @@ def summarize(
             _add_energy(energy, powers, hours)
         previous = result
     prices = zip(*(one.region_prices for one in figures), strict=True)
+    means = zip(*(one.region_lmp_mean for one in figures), strict=True)
     return RunSummary(
         intervals=len(figures),
         hours=sum(one.hours for one in figures),
@@ -133,6 +137,7 @@ def summarize(
         lmp_min=min(one.lmp_min for one in figures),
         lmp_max=max(one.lmp_max for one in figures),
         region_lmp_weighted=dict(zip(names, map(weighted_lmp, prices), strict=True)),
+        region_lmp_mean=dict(zip(names, map(fmean, means), strict=True)),
         tie_bound_hours=sum(one.hours for one in figures if one.tie_bound),
         tie_hours=dict(tie_hours),
         curtailed_mwh=dict(curtailed),
@@ -163,6 +168,7 @@ def _figures(result: IntervalResult, commitment: CommitmentReport) -> _IntervalF
         region_prices=tuple(
             PricedDemand(region.lmp_weighted, region.demand_mw * result.interval.hours) for region in result.regions
         ),
+        region_lmp_mean=tuple(region.lmp_mean for region in result.regions),
         tie_bound=bool(result.congested_ties),
         commitment=commitment,
     )

@@ -17,6 +17,7 @@ Row = Mapping[str, JsonValue]
 _TEXT, _WHOLE, _REAL, _FLAG = pa.string(), pa.int64(), pa.float64(), pa.bool_()
 _MONEY, _ENERGY, _PRICE = "money", "MWh", "money/MWh"
 LMP_PREFIX, PROFIT_PREFIX = "lmp_weighted_", "profit_"
+_MEAN_PREFIX = "lmp_mean_"
 _COSTS = ("production_cost", "flexed_cost")
 _POWERS = ("demand_mw", "curtailed_mw", "flexed_mw", "shed_mw", "charged_mw", "discharged_mw")
 
@@ -66,9 +67,11 @@ FIGURES = (
     ),
     Column("lmp_weighted", _REAL, _PRICE, "demand-weighted average LMP of all regions and intervals"),
     Column("seconds", _REAL, "s", "computing time of the combination, including the central optimization"),
+    Column("lmp_mean", _REAL, _PRICE, "plain mean of the columns `lmp_mean_<region>`"),
 )
 ERROR = Column("error", _TEXT, "", "reason why the combination failed; null if it succeeded")
 LMP = Column(f"{LMP_PREFIX}<region>", _REAL, _PRICE, "demand-weighted average LMP of the region over all intervals")
+LMP_MEAN = Column(f"{_MEAN_PREFIX}<region>", _REAL, _PRICE, "plain mean LMP over the region's buses and all intervals")
 PROFIT = Column(f"{PROFIT_PREFIX}<resource>", _REAL, _MONEY, "profit of one unit, such as `profit_unit-steam`")
 
 
@@ -81,6 +84,7 @@ def row_of(day: MarketDay) -> dict[str, JsonValue]:
         region: [PricedDemand(one.prices[region].lmp, one.prices[region].demand * one.hours) for one in all_of]
         for region in all_of[0].prices
     }
+    means = {region: _mean([one.mean_prices[region] for one in all_of]) for region in all_of[0].mean_prices}
     return {
         "intervals_run": len(all_of),
         "objective": sum(one.objective * one.hours for one in all_of),
@@ -101,6 +105,8 @@ def row_of(day: MarketDay) -> dict[str, JsonValue]:
         "disclosed_share": _mean([one.disclosed_share for one in all_of]),
         "lmp_weighted": weighted_lmp(part for parts in paid.values() for part in parts),
         "seconds": day.seconds,
+        "lmp_mean": _mean([*means.values()]) if means else None,
+        **{_MEAN_PREFIX + region: mean for region, mean in means.items()},
         **{LMP_PREFIX + region: weighted_lmp(parts) for region, parts in paid.items()},
         **{PROFIT_PREFIX + unit: sum(one.profits[unit] * one.hours for one in all_of) for unit in all_of[0].profits},
     }
@@ -110,9 +116,11 @@ def table_of(name: str, keys: Sequence[str], rows: Sequence[Row]) -> pa.Table:
     """Return the table of a sweep. Values that a row does not have are null."""
     parameters = [_parameter(key, [row[key] for row in rows]) for key in keys]
     names = dict.fromkeys(key for row in rows for key in row)
-    prices = [Column(key, LMP.type, LMP.unit, LMP.meaning) for key in names if key.startswith(LMP_PREFIX)]
-    profits = [Column(key, PROFIT.type, PROFIT.unit, PROFIT.meaning) for key in names if key.startswith(PROFIT_PREFIX)]
-    columns = (COMBINATION, *parameters, SEED, *FIGURES, *prices, *profits, ERROR)
+    kinds = ((LMP_PREFIX, LMP), (_MEAN_PREFIX, LMP_MEAN), (PROFIT_PREFIX, PROFIT))
+    named = [
+        Column(key, one.type, one.unit, one.meaning) for start, one in kinds for key in names if key.startswith(start)
+    ]
+    columns = (COMBINATION, *parameters, SEED, *FIGURES, *named, ERROR)
     fields = [pa.field(one.name, one.type, metadata={"unit": one.unit, "description": one.meaning}) for one in columns]
     schema = pa.schema(fields, metadata={"sweep": name, **code_versions()})
     found = {one.name: [_cell(one, row.get(one.name)) for row in rows] for one in columns}

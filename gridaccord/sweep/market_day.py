@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 
 import numpy as np
 
@@ -39,7 +39,7 @@ from gridaccord.sweep.combinations import Study
 from gridaccord.sweep.exchange import Alone, Cleared, Coupled, Exchange, ExchangeKind
 from gridaccord.sweep.foresight import Foresight, foresight
 from topology.dc import DcNetwork, build_dc_network
-from topology.grid import Branch, Case, Grid, Ratings
+from topology.grid import ELECTRICITY, Branch, Case, Grid, Ratings
 from topology.regions import RegionCut, cut_network
 from topology.units import W_PER_MW
 
@@ -65,6 +65,8 @@ class IntervalFigures:
     bytes_sent: int
     disclosed_share: float
     prices: Mapping[str, PricedDemand]
+    mean_prices: Mapping[str, float] = field(default_factory=dict)
+    """The plain mean of the LMPs of each region's buses for electricity."""
 
     @property
     def profit(self) -> float:
@@ -226,4 +228,9 @@ class _Regions:
             bytes_sent=cleared.bytes_sent,
             disclosed_share=cleared.disclosed_share,
             prices=prices,
+            mean_prices={
+                region.name: per_mwh(round(clearing.price[is_electric].mean()))
+                for region, clearing in zip(self._cut.regions, cleared.clearings, strict=True)
+                if (is_electric := np.array(region.network.carriers) == ELECTRICITY).any()
+            },
         )

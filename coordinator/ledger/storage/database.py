@@ -10,7 +10,7 @@ from __future__ import annotations
 import os
 import sqlite3
 from collections.abc import Iterator
-from contextlib import closing, contextmanager
+from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 
 from coordinator.ledger.errors import StoreCorrupt, StoreError, StoreFull
@@ -139,11 +139,13 @@ def _reader(path: Path) -> sqlite3.Connection:
     """Open a file for reading, also in a folder that this process cannot write to.
 
     SQLite's readers and writers coordinate through the files `-wal` and `-shm`, and a reader creates them if they are
-    missing. Where it cannot, their absence shows that no writer has the file open, so it reads without them.
+    missing. Where it cannot, their absence shows that no writer has the file open, so it reads without them. It does
+    so for a closed ledger of format 2 as well, whose folder is to stay as it is.
     """
     path = path.resolve()
     has_log, has_index = (Path(f"{path}-{end}").exists() for end in ("wal", "shm"))
-    if (has_log and has_index) or os.access(path.parent, os.W_OK):
+    is_archive = not has_log and _was_left_in_format_2(path)
+    if not is_archive and ((has_log and has_index) or os.access(path.parent, os.W_OK)):
         return _open(path, "mode=ro")
     if not has_log:
         return _open(path, "mode=ro&immutable=1")
@@ -151,6 +153,12 @@ def _reader(path: Path) -> sqlite3.Connection:
     connection = _open(path, "mode=ro&vfs=unix-none")
     connection.execute("PRAGMA locking_mode = EXCLUSIVE")
     return connection
+
+
+def _was_left_in_format_2(path: Path) -> bool:
+    with suppress(sqlite3.Error), closing(_open(path, "mode=ro&immutable=1")) as connection:
+        return is_format_2(connection)
+    return False
 
 
 def copy_database(source: Path, target: Path) -> None:

@@ -19,6 +19,7 @@ import re
 import stat
 from codecs import BOM_UTF16_BE, BOM_UTF16_LE
 from collections.abc import Sequence
+from contextlib import closing
 from pathlib import Path
 from typing import Annotated, Self, TypeVar
 
@@ -28,6 +29,7 @@ from pydantic import AfterValidator, BaseModel, BeforeValidator, ConfigDict, Fie
 from coordinator.consensus.config import Config
 from coordinator.consensus.errors import DecodeError
 from coordinator.ledger.machine.genesis import Genesis, decode_genesis
+from coordinator.ledger.storage.database import MIGRATE, is_format_2, open_database
 from coordinator.node.setup.errors import ConfigurationError
 from coordinator.node.setup.identity import Credentials, read_revocations
 from coordinator.node.setup.setting_errors import KEY_FORM, NAME_FORM, explain
@@ -172,9 +174,16 @@ class Home:
         """Return the genesis document of a chain. Raises ConfigurationError."""
         path = self.chain_folder(chain) / "genesis.json"
         try:
-            return decode_genesis(path.read_bytes())
+            genesis = decode_genesis(path.read_bytes())
         except (OSError, DecodeError) as error:
             raise ConfigurationError(f"{path}: {error}; copy the consortium's genesis file there") from None
+        ledger = path.with_name("ledger.sqlite")
+        # The document of a chain of format 2 has no salt. Today's rule would derive a wrong chain id from it.
+        if b'"salt"' not in genesis.encoded and ledger.is_file():
+            with closing(open_database(ledger, read_only=True)) as connection:
+                if is_format_2(connection):
+                    raise ConfigurationError(f"{ledger}: {MIGRATE}")
+        return genesis
 
     def credentials(self, holder: str = NODE) -> Credentials:
         """Return the TLS key and certificates of `holder`: node, gateway or auditor. Raises ConfigurationError."""

@@ -51,7 +51,7 @@ from pathlib import Path
 from typing import Annotated, Any, Literal
 
 import numpy as np
-from pydantic import AwareDatetime, Field
+from pydantic import AliasChoices, AwareDatetime, Field
 
 from coordinator.economy import contracts, origin
 from coordinator.economy.sites import sites_section
@@ -114,7 +114,7 @@ class TieMeters(Strict):
 
     tolerance_wh: Annotated[int, Field(ge=0, le=INT64_MAX)] = 1000
     disagreement: Literal["mean", "smaller", "larger", "from_end", "to_end", "schedule"] = "schedule"
-    patience_s: Seconds = 600
+    patience_s: Seconds = Field(default=600, validation_alias=AliasChoices("patience_s", "blocks"))
     collateral: Micro = 0
     unbilled_per_mille: Annotated[int, Field(ge=0, le=1000)] = 80
     """The allowance for grid losses, in thousandths of the energy that passes through a region. The hub compares the
@@ -171,8 +171,8 @@ class IntervalSettings(Strict):
     fallback: Literal["zero_exchange", "held"] = "zero_exchange"
     tie_meters: TieMeters | None = None
     collateral: Micro = 10**12
-    step_s: Seconds = 60
-    absent_s: Seconds = 20
+    step_s: Seconds = Field(default=60, validation_alias=AliasChoices("step_s", "step_blocks"))
+    absent_s: Seconds = Field(default=20, validation_alias=AliasChoices("absent_s", "absent_blocks"))
     round_limit: Blocks = 20
     session_intervals: Blocks = 96
     imbalance_spread: Annotated[int, Field(ge=0)] = 0
