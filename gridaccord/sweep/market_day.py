@@ -230,7 +230,7 @@ class _Regions:
             prices=prices,
             mean_prices={
                 region.name: per_mwh(round(clearing.price[is_electric].mean()))
-                for region, clearing in zip(self._cut.regions, cleared.clearings, strict=True)
+                for region, clearing in zip(market.cut.regions, cleared.clearings, strict=True)
                 if (is_electric := np.array(region.network.carriers) == ELECTRICITY).any()
             },
         )
