@@ -8,6 +8,7 @@ report/    the report of a run, as a web page
 sweep/     runs a scenario with many combinations of parameters
 meter_files/  reads files of meter readings
 gateway/   connects meters and devices to a node
+readings/  imports meter files, and writes the logs of meters
 backup/    backs up and restores the folder of a node
 serving/   serves an application over HTTP, with TLS and limits
 openadr/   serves prices to devices, and receives their usage reports

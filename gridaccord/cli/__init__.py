@@ -66,6 +66,7 @@ COMMANDS = {
     "party": (OPERATE, "gridaccord.cli.accounts.party"),
     "origin": (OPERATE, "gridaccord.cli.accounts.origin"),
     "gateway": (OPERATE, "gridaccord.gateway.command"),
+    "readings": (OPERATE, "gridaccord.readings.command"),
     "openadr": (OPERATE, "gridaccord.openadr.command"),
     "prove": (OPERATE, "gridaccord.cli.proofs.prove"),
     "verify": (OPERATE, "gridaccord.cli.proofs.prove"),

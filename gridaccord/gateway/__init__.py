@@ -10,6 +10,7 @@ sunspec    inverters and meters with SunSpec registers over Modbus TCP
 settings   the configuration file
 ledger     reads resources, devices and final readings from the node's ledger
 store      saves readings, offers and instructions, so that nothing is lost if the gateway is killed
+meter_keys  the keys of meters that cannot sign
 metering   reads the meters at the end of each interval, and delivers the readings
 offering   submits offers for coming intervals
 dispatch   verifies dispatch instructions, and sets the devices' power

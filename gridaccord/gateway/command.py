@@ -11,6 +11,7 @@ import typer
 from coordinator.node.setup.home import read_settings
 from coordinator.node.setup.log import Log, log_all
 from gridaccord.gateway.gateway import Gateway
+from gridaccord.gateway.meter_keys import state_folder
 from gridaccord.gateway.plan import plan
 from gridaccord.gateway.settings import GatewaySettings
 from gridaccord.runner.locking import locked_folder
@@ -31,7 +32,7 @@ def gateway(
     if check:
         typer.echo("\n".join(lines))
         return
-    state = folder / settings.home / "gateway" / settings.chain
+    state = state_folder(folder / settings.home, settings.chain)
     with locked_folder(state, create=True):
         log = Log()
         log_all(log)

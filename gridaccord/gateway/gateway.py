@@ -11,23 +11,20 @@ from collections.abc import Awaitable, Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from coordinator.consensus.signing import Ed25519Signer
 from coordinator.interval.statements.topics import Step, Topic
 from coordinator.ledger.errors import StoreError
-from coordinator.ledger.formats.envelope import Holder, KeyClaim, prove_possession
 from coordinator.ledger.formats.records import Device
-from coordinator.ledger.storage.keys import create_key, load_key
 from coordinator.node.network.node_calls import NodeCalls
 from coordinator.node.setup.errors import CallFailed, ConfigurationError, ServiceError
 from coordinator.node.setup.home import Home
 from coordinator.node.setup.log import Log
 from gridaccord.gateway.dispatch import Controlled, Dispatching, order_of
 from gridaccord.gateway.ledger import RegionLedger
+from gridaccord.gateway.meter_keys import key_transaction, meter_key
 from gridaccord.gateway.metering import READERS, Meter, Metering, SigningMeter
 from gridaccord.gateway.offering import Offering
 from gridaccord.gateway.settings import GatewaySettings, MeterConnection
-from gridaccord.gateway.store import Store
-from protos.gridaccord.v1 import ledger_pb2 as ledger_pb
+from gridaccord.gateway.store import STORE_FILE, Store
 
 _PAUSE_S = 1.0
 _Part = Callable[[Log], Awaitable[None]]
@@ -49,7 +46,7 @@ class Gateway:
         home = folder / settings.home
         self._calls = NodeCalls(home, settings.chain)
         self._ledger = RegionLedger(Home(home), settings.chain)
-        self._store = Store(state / "gateway.sqlite")
+        self._store = Store(state / STORE_FILE)
         parameters, devices = self._ledger.parameters, settings.devices
         self._meters = [
             self._meter(f"{name}.{register}", connection, folder)
@@ -68,16 +65,11 @@ class Gateway:
 
     def _meter(self, device: str, connection: MeterConnection, folder: Path) -> Meter | SigningMeter:
         if connection.public_key is not None:
-            return SigningMeter(device, connection.messages(folder), bytes.fromhex(connection.public_key))
-        return Meter(device, connection.connect(folder), self._key(device))
-
-    def _key(self, device: str) -> Ed25519Signer:
-        """Return the key of a meter. The first call creates it."""
-        path = self._state / "keys" / f"{device}.key"
-        path.parent.mkdir(exist_ok=True)
-        if self._has_new_keys:
-            path.unlink(missing_ok=True)
-        return load_key(path) if path.exists() else create_key(path)
+            return SigningMeter(
+                device, connection.messages(folder), bytes.fromhex(connection.public_key), connection.rollover_wh
+            )
+        key = meter_key(self._state, device, is_new=self._has_new_keys)
+        return Meter(device, connection.connect(folder), key, connection.rollover_wh)
 
     async def run(self) -> None:
         """Run until SIGTERM or SIGINT. Then put all devices into their safe states."""
@@ -158,15 +150,9 @@ class Gateway:
         if known is not None and (known.owner != owner or not self._has_new_keys):
             remedy = f"put that key into {self._state / 'keys'}. If the key is lost, start once with --new-keys"
             raise ConfigurationError(f"{device}: {known.owner} has registered this meter with another key; {remedy}")
-        account = owner if known is None else known.account
-        claim = KeyClaim(Holder.DEVICE, device, owner, account)
-        possession = prove_possession(meter.signer, self._calls.genesis.chain_id, claim)
-        if known is None:
-            new = ledger_pb.NewDevice(device=device, account=account, public_key=key, possession=possession)
-            reply = await self._calls.send("register_device", new.SerializeToString())
-        else:
-            changed = ledger_pb.NewKey(device=device, public_key=key, possession=possession)
-            reply = await self._calls.send("rotate_device_key", changed.SerializeToString())
+        reply = await self._calls.send(
+            *key_transaction(meter.signer, device, owner, self._calls.genesis.chain_id, known)
+        )
         if reply.code:
             raise CallFailed(f"{device}: the chain refused its key: {reply.code}: {reply.detail}")
         log.info("meter registered", device=device)

@@ -2,19 +2,21 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterator, Mapping
+from contextlib import contextmanager
 
 from coordinator.interval.chain.region import RegionIntervals, check_meter_name
+from coordinator.interval.chain.region.ceilings import MarketMeters
 from coordinator.interval.chain.region_records import Parameters, Resource
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.errors import Rejected
-from coordinator.ledger.formats.records import Device
+from coordinator.ledger.formats.records import DEVICE, Device
 from coordinator.ledger.machine.readings import Reading
 from coordinator.ledger.machine.registry import device_of
 from coordinator.ledger.storage.reading_store import StoredReadings
 from coordinator.node.setup.errors import ConfigurationError
 from coordinator.node.setup.home import Home
-from gridaccord.results.run_ledgers import LEDGER, is_region, open_view, reading
+from gridaccord.results.run_ledgers import LEDGER, is_region, open_view, reading, stored_view
 
 
 class RegionLedger:
@@ -47,6 +49,24 @@ class RegionLedger:
         """Look up devices by name, and return the ones that are registered."""
         with open_view(self._path) as view:
             return {name: device for name in names if (device := device_of(view, name))}
+
+    def devices_of(self, owner: str) -> list[str]:
+        """Return the names of an owner's devices."""
+        with open_view(self._path) as view:
+            found = view.items(DEVICE)
+            return [key[len(DEVICE) :].decode() for key, value in found if Device.decode(value).owner == owner]
+
+    @property
+    def height(self) -> int:
+        """The height of the last block."""
+        with reading(self._path) as connection:
+            return int(connection.execute("SELECT max(height) FROM blocks").fetchone()[0])
+
+    @contextmanager
+    def meters(self) -> Iterator[tuple[StoredReadings, MarketMeters]]:
+        """Open the readings, and the logs and ceilings of meters, as of one block."""
+        with reading(self._path) as connection:
+            yield StoredReadings(connection), MarketMeters(stored_view(connection))
 
     def check_meter_names(self, names: Collection[str], organization: str) -> None:
         """Raise ConfigurationError unless an organization may register these meters."""

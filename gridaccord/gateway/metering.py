@@ -1,6 +1,9 @@
 """Reads the meters at the end of each interval, and signs and delivers the readings. Failed deliveries are retried.
 
 Some meters sign their readings themselves. The gateway cannot change these readings.
+
+A reading that contradicts the earlier ones is held back, and checked again with each new reading. It is delivered once
+the meter's log explains it.
 """
 
 from __future__ import annotations
@@ -8,25 +11,28 @@ from __future__ import annotations
 import asyncio
 import os
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from itertools import chain
 
 from coordinator.consensus.errors import DecodeError
 from coordinator.consensus.signing import Ed25519Scheme, Ed25519Signer
 from coordinator.interval.chain.region_records import Parameters
+from coordinator.interval.metering.sieve import Sieve
 from coordinator.interval.statements.topics import Interval
-from coordinator.ledger.errors import InvalidReadings
+from coordinator.ledger.errors import HELD, Flaw, InvalidReadings
 from coordinator.ledger.formats.envelope import SignedType, decode_envelope
 from coordinator.ledger.formats.merkle import SALT_SIZE
-from coordinator.ledger.machine.readings import Column, MeterBatch, SignedColumn, check_signature, sign_column
+from coordinator.ledger.machine.meter_log import METER_EVENTS, MeterEvent, MeterEvents
+from coordinator.ledger.machine.readings import Column, MeterBatch, Reading, SignedColumn, check_signature, sign_column
+from coordinator.ledger.machine.versions import VERSION_2, in_force
 from coordinator.node.network.node_calls import COLUMNS_PER_BATCH, NodeCalls
-from coordinator.node.network.reading_intake import ReadingIntake
 from coordinator.node.setup.errors import CallFailed
 from coordinator.node.setup.log import Log
 from gridaccord.gateway.adapter import Adapter, DeviceError, MessageSource, problem_of
 from gridaccord.gateway.ledger import RegionLedger, interval_at
-from gridaccord.gateway.store import Store, place
+from gridaccord.gateway.store import Place, Store, place
 
 READERS = 32
 """Number of meters that the gateway reads at the same time. A separate task for each meter would be slower."""
@@ -36,8 +42,8 @@ _LATEST_S = 60
 
 The chain accepts timestamps up to 120 s from the end of the interval, so 60 s leaves a safety margin.
 """
-_LATER = ("delivered before", "has not ended by", "try again later", "not a registered device")
-"""The gateway retries if a refusal contains one of these phrases. The retry skips readings that are already final."""
+_LATER = (Flaw.DELIVERED_BEFORE, Flaw.TOO_EARLY, Flaw.TRY_AGAIN)
+"""After these refusals, the gateway sends the batch again. The retry skips readings that are already final."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,6 +53,7 @@ class Meter:
     device: str
     adapter: Adapter
     signer: Ed25519Signer
+    rollover_wh: int | None = None
 
     @property
     def public_key(self) -> bytes:
@@ -67,6 +74,7 @@ class SigningMeter:
     device: str
     source: MessageSource
     public_key: bytes
+    rollover_wh: int | None = None
 
     def read(self, interval: Interval, chain_id: bytes) -> SignedColumn | None:
         """Return the meter's reading for an interval, or None if its latest reading is for a different interval.
@@ -102,8 +110,11 @@ class Metering:
         self._store = store
         self._calls = calls
         self._chain_id = calls.genesis.chain_id
-        self._keys = {meter.device: meter.public_key for meter in meters}
-        self._intake = ReadingIntake(self._chain_id, self._keys.get)
+        self._by_name = {meter.device: meter for meter in meters}
+        self._held: set[Place] = set()
+        self._jumped: dict[str, Reading] = {}
+        self._reported_s: dict[str, int] = {}
+        """The start of each meter's last reading whose refusal has been logged."""
         self._last = store.last_readings()
         self._unsaved: list[SignedColumn] = []
         self._failing: dict[str, str] = {}
@@ -136,18 +147,58 @@ class Metering:
 
     async def deliver(self, log: Log) -> None:
         """Deliver all waiting readings. Raises CallFailed if the node does not accept them now."""
-        while waiting := self._without_final(self._store.waiting_readings(COLUMNS_PER_BATCH), log):
-            try:
-                reply = await self._calls.deliver(MeterBatch(os.urandom(SALT_SIZE), tuple(waiting)))
-            except CallFailed as error:
-                if error.is_transient or any(text in str(error) for text in _LATER):
-                    raise
-                self._refuse(waiting, error, log)
-                continue
-            if reply.code:
-                raise CallFailed(f"readings: {reply.code}: {reply.detail}")
-            self._store.set_final(map(place, waiting))
-            log.info("readings final", count=len(waiting), height=reply.height)
+        if self._held and self._store.waiting_readings(1):
+            self._store.queue_again(self._held)
+            self._held.clear()
+        while waiting := self._store.waiting_readings(COLUMNS_PER_BATCH):
+            passed, alarming, rollovers = self._sift(self._without_final(waiting, log), log)
+            if passed:
+                await self._send(passed, log)
+            for device, event in rollovers.items():
+                reply = await self._calls.send(METER_EVENTS, MeterEvents(((device, event),)).encode())
+                if reply.code:
+                    raise CallFailed(f"{device}: its rollover was not recorded: {reply.code}: {reply.detail}")
+                log.info("rollover recorded", device=device, height=reply.height)
+            for signed in alarming:
+                with suppress(CallFailed):  # The node refuses the reading, and raises an alert.
+                    await self._calls.deliver(MeterBatch(os.urandom(SALT_SIZE), (signed,)))
+
+    def _sift(
+        self, waiting: Sequence[SignedColumn], log: Log
+    ) -> tuple[list[SignedColumn], list[SignedColumn], dict[str, MeterEvent]]:
+        """Set flawed readings aside. Return the others, a held one of each meter in new trouble, and any rollovers."""
+        with self._ledger.meters() as (stored, facts):
+            sieve = Sieve(stored, facts, int(time.time()), self._jumped)
+            flaws = {signed: flaw for signed in waiting if (flaw := sieve.check(signed.column))}
+            rollovers: dict[str, MeterEvent] = {}
+            for column in (signed.column for signed, flaw in flaws.items() if flaw.refusal.code == Flaw.BACKWARDS):
+                range_wh = self._range_wh(column.device) if in_force(facts.view, VERSION_2) else None
+                if range_wh and (event := sieve.rollover(column, range_wh)):
+                    rollovers.setdefault(column.device, event)
+        troubled = self._set_aside(flaws, log) - rollovers.keys()
+        alarming = {sieve.refused_by_chain.get(device) for device in troubled}
+        return [one for one in waiting if one not in flaws], [one for one in flaws if one.column in alarming], rollovers
+
+    def _range_wh(self, device: str) -> int | None:
+        """Return the value at which a register rolls over, from the configuration or else from the adapter."""
+        meter = self._by_name.get(device)
+        if isinstance(meter, Meter) and meter.rollover_wh is None:
+            return getattr(meter.adapter, "rollover_wh", None)
+        return None if meter is None else meter.rollover_wh
+
+    async def _send(self, columns: Sequence[SignedColumn], log: Log) -> None:
+        try:
+            reply = await self._calls.deliver(MeterBatch(os.urandom(SALT_SIZE), tuple(columns)))
+        except CallFailed as error:
+            flaws = {} if error.is_transient else self._blamed(columns, error)
+            if not flaws:
+                raise
+            self._set_aside(flaws, log)
+            return
+        if reply.code:
+            raise CallFailed(f"readings: {reply.code}: {reply.detail}")
+        self._store.set_final(map(place, columns))
+        log.info("readings final", count=len(columns), height=reply.height)
 
     def _without_final(self, waiting: Sequence[SignedColumn], log: Log) -> list[SignedColumn]:
         """Mark readings as final if the node's ledger already has them. Return the rest.
@@ -163,24 +214,37 @@ class Metering:
             self._store.set_final(final)
         return [signed for signed in waiting if place(signed) not in final]
 
-    def _refuse(self, sent: Sequence[SignedColumn], error: CallFailed, log: Log) -> None:
-        """Set aside the readings that the node refused. Re-raise `error` if its message mentions no device."""
-        blamed = self._intake.blamed(sent, str(error))
-        if not blamed:
-            raise error
-        for one in blamed:
-            of_device = [signed for signed in sent if signed.column.device == one.device]
-            wrong = [signed for signed in of_device if self._is_wrong(signed, one.reason)]
-            self._store.refuse(list(map(place, wrong or of_device)), one.reason)
-            log.warning("readings refused", device=one.device, reason=one.reason)
+    def _blamed(self, sent: Sequence[SignedColumn], error: CallFailed) -> dict[SignedColumn, InvalidReadings]:
+        """Return the readings for which a node has refused a batch. Nodes of earlier releases send no `refusal`."""
+        refusal, flaws = error.refusal, {}
+        if refusal is not None and refusal.code not in (Flaw.BAD_SIGNATURE, Flaw.UNKNOWN_DEVICE):
+            named = (one for one in sent if place(one) == (refusal.device, refusal.start_s))
+            return {} if refusal.code in _LATER else dict.fromkeys(named, InvalidReadings(str(error), refusal))
+        # The file may hold readings with an old key, or of a meter that has left the configuration.
+        known = self._ledger.devices({signed.column.device for signed in sent})
+        for signed in sent:
+            holder = self._by_name.get(signed.column.device) or known.get(signed.column.device)
+            try:
+                check_signature(signed, holder.public_key if holder else None, self._chain_id, Ed25519Scheme())
+            except InvalidReadings as flaw:
+                flaws[signed] = flaw
+        return flaws
 
-    def _is_wrong(self, signed: SignedColumn, reason: str) -> bool:
-        """Return whether this reading caused the node's refusal.
-
-        The reading is to blame if it was signed with an old key, or if `reason` mentions the reading's interval.
-        """
-        is_signed = signed.envelope.is_signed_by(self._keys[signed.column.device], self._chain_id, Ed25519Scheme())
-        return not is_signed or f"interval at {signed.column.start_s} s" in reason
+    def _set_aside(self, flaws: Mapping[SignedColumn, InvalidReadings], log: Log) -> set[str]:
+        """Mark readings as refused, and log each once. Return the meters with a reading that was not logged before."""
+        troubled, by_code = set(), dict[str, list[Place]]()
+        for signed, flaw in flaws.items():
+            (device, start_s), code = place(signed), flaw.refusal.code
+            by_code.setdefault(code, []).append(place(signed))
+            if start_s > self._reported_s.get(device, -1):
+                log.warning("readings refused", device=device, reason=str(flaw), code=code)
+                self._reported_s[device] = start_s
+                troubled.add(device)
+        for code, places in by_code.items():
+            self._store.refuse(places, str(code))
+            if code in (*HELD, Flaw.TOO_EARLY):
+                self._held.update(places)
+        return troubled
 
 
 def _read(

@@ -47,6 +47,8 @@ class MeterConnection(Connection):
 
     public_key: Key | None = None
     """The key of a meter that signs its readings itself. The gateway forwards these readings unchanged."""
+    rollover_wh: Annotated[int, Field(gt=0, lt=2**63)] | None = None
+    """The value at which the register begins again at 0. If it is known, the gateway records rollovers by itself."""
 
     @model_validator(mode="after")
     def _check_signing(self) -> Self:

@@ -15,6 +15,7 @@ from __future__ import annotations
 import os
 import sqlite3
 from collections.abc import Iterable, Mapping, Sequence
+from contextlib import closing
 from pathlib import Path
 from typing import Any
 
@@ -25,6 +26,7 @@ from coordinator.ledger.storage.database import transaction, translate_errors
 from gridaccord_base.stamps import Format
 
 _FORMAT = Format("gateway")
+STORE_FILE = "gateway.sqlite"
 _TABLES = (
     "readings (device TEXT, start_s INTEGER, column BLOB NOT NULL, signature BLOB NOT NULL, refusal TEXT,"
     " PRIMARY KEY (device, start_s)) WITHOUT ROWID",
@@ -43,6 +45,15 @@ def place(signed: SignedColumn) -> Place:
     return signed.column.device, signed.column.start_s
 
 
+def refused_readings(path: Path) -> list[tuple[Column, str]]:
+    """Return the readings that a gateway has set aside, each with the reason. The gateway may run meanwhile."""
+    if not path.exists():
+        return []
+    with translate_errors(path), closing(sqlite3.connect(f"{path.resolve().as_uri()}?mode=ro", uri=True)) as connection:
+        rows = connection.execute("SELECT column, refusal FROM readings WHERE refusal != ?", (_WAITING,))
+        return [(Column.decode(column), reason) for column, reason in rows]
+
+
 class Store:
     """The gateway's file. Any method may raise StoreError, or StoreFull if the disk is full."""
 
@@ -55,6 +66,7 @@ class Store:
             _FORMAT.stamp_database(self._connection, path)
             self._connection.execute("PRAGMA journal_mode = WAL")
             self._connection.execute("PRAGMA synchronous = FULL")
+            self._connection.execute("PRAGMA fullfsync = ON")
             for table in _TABLES:
                 self._connection.execute(f"CREATE TABLE IF NOT EXISTS {table}")
         self._change("UPDATE readings SET refusal = ? WHERE refusal IS NOT NULL", [(_WAITING,)])
@@ -90,6 +102,10 @@ class Store:
         """Mark readings as refused. They stay in the file, and the gateway sends them again after a restart."""
         rows = [(reason, *reading) for reading in readings]
         self._change("UPDATE readings SET refusal = ? WHERE device = ? AND start_s = ?", rows)
+
+    def queue_again(self, readings: Iterable[Place]) -> None:
+        """Let refused readings wait for another attempt."""
+        self.refuse(readings, _WAITING)
 
     # Offers.
 

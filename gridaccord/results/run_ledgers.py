@@ -96,7 +96,12 @@ class _StoredState(StateTree):
 def open_view(path: Path) -> Iterator[View]:
     """Open a ledger's latest state to read a few entries. This is fast even for a large ledger."""
     with reading(path) as connection:
-        yield _view(_StoredState(connection), connection)
+        yield stored_view(connection)
+
+
+def stored_view(connection: Connection) -> View:
+    """Return a view that reads the entries of an open ledger as they are needed."""
+    return _view(_StoredState(connection), connection)
 
 
 def _view(stored: StateTree, connection: Connection) -> View:

@@ -1,6 +1,7 @@
 """Computes energy and bills from meter readings after an interval.
 
 energy          the energy of each resource and tie-line in an interval
+sieve           sorts out the readings that the chain would refuse, before they are sent
 counting        the energy that each meter counted in a period, across gaps and the events in its log
 state_estimate  weighted least squares, and the test for readings that do not fit
 recent_theft    uses a feeder's recent intervals to estimate the energy that slow meters hide

@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import math
 import time
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from pathlib import Path
 from typing import TypeVar
 
@@ -155,6 +155,31 @@ class NodeCalls:
 
         async with self._sending:
             return await self.again(attempt)
+
+    async def send_all(self, requests: Sequence[tuple[str, bytes]]) -> pb.SubmitReply:
+        """Submit transactions without waiting for a block after each. Return the outcome of the last one.
+
+        Each request has a kind and a content. After a failure, all are sent again, so a repetition must do no harm.
+        """
+        chain_id = self.genesis.chain_id
+
+        async def attempt(client: Client) -> pb.SubmitReply:
+            known = await client.call(
+                "GetParticipant", pb.ParticipantRequest(chain_id=chain_id, participant=self.organization)
+            )
+            for place, (kind, content) in enumerate(requests):
+                body = Transaction(
+                    self.organization, known.next_sequence + place, known.height + _VALID_BLOCKS, kind, content
+                )
+                signed = sign_transaction(self._signer, chain_id, body)
+                request = pb.SubmitRequest(
+                    chain_id=chain_id, transaction=signed.encoded, wait=place == len(requests) - 1
+                )
+                reply: pb.SubmitReply = await client.call("Submit", request, _PATIENCE_S)
+            return reply
+
+        async with self._sending:
+            return await self.again(attempt, _COLUMN_S * len(requests))
 
     async def deliver(self, batch: MeterBatch) -> pb.SubmitReply:
         """Deliver readings, and return the outcome once they are final. Raises CallFailed.

@@ -5,10 +5,11 @@ audits          audits of all ledgers, each in its own process
 ledgers         are the ledgers valid, and do the copies agree?
 completeness    do the ledgers hold every interval, offer and bill of the run?
 market          are the outcomes feasible, optimal and priced correctly?
+meter_rules     recomputes a meter's energy from its readings and its log, by the documented rules
 bill_rules      recomputes a resource's metered energy and bill, by the documented rules
 contract_rules  recomputes the payments of contracts, by the documented rules
 transfer_rules  recomputes the payments between regions, by the documented rules
-registers       meter readings at the ends of intervals
+registers       meter readings, as they were known at any block
 energy          does the energy in bills follow from the readings?
 economy         do contracts, certificates and shipments follow from the transactions?
 money           is everything paid for, and do payments sum to zero?

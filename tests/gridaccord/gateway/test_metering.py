@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import io
 import time
+from contextlib import nullcontext
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from types import SimpleNamespace
@@ -16,6 +17,7 @@ from coordinator.consensus.signing import Ed25519Scheme, Ed25519Signer
 from coordinator.interval.chain.region_records import Parameters
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.errors import InvalidReadings, StoreFull
+from coordinator.ledger.machine.meter_log import MeterFacts
 from coordinator.ledger.machine.readings import (
     Column,
     MeterBatch,
@@ -33,6 +35,7 @@ from gridaccord.gateway.ledger import interval_at
 from gridaccord.gateway.metering import Meter, Metering, SigningMeter
 from gridaccord.gateway.store import Store
 from protos.gridaccord.v1 import service_pb2 as pb
+from tests.coordinator.ledger.support import Chain
 
 CHAIN = bytes(32)
 PARAMETERS = Parameters("EUR", bytes(32), "", "", 0, 60, 0, 0, 10, 0)
@@ -68,11 +71,14 @@ class Node:
                 check_signature(signed, SIGNERS[signed.column.device].public_key, CHAIN, Ed25519Scheme())
             check_places(batch, self.pending, ReadingRules(), int(time.time()))
         except InvalidReadings as error:
-            raise CallFailed(f"127.0.0.1:1: failed_precondition: {error}") from None
+            raise CallFailed(f"127.0.0.1:1: failed_precondition: {error}", refusal=error.refusal) from None
         self.final |= {(reading.device, reading.start_s): reading for reading in batch.readings()}
         if failure == "after":
             raise CallFailed("deadline_exceeded", is_transient=True)
         return pb.SubmitReply()
+
+    def meters(self):
+        return nullcontext((self.pending, MeterFacts(Chain().state.view)))
 
     def final_readings(self, places: list[tuple[str, int]]) -> dict[tuple[str, int], Reading]:
         return {place: self.final[place] for place in places if place in self.final}

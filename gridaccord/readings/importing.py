@@ -1,0 +1,120 @@
+"""Sends the series of a meter file to the chain, some meters at a time. An interrupted import can be repeated."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, field
+
+from coordinator.interval.metering.sieve import Sieve
+from coordinator.ledger.errors import Flaw
+from coordinator.ledger.machine.readings import Column
+from gridaccord.meter_files.series import MeterSeries
+from gridaccord.readings.own_meters import MeterError, OwnMeters, Progress, time_text
+from gridaccord.readings.planning import DIFFERS, ESTIMATED, UNPLACED, Choices, Plan, Planner
+
+_VALUES_AT_ONCE = 25_000
+"""The validators check this many readings well within the time that a block may take."""
+_AGAIN = "with `gridaccord readings`, and import again"
+_ADVICE: Mapping[str, str] = {
+    DIFFERS: "the ledger has other values; give --replace to correct them",
+    UNPLACED: "interval values do not fit between the meter's readings and events; import registers instead",
+    ESTIMATED: "the file marks them as estimates; give --with-estimates to bill them as measured",
+    Flaw.BACKWARDS: f"the register falls; if that is true, record the exchange, rollover or correction {_AGAIN}",
+    Flaw.BEYOND_CAPACITY: "the connection cannot carry that much; check the unit, the connection's limits and the log",
+    Flaw.OUT_OF_SERVICE: f"the meter is not in service; record its installation {_AGAIN}",
+    Flaw.TOO_LATE: "they are older than the chain's late_limit_s allows",
+    Flaw.TOO_EARLY: "they are in the future; check --time-zone",
+    Flaw.BAD_REGISTER: "no working meter sends such a value",
+}
+_OTHER_TIMES = "they overlap readings with other times; enter single values with `gridaccord readings correct`"
+
+
+@dataclass(frozen=True)
+class LeftOut:
+    """The values of one meter that were left out for one reason. `first` and `last` are the times of their ends."""
+
+    device: str
+    code: str
+    values: int
+    first: str
+    last: str
+
+    def __str__(self) -> str:
+        which = (
+            f"the value at {self.first}" if self.values == 1 else f"{self.values:,} values, {self.first} to {self.last}"
+        )
+        return f"{self.device}: left out {which}: {_ADVICE.get(self.code, _OTHER_TIMES)}"
+
+
+@dataclass
+class Imported:
+    """The numbers of meters and of values in an import."""
+
+    meters: int = 0
+    registered: int = 0
+    imported: int = 0
+    unchanged: int = 0
+    left_out: list[LeftOut] = field(default_factory=list)
+
+    def add(self, device: str, values: int, plan: Plan) -> None:
+        self.meters += 1
+        self.unchanged += plan.unchanged
+        self.imported += max(0, values - plan.unchanged - len(plan.left_out))
+        for code in dict.fromkeys(plan.left_out.values()):
+            times_s = sorted(at_s for at_s, reason in plan.left_out.items() if reason == code)
+            self.left_out.append(LeftOut(device, code, len(times_s), time_text(times_s[0]), time_text(times_s[-1])))
+
+
+async def import_series(
+    own: OwnMeters,
+    series: Mapping[str, MeterSeries],
+    choices: Choices,
+    *,
+    may_register: bool = False,
+    progress: Progress = lambda text: None,
+) -> Imported:
+    """Make the values of each device final. Raises MeterError, CallFailed."""
+    new = own.unregistered(series)
+    if new and not may_register:
+        others = f" and {len(new) - 1:,} more are" if new[1:] else " is"
+        raise MeterError(f"{new[0]}{others} not registered; check the name, or give --register")
+    own.load_keys(series)
+    await own.register(new, progress)
+    result, market_s = Imported(registered=len(new)), own.ledger.parameters.duration_s
+    for devices in _portions(series):
+        with own.ledger.meters() as (stored, facts):
+            planner = Planner(stored, facts, market_s, int(time.time()), choices)
+            plans = {device: planner.plan(device, series[device]) for device in devices}
+        await _send(own, plans)
+        for device, plan in plans.items():
+            result.add(device, len(series[device].end_s), plan)
+        progress(f"{result.meters:,} of {len(series):,} meters are final")
+    return result
+
+
+async def _send(own: OwnMeters, plans: Mapping[str, Plan]) -> None:
+    """Send events and readings. Add the readings that the chain would refuse to the plans' `left_out`."""
+    await own.record([(device, event) for device, plan in plans.items() for event in plan.events])
+    columns: list[Column] = []
+    with own.ledger.meters() as (stored, facts):
+        sieve = Sieve(stored, facts, int(time.time()), {})
+        for plan in plans.values():
+            passed, refused = sieve.sift(plan.readings)
+            columns += passed
+            plan.left_out |= {reading.end_s: flaw.refusal.code for reading, flaw in refused}
+    await own.deliver(columns)
+    for device, column in sieve.refused_by_chain.items():
+        if column.end_s in plans[device].left_out:
+            await own.report_held(column)
+
+
+def _portions(series: Mapping[str, MeterSeries]) -> Iterator[list[str]]:
+    devices, values = list[str](), 0
+    for device, one in series.items():
+        if devices and values + len(one.end_s) > _VALUES_AT_ONCE:
+            yield devices
+            devices, values = [], 0
+        devices.append(device)
+        values += len(one.end_s)
+    yield devices

@@ -1,0 +1,119 @@
+"""An organization's meters in one region: their keys, and the calls to its node."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import time
+from collections.abc import Callable, Collection, Sequence
+from contextlib import suppress
+from datetime import UTC, datetime
+from pathlib import Path
+
+from coordinator.consensus.signing import Ed25519Signer
+from coordinator.ledger.formats.merkle import SALT_SIZE
+from coordinator.ledger.formats.records import checked_name
+from coordinator.ledger.machine.meter_log import EVENTS_AT_ONCE, METER_EVENTS, MeterEvent, MeterEvents
+from coordinator.ledger.machine.readings import Column, MeterBatch, sign_column
+from coordinator.ledger.storage.keys import load_key
+from coordinator.node.network.node_calls import COLUMNS_PER_BATCH, NodeCalls
+from coordinator.node.setup.errors import CallFailed
+from gridaccord.gateway.ledger import RegionLedger
+from gridaccord.gateway.meter_keys import key_path, key_transaction, meter_key
+from gridaccord_base.errors import GridAccordError
+from protos.gridaccord.v1 import service_pb2 as pb
+
+Progress = Callable[[str], None]
+_REGISTERED_AT_ONCE = 250
+_LEDGER_LAG_S, _POLL_S = 60, 0.1
+
+
+class MeterError(GridAccordError):
+    """A command about meters cannot be carried out. The message says why, and what to do."""
+
+
+def time_text(at_s: int) -> str:
+    """Return a time in the form that the commands accept."""
+    return f"{datetime.fromtimestamp(at_s, UTC):%Y-%m-%dT%H:%M:%SZ}"
+
+
+def kwh_text(energy_wh: int | None) -> str:
+    return "" if energy_wh is None else f"{energy_wh / 1000:,.3f}"
+
+
+class OwnMeters:
+    """Signs and sends for one organization. `state` is the gateway's folder, so both use the same keys."""
+
+    def __init__(self, ledger: RegionLedger, calls: NodeCalls, state: Path) -> None:
+        self.ledger, self._calls, self._state = ledger, calls, state
+        self.organization = calls.organization
+        self._keys: dict[str, Ed25519Signer] = {}
+
+    def unregistered(self, devices: Collection[str]) -> list[str]:
+        """Return the devices that the chain does not know. Raises MeterError if one belongs to somebody else."""
+        known = self.ledger.devices(devices)
+        for name, device in known.items():
+            if device.owner != self.organization:
+                raise MeterError(f"{name} belongs to {device.owner}; use the folder of that organization's node")
+        return [name for name in devices if name not in known]
+
+    def load_keys(self, devices: Collection[str]) -> None:
+        """Load the keys of those devices that are registered. Raises MeterError if one is not here."""
+        for name, device in self.ledger.devices(devices).items():
+            path = key_path(self._state, name)
+            if not path.exists() or (key := load_key(path)).public_key != device.public_key:
+                remedy = f"put it into {path}, or enter single values with `gridaccord readings correct`"
+                raise MeterError(f"{name} is registered with a key that is not here; {remedy}")
+            self._keys[name] = key
+
+    async def register(self, devices: Sequence[str], progress: Progress = lambda text: None) -> None:
+        """Make keys for new devices, and register them."""
+        self.ledger.check_meter_names([checked_name(name) for name in devices], self.organization)
+        chain_id = self._calls.genesis.chain_id
+        for first in range(0, len(devices), _REGISTERED_AT_ONCE):
+            keys = {name: meter_key(self._state, name) for name in devices[first : first + _REGISTERED_AT_ONCE]}
+            requests = [key_transaction(key, name, self.organization, chain_id) for name, key in keys.items()]
+            await self._reach((await self._calls.send_all(requests)).height)
+            for name in self.unregistered(keys):
+                await self._confirm(
+                    await self._calls.send(*key_transaction(keys[name], name, self.organization, chain_id))
+                )
+            self._keys |= keys
+            progress(f"registered {first + len(keys):,} of {len(devices):,} meters")
+
+    async def record(self, events: Sequence[tuple[str, MeterEvent]]) -> int:
+        """Add events to the logs of meters. Return the height of the last block with one."""
+        height = 0
+        for first in range(0, len(events), EVENTS_AT_ONCE):
+            content = MeterEvents(tuple(events[first : first + EVENTS_AT_ONCE])).encode()
+            height = await self._confirm(await self._calls.send(METER_EVENTS, content))
+        return height
+
+    async def deliver(self, columns: Sequence[Column]) -> None:
+        """Sign columns, and return once they are final."""
+        chain_id = self._calls.genesis.chain_id
+        signed = tuple(sign_column(self._keys[column.device], chain_id, column) for column in columns)
+        for first in range(0, len(signed), COLUMNS_PER_BATCH):
+            batch = MeterBatch(os.urandom(SALT_SIZE), signed[first : first + COLUMNS_PER_BATCH])
+            await self._confirm(await self._calls.deliver(batch))
+
+    async def report_held(self, column: Column) -> None:
+        """Let the node refuse a held reading, so that it raises an alert."""
+        with suppress(CallFailed):
+            await self.deliver([column])
+
+    async def _confirm(self, reply: pb.SubmitReply) -> int:
+        if reply.code:
+            raise MeterError(f"{reply.code}: {reply.detail}")
+        await self._reach(reply.height)
+        return reply.height
+
+    async def _reach(self, height: int) -> None:
+        """Wait until the organization's own ledger has a block. Another node may have answered the call."""
+        deadline = time.monotonic() + _LEDGER_LAG_S
+        while self.ledger.height < height:
+            if time.monotonic() > deadline:
+                raise MeterError(
+                    f"your node lacks block {height:,}; wait until it has caught up, and repeat the command"
+                )
+            await asyncio.sleep(_POLL_S)
