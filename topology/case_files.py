@@ -11,16 +11,28 @@ from topology.csv_folder.series import with_series
 from topology.dc import DcNetwork
 from topology.errors import GridError
 from topology.grid import Case, Grid
+from topology.imports.cgmes import cgmes_files, read_cgmes
+from topology.imports.pandapower import read_pandapower
+from topology.imports.psse import read_psse
+from topology.imports.rts_gmlc import read_rts_gmlc, rts_gmlc_files, source_folder
 from topology.matpower import read_matpower
 from topology.plausibility import check_plausibility
 from topology.pypsa.reading import is_pypsa, read_pypsa
 from topology.regions import regions_automatic, regions_by_area, regions_from_file
 
 BY_AREA = "area"
+_FILE_READERS = {
+    ".m": read_matpower,
+    ".raw": read_psse,
+    ".json": read_pandapower,
+    ".zip": read_cgmes,
+    ".xml": read_cgmes,
+}
+_FORMATS = "MATPOWER (.m), PyPSA (.nc), PSS/E (.raw), pandapower (.json), CGMES (.zip) or a folder of CSV files"
 
 
 def read_case(path: Path, *, plan: bool = False, ideal_dc_lines: bool = False) -> Case:
-    """Read a folder of CSV files, a PyPSA network, or a MATPOWER `.m` file with an optional `series.csv` beside it.
+    """Read a case in any format. A format without time series may have a `series.csv` beside it.
 
     With `plan`, the stores and commitment of a PyPSA network follow PyPSA's results (see `topology.pypsa.plan`).
     With `ideal_dc_lines`, the DC lines of a MATPOWER file have neither losses nor costs.
@@ -30,18 +42,27 @@ def read_case(path: Path, *, plan: bool = False, ideal_dc_lines: bool = False) -
 
 
 def _read_case(path: Path, plan: bool, ideal_dc_lines: bool) -> Case:
-    if path.suffix == ".m":
-        return with_series(read_matpower(path, ideal_dc_lines=ideal_dc_lines), path.parent)
+    if (read := _FILE_READERS.get(path.suffix.lower())) and not path.is_dir():
+        return with_series(read(path), path.parent)
     if is_pypsa(path):
         return read_pypsa(path, plan=plan)
     if not path.is_dir():
-        problem = "is neither a .m file, a .nc file nor a folder" if path.exists() else "does not exist"
-        raise GridError(str(path), "", problem, "give a MATPOWER .m file, a PyPSA network or a folder of CSV files")
+        problem = "has an unknown format" if path.exists() else "does not exist"
+        raise GridError(str(path), "", problem, f"give {_FORMATS}")
     folders = scenario_folders(path)
     if folders != (path,):
         names = ", ".join(str(folder) for folder in folders)
         raise GridError(str(path), "", f"holds {len(folders)} cases", f"give one of {names}")
+    if _is_foreign(path) and source_folder(path):
+        return read_rts_gmlc(path)
+    if _is_foreign(path) and cgmes_files(path):
+        return with_series(read_cgmes(path), path)
     return read_csv_folder(path)
+
+
+def _is_foreign(folder: Path) -> bool:
+    """Return whether a folder is neither in GridAccord's own format nor in PyPSA's."""
+    return not {"system.csv", "buses.csv"} & csv_files(folder).keys()
 
 
 def scenario_folders(path: Path) -> tuple[Path, ...]:
@@ -58,7 +79,10 @@ def scenario_folders(path: Path) -> tuple[Path, ...]:
 def case_files(path: Path) -> tuple[Path, ...]:
     """Return the files that `read_case` reads."""
     if path.is_dir():
-        return tuple(file for name, file in csv_files(path).items() if file.suffix == ".csv" or name in LAYOUTS)
+        if _is_foreign(path) and source_folder(path):
+            return rts_gmlc_files(path)
+        tables = (file for name, file in csv_files(path).items() if file.suffix == ".csv" or name in LAYOUTS)
+        return (*tables, *(cgmes_files(path) if _is_foreign(path) else ()))
     series = csv_files(path.parent).get(SERIES)
     return (path,) if series is None or is_pypsa(path) else (path, series)
 

@@ -105,7 +105,7 @@ BAD = [
     (_missing, ["missing.m", "give the path"]),
     (_truncated, ["cut.m", "truncated", "get a complete file"]),
     (_high_order, ["cubic.m", "mpc.gencost row 1", "the cost has degree 3", "fit a quadratic"]),
-    (_neither, ["case.txt", "neither", "give a MATPOWER .m file"]),
+    (_neither, ["case.txt", "unknown format", "give MATPOWER (.m)"]),
     (_unknown_bus_in_regions, ["regions.csv: line 3", "bus 99", "correct the id"]),
     (_incomplete_regions, ["regions.csv", "bus 2", "add the missing rows"]),
     (_no_regions_file, ["nowhere.csv", "does not exist", "give a number of regions"]),

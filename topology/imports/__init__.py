@@ -1,0 +1,11 @@
+"""Reads the formats that GridAccord does not write. No reader executes anything from a file.
+
+draft                    collects the elements of a case and checks them
+powsybl                  networks that the library pypowsybl has loaded
+psse                     PSS/E RAW files
+cgmes                    CGMES models
+pandapower_tables        the tables in pandapower's JSON files
+pandapower_transformers  pandapower's model of transformers
+pandapower               pandapower networks
+rts_gmlc                 the source tables of RTS-GMLC
+"""

@@ -1,0 +1,186 @@
+"""Reads a pandapower network as the problem that its DC optimal power flow, `rundcopp`, solves."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterator
+from dataclasses import replace
+from itertools import pairwise
+from pathlib import Path
+
+from topology.errors import GridError
+from topology.grid import Branch, Bus, Case, ControllableLink, CostRow, Ratings, Resource
+from topology.imports.draft import BASE_MVA, Draft
+from topology.imports.pandapower_tables import Element, read_elements
+from topology.imports.pandapower_transformers import SIDES, at_its_tap, three_windings, two_windings
+
+_SIGNS = {"ext_grid": 1, "gen": 1, "sgen": 1, "load": -1, "storage": -1}
+"""Turns the power of each kind of element into an injection."""
+_SWITCHED = {"l": "line", "t": "trafo", "t3": "trafo3w"}
+_SWITCH_ANGLE = math.atan2(1, 2)
+"""pandapower gives a switch twice as much resistance as reactance."""
+_UNSUPPORTED = ("tcsc", "vsc", "b2b_vsc", "vsc_stacked", "vsc_bipolar")
+
+
+def read_pandapower(path: Path) -> Case:
+    """Read a JSON file. A bus has its index as its id, and other elements have ids such as `line_3`. Raises GridError."""
+    try:
+        return _Net(path).case()
+    except GridError:
+        raise
+    except (ArithmeticError, ValueError) as error:
+        raise GridError(str(path), "", f"has an impossible value ({error})", "run pandapower's diagnostic") from None
+
+
+class _Net:
+    def __init__(self, path: Path) -> None:
+        self._tables = read_elements(path)
+        self._draft = Draft(path)
+        self._all_buses = {row.index for row in self._rows("bus")}
+        self._controllable: list[str] = []
+        self._open = {
+            (f"{_SWITCHED.get(row.text('et'))}_{row.text('element')}", row.text("bus"))
+            for row in self._rows("switch")
+            if not row.cells.get("closed", True)
+        }
+
+    def case(self) -> Case:
+        for row in self._rows(*_UNSUPPORTED):
+            if row.in_service:
+                raise row.error("this kind of element is not supported", "replace it by an impedance or a dcline")
+        for row in self._rows("controller"):
+            self._draft.note("controllers, which are not run", row.id)
+        for row in self._rows("bus"):
+            if row.in_service:
+                area = row.text("zone") or "1"
+                self._draft.add_bus(Bus(row.index, area=area, base_kv=row.positive("vn_kv"), name=row.text("name")))
+            else:
+                self._draft.note("buses out of service, left out with their elements", row.index)
+        self._add_units()
+        self._add_other_demand()
+        for row, branch in (*self._lines(), *self._transformers()):
+            is_open = (row.id, branch.from_bus) in self._open or (row.id, branch.to_bus) in self._open
+            self._draft.branches.append(replace(branch, in_service=row.in_service and not is_open))
+        self._add_links()
+        self._draft.limit_units()
+        self._add_costs()
+        return self._draft.case()
+
+    def _rows(self, *kinds: str) -> list[Element]:
+        return [row for kind in kinds for row in self._tables.get(kind, ())]
+
+    def _bus(self, row: Element, column: str) -> Bus | None:
+        if row.text(column) not in self._all_buses:
+            raise row.error(f"{column} {row.text(column)!r} does not exist", "correct it, or drop the element")
+        return self._draft.buses.get(row.text(column))
+
+    def _at_buses(self, *kinds: str) -> Iterator[tuple[Element, Bus]]:
+        return ((row, bus) for row in self._rows(*kinds) if row.in_service and (bus := self._bus(row, "bus")))
+
+    def _between(self, rows: list[Element], tail: str, head: str) -> Iterator[tuple[Element, Bus, Bus]]:
+        for row in rows:
+            if (first := self._bus(row, tail)) and (second := self._bus(row, head)) and first is not second:
+                yield row, first, second
+
+    def _add_units(self) -> None:
+        for row, bus in self._at_buses(*_SIGNS):
+            if row.kind == "ext_grid" or row.cells.get("controllable", row.kind == "gen"):
+                low_mw, high_mw = row.number("min_p_mw", -math.inf), row.number("max_p_mw", math.inf)
+                self._controllable.append(row.id)
+            else:
+                # The optimal power flow ignores the scaling of a fixed `gen`.
+                low_mw = high_mw = row.number("p_mw") * (1 if row.kind == "gen" else row.number("scaling", 1))
+                if _SIGNS[row.kind] < 0:
+                    self._draft.add_demand(bus.id, low_mw)
+                    continue
+            limits_mw = (low_mw, high_mw) if _SIGNS[row.kind] > 0 else (-high_mw, -low_mw)
+            self._draft.add_unit(Resource(row.id, bus.id, *limits_mw, kind=row.kind))
+
+    def _add_other_demand(self) -> None:
+        for row, bus in self._at_buses("ward", "xward"):
+            self._draft.add_demand(bus.id, row.number("ps_mw"), row.number("pz_mw"))
+        for row, bus in self._at_buses("motor"):
+            share = row.number("loading_percent", 100) / row.positive("efficiency_percent", 100)
+            self._draft.add_demand(bus.id, row.number("pn_mech_mw") * share * row.number("scaling", 1))
+        for row, bus in self._at_buses("asymmetric_load", "asymmetric_sgen"):
+            power_mw = sum(row.number(f"p_{phase}_mw") for phase in "abc") * row.number("scaling", 1)
+            self._draft.add_demand(bus.id, power_mw if row.kind == "asymmetric_load" else -power_mw)
+        for row, bus in self._at_buses("shunt"):
+            if row.cells.get("step_dependency_table"):
+                self._draft.note("shunts whose table of steps is not read", row.id)
+            voltage_pu = bus.base_kv / row.positive("vn_kv", bus.base_kv)
+            self._draft.add_demand(bus.id, shunt_mw=row.number("p_mw", 0) * row.number("step", 1) * voltage_pu**2)
+
+    def _lines(self) -> Iterator[tuple[Element, Branch]]:
+        for row, tail, head in self._between(self._rows("line"), "from_bus", "to_bus"):
+            scale = row.number("length_km") / row.positive("parallel", 1) * BASE_MVA / tail.base_kv**2
+            impedance = row.number("r_ohm_per_km") * scale, row.number("x_ohm_per_km") * scale
+            ratings = Ratings(row.rating_mw(math.sqrt(3) * tail.base_kv * row.number("max_i_ka", 0)))
+            if "max_loading_percent" not in row.cells:
+                self._draft.note("lines whose max_i_ka is no limit, because they lack max_loading_percent", row.id)
+            yield row, Branch(row.id, tail.id, head.id, *impedance, ratings=ratings)
+        for row, tail, head in self._between(self._rows("impedance"), "from_bus", "to_bus"):
+            scale = BASE_MVA / row.positive("sn_mva")
+            impedance = row.number("rft_pu") * scale, row.number("xft_pu") * scale
+            yield row, Branch(row.id, tail.id, head.id, *impedance, ratings=Ratings(row.number("sn_mva")))
+        couplers = [row for row in self._rows("switch") if row.text("et") == "b" and row.cells.get("closed", True)]
+        for row, tail, head in self._between(couplers, "bus", "element"):
+            size_pu = row.number("z_ohm", 0) * BASE_MVA / tail.base_kv**2
+            impedance = size_pu * math.cos(_SWITCH_ANGLE), size_pu * math.sin(_SWITCH_ANGLE)
+            yield row, Branch(row.id, tail.id, head.id, *impedance)
+
+    def _transformers(self) -> Iterator[tuple[Element, Branch]]:
+        steps = self._rows("trafo_characteristic_table")
+        for row, high, low in self._between(self._rows("trafo"), "hv_bus", "lv_bus"):
+            yield row, two_windings(at_its_tap(row, steps), high, low)
+        for row in self._rows("trafo3w"):
+            buses = {side: bus for side in SIDES if (bus := self._bus(row, f"{side}_bus"))}
+            if row.in_service and buses:
+                first = next(iter(buses.values()))
+                star_kv = first.base_kv if "hv" in buses else row.positive("vn_hv_kv")
+                self._draft.add_bus(star := Bus(f"{row.id}:star", area=first.area, base_kv=star_kv))
+                yield from ((row, branch) for branch in three_windings(at_its_tap(row, steps), buses, star))
+
+    def _add_links(self) -> None:
+        for row, *ends in self._between([row for row in self._rows("dcline") if row.in_service], "from_bus", "to_bus"):
+            tail, head = ends[::-1] if row.number("p_mw") < 0 else ends
+            set_mw, loss_mw = abs(row.number("p_mw")), row.number("loss_mw", 0)
+            most_mw = row.number("max_p_mw", set_mw) - loss_mw
+            self._draft.add_demand(tail.id, shunt_mw=loss_mw)
+            efficiency = 1 / (1 + row.number("loss_percent", 0) / 100)
+            self._draft.add_link(ControllableLink(row.id, tail.id, head.id, 0.0, most_mw), efficiency)
+            self._draft.note("DC lines that carry power one way", f"{row.id} up to {most_mw:g} MW to bus {head.id}")
+
+    def _add_costs(self) -> None:
+        rows = [row for row in self._rows("poly_cost", "pwl_cost") if row.text("power_type", "p") == "p"]
+        units, costs = self._draft.units, {}
+        priced = {*self._controllable, *(name for name, unit in units.items() if unit.kind != "sgen")}
+        if not rows:
+            self._draft.warnings.append("the network has no costs; as in pandapower, generation costs 1 per MWh")
+            costs = {name: CostRow(name, (0.0, 1.0)) for name in priced if units[name].kind in _SIGNS}
+        for row in rows:
+            kind = row.text("et")
+            name = f"{kind}_{row.text('element')}{':losses' if kind == 'dcline' else ''}"
+            if name in priced:
+                costs[name] = _cost(row, units[name], _SIGNS.get(kind, 1))
+        costs |= {name: CostRow(name, (0.0,)) for name in units.keys() - priced}
+        self._draft.costs = [costs[name] for name in units if name in costs]
+
+
+def _cost(row: Element, unit: Resource, sign: int) -> CostRow:
+    """Return a cost as a function of the injection. The outer pieces of a piecewise cost reach to the unit's limits."""
+    if row.kind == "poly_cost":
+        columns = ("cp0_eur", "cp1_eur_per_mw", "cp2_eur_per_mw2")
+        return CostRow(unit.id, tuple(sign * row.number(column, 0) for column in columns))
+    try:
+        pieces = [(float(low), float(high), sign * float(price)) for low, high, price in row.cells["points"]]
+    except (KeyError, TypeError, ValueError):
+        pieces = []
+    if not pieces or not all(one[0] < one[1] == later[0] < later[1] for one, later in pairwise(pieces)):
+        raise row.error("points are not consecutive pieces", "give them as [[0, 10, price], [10, 20, price]]")
+    lowest_mw = min(pieces[0][0], unit.min_mw)
+    points = [(lowest_mw, lowest_mw * pieces[0][2])]
+    for place, (_, high_mw, price) in enumerate(pieces, start=1):
+        power_mw = max(high_mw, unit.max_mw) if place == len(pieces) else high_mw
+        points.append((power_mw, points[-1][1] + (power_mw - points[-1][0]) * price))
+    return CostRow(unit.id, points=tuple(points))

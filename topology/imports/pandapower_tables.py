@@ -1,0 +1,98 @@
+"""Reads the tables in a file of `pandapower.to_json` as plain data.
+
+pandapower's own reader imports the classes that a file names, and does not run on pandas 3. So it is not used.
+"""
+
+from __future__ import annotations
+
+import json
+import math
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+from topology.errors import GridError
+from topology.tables.text import Notation, encoding_of, read_bytes
+
+SAVE_AGAIN = "save the network with to_json of pandapower 2 or later"
+
+
+@dataclass(frozen=True)
+class Element:
+    """A row of a table, without its empty cells."""
+
+    source: str
+    kind: str
+    index: str
+    cells: Mapping[str, Any]
+    columns: Sequence[str]
+
+    @property
+    def id(self) -> str:
+        return f"{self.kind}_{self.index}"
+
+    @property
+    def in_service(self) -> bool:
+        return bool(self.cells.get("in_service", True))
+
+    def error(self, problem: str, remedy: str) -> GridError:
+        return GridError(self.source, f"{self.kind} {self.index}", problem, remedy)
+
+    def number(self, column: str, default: float | None = None) -> float:
+        value = self.cells.get(column, default)
+        if not isinstance(value, int | float):
+            raise self.error(f"{column} is not a number", "give it a value")
+        return float(value)
+
+    def positive(self, column: str, default: float | None = None) -> float:
+        if (value := self.number(column, default)) <= 0:
+            raise self.error(f"{column} is {value:g}", "give a positive number")
+        return value
+
+    def text(self, column: str, default: str = "") -> str:
+        """Return a name or an index. pandas may have turned a whole number into a float."""
+        value = self.cells.get(column, default)
+        return str(int(value)) if isinstance(value, float) and value.is_integer() else " ".join(str(value).split())
+
+    def rating_mw(self, nominal_mw: float) -> float | None:
+        """Return the limit that pandapower's optimal power flow gives a branch."""
+        share = self.number("max_loading_percent", 0) / 100 * self.number("df", 1)
+        return nominal_mw * share * self.number("parallel", 1) or None
+
+
+def read_elements(path: Path) -> dict[str, list[Element]]:
+    """Return the rows of each table, except for results. Raises GridError."""
+    source, content = str(path), read_bytes(path)
+    text = content.decode(encoding_of(content, source, Notation())[0])
+    try:
+        net = _unwrapped(json.loads(text))
+        tables = {
+            kind: _elements(source, kind, _unwrapped(table))
+            for kind, table in net.items()
+            if isinstance(table, dict) and table.get("orient") == "split" and not kind.startswith(("res_", "_"))
+            if table.get("_class") == "DataFrame"
+        }
+    except (ValueError, KeyError, TypeError, AttributeError, RecursionError) as error:
+        raise GridError(source, "", f"is not a pandapower network in JSON ({error})", SAVE_AGAIN) from None
+    if "sn_kva" in net:
+        raise GridError(source, "", "is from pandapower 1, which has other units and signs", SAVE_AGAIN)
+    if "bus" not in tables:
+        raise GridError(source, "", "is not a pandapower network, because it has no table of buses", SAVE_AGAIN)
+    return tables
+
+
+def _unwrapped(wrapper: Any) -> Any:
+    inner = wrapper.get("_object", wrapper)
+    return json.loads(inner) if isinstance(inner, str) else inner
+
+
+def _elements(source: str, kind: str, table: Any) -> list[Element]:
+    def is_given(cell: object) -> bool:
+        return cell is not None and not (isinstance(cell, float) and math.isnan(cell))
+
+    rows = (zip(map(str, table["columns"]), row, strict=True) for row in table["data"])
+    return [
+        Element(source, kind, str(index), {column: cell for column, cell in row if is_given(cell)}, table["columns"])
+        for index, row in zip(table["index"], rows, strict=False)
+    ]

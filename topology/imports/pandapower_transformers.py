@@ -1,0 +1,104 @@
+"""Turns the nameplates of pandapower's transformers into branches.
+
+A winding's voltage is a complex number here, so that a tap changer of any kind is one factor on it.
+"""
+
+from __future__ import annotations
+
+import cmath
+import math
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import replace
+
+from topology.grid import Branch, Bus, Ratings
+from topology.imports.draft import BASE_MVA
+from topology.imports.pandapower_tables import Element
+
+SIDES = ("hv", "mv", "lv")
+
+
+def at_its_tap(row: Element, characteristics: Iterable[Element]) -> Element:
+    """Return a transformer with the values that a table gives for its tap position, if it has such a table."""
+    if row.cells.get("tap_dependent_impedance"):
+        raise row.error("its impedance follows a spline", "give it a trafo_characteristic_table in pandapower 3")
+    if not row.cells.get("tap_dependency_table"):
+        return row
+    wanted = row.text("id_characteristic_table"), row.text("tap_pos")
+    for step in characteristics:
+        if (step.text("id_characteristic"), step.text("step")) == wanted:
+            return replace(row, cells={**row.cells, **step.cells})
+    raise row.error("its tap position is not in trafo_characteristic_table", "add the step")
+
+
+def two_windings(row: Element, high: Bus, low: Bus) -> Branch:
+    high_kv, low_kv = (row.positive(f"vn_{side}_kv") * _tap_factor(row, side) for side in ("hv", "lv"))
+    rated_mva = row.positive("sn_mva")
+    impedance = _with_core(row, _short_circuit(row, "") / rated_mva, rated_mva) / row.positive("parallel", 1)
+    branch = _branch(row.id, (high, low), (high_kv, low_kv), impedance, row.number("shift_degree", 0))
+    return replace(branch, ratings=Ratings(row.rating_mw(rated_mva)))
+
+
+def three_windings(row: Element, buses: Mapping[str, Bus], star: Bus) -> Iterator[Branch]:
+    """Yield a branch between each of these sides and the star point."""
+    rated_mva = {side: row.positive(f"sn_{side}_mva") for side in SIDES}
+    following = dict(zip(SIDES, (*SIDES[1:], SIDES[0]), strict=True))
+    # Each short-circuit voltage is measured between a side and the following one, at the lower of their ratings.
+    pairs = {one: _short_circuit(row, f"_{one}") / min(rated_mva[one], rated_mva[following[one]]) for one in SIDES}
+    for side, bus in buses.items():
+        impedance = sum(pairs.values()) / 2 - pairs[following[side]]
+        if side == row.text("loss_side", "hv"):
+            impedance = _with_core(row, impedance, rated_mva[side])
+        factor, outer_kv, inner_kv = _tap_factor(row, side), row.positive(f"vn_{side}_kv"), row.positive("vn_hv_kv")
+        is_inside = row.cells.get("tap_at_star_point")
+        outer, inner = (outer_kv, inner_kv / factor) if is_inside else (outer_kv * factor, inner_kv)
+        ends, voltages = ((bus, star), (outer, inner)) if side == "hv" else ((star, bus), (inner, outer))
+        branch = _branch(f"{row.id}:{side}", ends, voltages, impedance, row.number(f"shift_{side}_degree", 0))
+        yield replace(branch, ratings=Ratings(row.rating_mw(rated_mva[side])))
+
+
+def _short_circuit(row: Element, side: str) -> complex:
+    whole, real = row.number(f"vk{side}_percent") / 100, row.number(f"vkr{side}_percent", 0) / 100
+    if abs(real) > abs(whole):
+        raise row.error(f"vkr{side}_percent is above vk{side}_percent", "correct them")
+    return complex(real, math.copysign(math.sqrt(whole**2 - real**2), whole))
+
+
+def _with_core(row: Element, impedance: complex, rated_mva: float) -> complex:
+    """Return the series impedance of the pi circuit that equals the transformer's T circuit, on a base of 1 MVA."""
+    loss_mw, idle_mva = row.number("pfe_kw", 0) / 1000, row.number("i0_percent", 0) / 100 * rated_mva
+    admittance = complex(loss_mw, -math.sqrt(max(idle_mva**2 - loss_mw**2, 0)))
+    shares = [row.number(f"leakage_{part}_ratio_hv", 0.5) for part in ("resistance", "reactance")]
+    before = complex(impedance.real * shares[0], impedance.imag * shares[1])
+    return impedance + before * (impedance - before) * admittance
+
+
+def _tap_factor(row: Element, side: str) -> complex:
+    return math.prod((_changer(row, tap) for tap in ("tap", "tap2") if row.text(f"{tap}_side") == side), start=1 + 0j)
+
+
+def _changer(row: Element, tap: str) -> complex:
+    if row.cells.get(f"{tap}_dependency_table"):
+        return cmath.rect(row.positive("voltage_ratio"), math.radians(row.number("angle_deg", 0)))
+    if not {f"{tap}_pos", f"{tap}_neutral"} <= row.cells.keys():
+        return 1
+    steps = row.number(f"{tap}_pos") - row.number(f"{tap}_neutral")
+    change = steps * row.number(f"{tap}_step_percent", 0) / 100
+    angle = math.radians(row.number(f"{tap}_step_degree", 0))
+    if f"{tap}_changer_type" in row.columns:
+        kind = row.text(f"{tap}_changer_type")
+    else:
+        kind = "Ideal" if row.cells.get(f"{tap}_phase_shifter") else "Ratio"
+    if kind == "Ideal":
+        return cmath.rect(1, steps * angle if angle else 2 * math.asin(change / 2))
+    return 1 + cmath.rect(change, angle) if kind in ("Ratio", "Symmetrical") else 1
+
+
+def _branch(
+    name: str, ends: tuple[Bus, Bus], windings_kv: tuple[complex, complex], impedance: complex, shift_deg: float
+) -> Branch:
+    """Return a branch. `impedance` is per unit on 1 MVA and the voltage of the second winding."""
+    first, second = (winding_kv / bus.base_kv for winding_kv, bus in zip(windings_kv, ends, strict=True))
+    tap, angle = cmath.polar(first / second)
+    impedance *= BASE_MVA * abs(second) ** 2
+    shift_deg += math.degrees(angle)
+    return Branch(name, ends[0].id, ends[1].id, impedance.real, impedance.imag, tap, shift_deg, transformer=True)
