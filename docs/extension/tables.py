@@ -9,7 +9,7 @@ import pyarrow as pa
 from coordinator.node.setup.metrics import NodeMetrics
 from docs.extension.text import inline, sentence, table
 from gridaccord.results.tables import PROOFS, TABLES, Column, Table
-from gridaccord.sweep.columns import COMBINATION, ERROR, FIGURES, LMP, PROFIT, SEED
+from gridaccord.sweep.columns import COMBINATION, ERROR, FIGURES, LMP, LMP_MEAN, PROFIT, SEED
 
 
 def run_tables() -> str:
@@ -24,7 +24,7 @@ def proof_tables() -> str:
 
 def sweep_columns() -> str:
     """Return the columns of the table of a sweep."""
-    return _columns((COMBINATION, SEED, *FIGURES, LMP, PROFIT, ERROR))
+    return _columns((COMBINATION, SEED, *FIGURES, LMP, LMP_MEAN, PROFIT, ERROR))
 
 
 def metrics() -> str:

@@ -5,25 +5,31 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
+from coordinator.consensus.signing import Ed25519Scheme
 from coordinator.economy import origin
 from coordinator.economy.remittances import REMITTED_EVENT, Remitted
 from coordinator.escrow.ledger.chains import ESCROW_EVENT
+from coordinator.escrow.protocol.types import NEUTRAL, SettlementId, Verdict
 from coordinator.escrow.protocol.types import Event as EscrowEvent
 from coordinator.escrow.protocol.types import Receipt as EscrowReceipt
-from coordinator.escrow.protocol.types import SettlementId, Verdict
 from coordinator.escrow.protocol.types import decode_event as decode_escrow_event
+from coordinator.format2 import predecessor
 from coordinator.interval.chain.region import BILLED_EVENT, NAME, NEW_RULES_EVENT, OFFERS, Billed, Paid, RegionIntervals
+from coordinator.interval.chain.region.books import OFFER_KEY
 from coordinator.interval.chain.region.recovery import RECOVERED_EVENT, RENT_EVENT
 from coordinator.interval.chain.region.sealing import OPEN, UNOPENED_EVENT, counted_offers
 from coordinator.interval.chain.region_records import NewRules, Parameters, Resource, read_parameters
 from coordinator.interval.statements.schedules import Bill as MeteredBill
-from coordinator.interval.statements.schedules import Curve, Metered, Offers, Schedule
+from coordinator.interval.statements.schedules import Curve, Metered, Offers, Schedule, Scheduled
 from coordinator.interval.statements.shipments import Batch, Shipment
 from coordinator.interval.statements.signed import STATEMENT, Statement
 from coordinator.interval.statements.topics import ALONE, Interval, Step, Topic
 from coordinator.ledger.formats.receipt import Event, Receipt
-from coordinator.ledger.machine.genesis import Format2Genesis, Genesis
+from coordinator.ledger.machine.accounts import balance
+from coordinator.ledger.machine.genesis import Format2Genesis, Genesis, machine_of, start
+from coordinator.ledger.machine.state import LedgerState
 from coordinator.ledger.machine.view import View
+from coordinator.node.setup.modules import MODULES
 from gridaccord.results.ledger_blocks import LedgerBlock, blocks_of
 from gridaccord.results.run_ledgers import ChainFile, read_view
 from protos.gridaccord.v1 import ledger_pb2 as pb
@@ -111,6 +117,17 @@ class RegionHistory:
         first = books.parameters if isinstance(genesis, Format2Genesis) else read_parameters(modules[NAME], NAME)
         return RegionHistory(name, view, first, books.resources())
 
+    def take_over(self, first: LedgerState) -> None:
+        """Begin with the offers, unbilled schedules and neutral account that genesis took from an earlier chain."""
+        books = RegionIntervals.of(first.view)
+        for interval in {Interval.of_key(key.removeprefix(OFFER_KEY)) for key, _ in books.records.items(OFFER_KEY)}:
+            self.offers[interval] = books.offers(interval)
+        for interval in books.scheduled():
+            rows = tuple(Scheduled(name, one.power_w, one.price) for name, one in books.positions(interval).items())
+            spread = books.parameters.imbalance_spread
+            self.schedules[interval] = ScheduleSet(Schedule(0, rows), 0, 0, first.header.time_ms, spread)
+        self.recovered_micro += balance(first.view, NEUTRAL.decode(), books.parameters.asset) - books.total_owed()
+
     def sorted_offers(self, interval: Interval) -> dict[str, Curve]:
         """Return the offers of an interval, sorted by resource name as in the chain's state."""
         found = self.offers.get(interval, {})
@@ -185,6 +202,8 @@ def read_region_history(chain: ChainFile) -> RegionHistory:
     """Read a region's chain as it is now."""
     with chain.reading() as connection:
         record = RegionHistory.empty(chain.name, chain.genesis, read_view(connection))
+        if chain.genesis.has_module(predecessor.NAME):
+            record.take_over(start(chain.genesis, machine_of(chain.genesis, MODULES, Ed25519Scheme())))
         for found in blocks_of(connection):
             record.add_block(found)
     return record

@@ -126,6 +126,14 @@ def create_member(home: Path, organization: Organization) -> Member:
     return member
 
 
+def describe_member(home: Home, address: str) -> None:
+    """Write `member.yaml` for a node that has its keys already. The first release had no such file."""
+    settings = home.settings
+    signers = {key: load_key(home.path / "keys" / f"{key}.key") for key in ("validator", "participant")}
+    own = Organization(name=settings.organization, address=address, listen=settings.listen, metrics=settings.metrics)
+    write_settings(home.path / MEMBER, _new_member(home.path, own, signers, ".key.new"))
+
+
 def finish_rotation(home: Home) -> None:
     """Replace the participant key with the new key, and write new certificate requests to `member.yaml`.
 

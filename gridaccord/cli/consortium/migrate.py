@@ -18,6 +18,9 @@ from coordinator.format2.closing import MigrationError
 from coordinator.format2.successor import Successor, successor_of
 from coordinator.ledger.storage.store import Store
 from coordinator.ledger.verification.audit import audit
+from coordinator.node.setup.certificates import AUTHORITY, HOLDERS, record_issued
+from coordinator.node.setup.home import Home
+from coordinator.node.setup.members import describe_member
 from coordinator.node.setup.modules import MODULES
 from gridaccord.cli.consortium.serve import AsJson, Output
 from gridaccord.results.run_ledgers import CONSORTIUM, LEDGER, chain_file
@@ -112,8 +115,21 @@ def _write(folder: Path, output: Path, successors: Mapping[str, Successor]) -> l
                 (copy / path).write_bytes(successors[path.parent.name].genesis.encoded)
             else:
                 missing.append(output / path)
+        _add_later_files(copy)
         copy.rename(output)
     return missing
+
+
+def _add_later_files(folder: Path) -> None:
+    """Write the files that today's commands for members and certificates need."""
+    homes = [Home(file.parent) for file in folder.rglob("node.yaml")]
+    addresses = {peer.name: peer.address for home in homes for peer in home.settings.peers}
+    for home in homes:
+        if home.validator_key.is_file():
+            describe_member(home, addresses.get(home.settings.name, home.settings.listen))
+            if (folder / AUTHORITY).is_dir():
+                certificates = b"".join(home.credentials(holder).certificate for holder in HOLDERS)
+                record_issued(folder, home.settings.organization, certificates)
 
 
 def _print_json(output: Path, successors: Mapping[str, Successor], missing: Sequence[Path]) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from coordinator.ledger.verification.audit import FORMAT_2_SCOPE
 from gridaccord.results.checks.audits import Audits
 from gridaccord.results.checks.verdict import ChainProof, Check
 from gridaccord.results.run_grid import RunLedgers
@@ -21,8 +22,9 @@ class LedgerChecks:
 
     @property
     def unchecked(self) -> list[str]:
-        """A line for each organization whose copies are missing or lack transactions."""
-        return [f"the ledgers of {name}: {', '.join(gaps)}" for name, gaps in sorted(self._lacking.items())]
+        """A line for each organization whose copies are missing or lack transactions, and one for format 2."""
+        scope = [f"the rules of the chains ({FORMAT_2_SCOPE})"] if self._folder.hub.is_format_2 else []
+        return scope + [f"the ledgers of {name}: {', '.join(gaps)}" for name, gaps in sorted(self._lacking.items())]
 
     @property
     def checks(self) -> tuple[Check, ...]:
