@@ -47,7 +47,7 @@ LONG_WALKS = [
     ["guides/contracts"],
     ["guides/community"],
     ["guides/pay-between-regions"],
-    ["guides/market-interval", "guides/openadr", "guides/readings", "guides/origin"],
+    ["guides/market-interval", "guides/openadr", "guides/readings", "guides/origin", "guides/meters"],
     ["guides/gateway"],
 ]
 """Pages that are read one after another, in the same folder."""

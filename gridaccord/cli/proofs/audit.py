@@ -77,13 +77,8 @@ def _wrong_bill(ledger: Path, report: AuditReport) -> Finding | None:
     gate = RegionIntervals.of(region.view).gate
     late_s = reading_rules(region.view).late_limit_s
     from_s = gate.start_s - late_s + 2 * gate.duration_s if gate and report.readings_pruned else 0
-    check_energy(check, chain, region, from_s)
-    if not check.failures:
-        return None
-    first = check.failures[0]
-    bills = [bill for bill in region.bills if bill.interval == first.interval]
-    height = max(bill.height for bill in bills if first.element in [row.resource for row in bill.rows])
-    return Finding("blocks", height, "bill", str(first))
+    wrong = check_energy(check, chain, region, from_s)
+    return None if wrong is None else Finding("blocks", wrong.height, "bill", str(check.failures[0]))
 
 
 def read_chain_id(text: str | None) -> bytes | None:

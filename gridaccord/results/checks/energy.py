@@ -26,22 +26,25 @@ _SIGNED_WITHIN = 16
 """A validator signs a bill if it gets the same rows at most this many blocks after `readings_height`."""
 
 
-def check_energy(check: Check, chain: ChainFile, region: RegionHistory, from_s: int = 0) -> None:
+def check_energy(check: Check, chain: ChainFile, region: RegionHistory, from_s: int = 0) -> Bill | None:
     """Check the energy of bills against the meters, readings and logs that were in the ledger at billing time.
 
     Intervals before `from_s` are left out, because the ledger may lack their readings. Of an interval under protocol
-    version 1, only the latest bill of each resource is checked.
+    version 1, only the latest bill of each resource is checked. Return the first wrong bill, or None.
     """
     by_interval: dict[Interval, list[Bill]] = {}
     for bill in region.bills:
         if bill.interval.start_s >= from_s:
             by_interval.setdefault(bill.interval, []).append(bill)
-    meters = _Meters(region, Registers(chain, by_interval))
+    meters, wrong = _Meters(region, Registers(chain, by_interval)), None
     for interval, bills in by_interval.items():
         positions = meters.books.positions(interval)
         for bill in bills if positions else ():
             for name, miss_wh in _misses_wh(meters, bill, positions):
                 check.add_deviation(miss_wh, interval, region.name, name)
+                if miss_wh and wrong is None:
+                    wrong = bill
+    return wrong
 
 
 def _misses_wh(meters: _Meters, bill: Bill, positions: Mapping[str, Position]) -> Iterator[tuple[str, int]]:
