@@ -64,17 +64,24 @@ def validate(grid: Grid, *, any_converter: bool = False) -> tuple[str, ...]:
     return tuple(_warnings(grid))
 
 
-def validate_source(grid: Grid, places: Mapping[str, tuple[str, str]]) -> tuple[str, ...]:
+def validate_source(
+    grid: Grid, places: Mapping[str, tuple[str, str]], *, any_converter: bool = False
+) -> tuple[str, ...]:
     """Validate a grid that was read from files, so that errors name the file and the row.
 
     `places` maps the `label` of each element to its file and row.
     """
     try:
-        return validate(grid)
+        return validate(grid, any_converter=any_converter)
     except GridError as error:
         source, row = places.get(error.where, (error.source, ""))
         where = ": ".join(part for part in (row, error.where) if part)
         raise GridError(source, where, error.problem, error.remedy) from None
+
+
+def has_unusual_converter(grid: Grid) -> bool:
+    """Return whether a grid is valid only with `any_converter`."""
+    return any(problem for converter in grid.converters for problem in _unusual_conversions(converter, grid))
 
 
 def label(element: Element) -> str:

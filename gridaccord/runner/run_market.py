@@ -14,6 +14,8 @@ from gridaccord.scenario.market import Choices, ScenarioMarket, market_of
 from gridaccord.scenario.scenario import Scenario
 from gridaccord_base.stamps import Format
 from topology.case_files import read_case
+from topology.pypsa.early import read_as_early_release
+from topology.pypsa.reading import is_pypsa
 from topology.region_files import read_region
 
 _FILE = "market.json"
@@ -43,4 +45,6 @@ def _market_of_early_release(folder: RunFolder, scenario: Scenario) -> ScenarioM
     """Releases that wrote no such file used PGLib's convention, ideal DC lines, and equal steps for quadratic costs."""
     files = {path.parent.name: path for path in folder.consortium.glob(f"*/chains/*/{GRID}")}
     region_of = {site: one.name for one in map(read_region, files.values()) for site in one.network.site_ids}
-    return market_of(scenario, read_case(scenario.case, ideal_dc_lines=True), choices=Choices("pglib", region_of, None))
+    path = scenario.case
+    case = read_as_early_release(path) if is_pypsa(path) else read_case(path, ideal_dc_lines=True)
+    return market_of(scenario, case, choices=Choices("pglib", region_of, None))

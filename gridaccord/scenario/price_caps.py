@@ -20,7 +20,7 @@ from topology.varying import COSTS
 HIGHEST_COST_PER_MWH = 1_000_000
 """The integers of the market can hold only slightly higher prices."""
 _HIGHEST_LOST_LOAD_PER_MWH = 1_050_000
-_MARGIN = 10
+_LOST_LOAD_PER_CAP, _VIOLATION_PER_LOST_LOAD = 4, 10
 
 
 def rules_for(case: Case) -> MarketRules:
@@ -28,8 +28,8 @@ def rules_for(case: Case) -> MarketRules:
     usual, cap = MarketRules(), math.ceil(_dearest_per_mwh(case)) * MICRO
     if cap <= usual.price_cap_micro_per_mwh:
         return usual
-    lost = min(_MARGIN * cap, _HIGHEST_LOST_LOAD_PER_MWH * MICRO)
-    return MarketRules(lost, cap, -cap, min(_MARGIN * lost, PRICE_LIMIT_MICRO_PER_MWH - 1))
+    lost = min(_LOST_LOAD_PER_CAP * cap, _HIGHEST_LOST_LOAD_PER_MWH * MICRO)
+    return MarketRules(lost, cap, -cap, min(_VIOLATION_PER_LOST_LOAD * lost, PRICE_LIMIT_MICRO_PER_MWH - 1))
 
 
 def _dearest_per_mwh(case: Case) -> float:
@@ -58,5 +58,6 @@ def within_limits(offer: Offer, rules: MarketRules, *, may_cap: bool) -> Offer:
         return offer
     if not may_cap:
         problem = f"it costs {beyond[0] / MICRO:,.0f} per MWh, outside {floor // MICRO:,} to {cap // MICRO:,}"
-        raise OfferError(f"unit {offer.id}: {problem}; change its cost, or add `cap_offers: true` to the scenario")
+        remedy = "change its cost, or add `cap_offers: true` to the scenario"
+        raise OfferError(f"offer {offer.id} at bus {offer.bus}: {problem}; {remedy}")
     return replace(offer, steps=tuple(Step(width_w, min(max(price, floor), cap)) for width_w, price in offer.steps))

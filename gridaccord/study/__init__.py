@@ -4,6 +4,7 @@ coupled     the outcome of an interval, in MW and money per MWh
 reading     builds that outcome from the market's integer results
 summary     sums over all intervals
 output      the outcome as CSV files
+money       a larger unit of money, for coupling very high prices
 market      the market of all regions in one process; sweeps use it too
 study       couples the intervals of a case
 display     the outcome on the screen, or as JSON

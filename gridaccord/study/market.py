@@ -12,6 +12,7 @@ from coordinator.market.coupling.interval_state import PublicationWindow
 from coordinator.market.coupling.session import DEFAULT_ROUND_LIMIT, CouplingSession, Outcome, combined_table
 from coordinator.market.offers import MICRO, MarketRules, StepTable
 from gridaccord.scenario.cases import price_seed
+from gridaccord.study import money
 from topology.grid import Grid
 from topology.regions import RegionCut
 from topology.varying import Values, of_network, varied_grid
@@ -38,8 +39,10 @@ class RegionalMarket:
     ) -> None:
         self.cut = cut
         self.rules = rules or MarketRules()
-        self._session = CouplingSession(cut, self.rules, asset=asset, seed=seed)
-        self._window = PublicationWindow(round(window_per_mwh * MICRO))
+        self._unit = money.LARGER_UNIT if money.needs_larger_unit(self.rules) else 1
+        in_rounds = self.rules if self._unit == 1 else money.rules_in_larger_unit(self.rules)
+        self._session = CouplingSession(cut, in_rounds, asset=asset, seed=seed)
+        self._window = PublicationWindow(round(window_per_mwh * MICRO / self._unit))
         self._round_limit = round_limit
         self._beacon = price_seed(seed)
 
@@ -53,6 +56,11 @@ class RegionalMarket:
 
         Raises RoundLimitError, CertificateError, SolverError.
         """
+        if self._unit == 1:
+            return self._couple(interval, steps)
+        return money.outcome_in_usual_unit(self._couple(interval, [*map(money.steps_in_larger_unit, steps)]), steps)
+
+    def _couple(self, interval: Interval, steps: Sequence[StepTable]) -> Outcome:
         return self._session.couple(
             message_interval(interval), steps, window=self._window, round_limit=self._round_limit, beacon=self._beacon
         )

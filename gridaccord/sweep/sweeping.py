@@ -99,8 +99,8 @@ def sweep(
     this machine and stops it at the end, and `auto` finds a running one. The default is the environment variable
     RAY_ADDRESS, or else `local`.
 
-    `listener` is called with each finished combination. `notice` is called with a message when a worker crashes, or
-    when saved results are out of date.
+    `listener` is called with each finished combination. `notice` is called with a message when a worker crashes,
+    when saved results are out of date, and for each warning about a case.
 
     Issues a SweepWarning if any combination fails.
     Raises FileExistsError, ConfigurationError, ServiceError, GridError, ConnectionError.
@@ -174,7 +174,10 @@ class _Tasks:
         combination = self._combinations[number]
         path = combination.scenario.case
         if path not in self._cases:
-            self._cases[path] = ray.put(read_case(path))
+            case = read_case(path)
+            for warning in case.warnings:
+                self._notice(f"warning: {path.name}: {warning}")
+            self._cases[path] = ray.put(case)
         # Turn off Ray's retries. They are silent, and they never end if the worker keeps running out of memory.
         task = ray.remote(run_on_worker).options(num_cpus=1, max_retries=0, name=f"combination {number}")
         return task.remote(combination, self._cases[path], library_versions())

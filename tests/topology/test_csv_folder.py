@@ -174,7 +174,7 @@ def test_a_converter_with_more_outputs_than_columns_is_not_written(tmp_path: Pat
     case = read_csv_folder(folder(tmp_path, CARRIERS))
     boiler = replace(case.grid.converters[1], outputs=(Output("heat", 0.2),) * 4)
     grid = replace(case.grid, converters=(case.grid.converters[0], boiler))
-    with pytest.raises(GridError, match="converter boiler: it has a minimum of 0 MW and feeds 4 buses"):
+    with pytest.raises(GridError, match="converter boiler: it feeds 4 buses"):
         write_csv_folder(replace(case, grid=grid), tmp_path / "again")
 
 

@@ -38,7 +38,7 @@ LAYOUTS: Mapping[str, Layout] = {
     ),
     "units.csv": _layout("id bus carrier kind min_mw max_mw ramp_mw_per_h in_service", "id bus min_mw max_mw"),
     "converters.csv": _layout(
-        "id kind from_bus max_mw to_bus efficiency to_bus_2 efficiency_2 to_bus_3 efficiency_3 in_service",
+        "id kind from_bus max_mw to_bus efficiency to_bus_2 efficiency_2 to_bus_3 efficiency_3 in_service min_mw",
         "id from_bus max_mw to_bus efficiency",
     ),
     "stores.csv": _layout(" ".join(StoreRow._fields), "id bus max_mwh charge_mw discharge_mw"),

@@ -44,7 +44,7 @@ _PIPE_REACTANCE_PU = 0.1
 """Pipes form no loops, so the flows do not depend on this value."""
 _NOWHERE = Bus("")
 """A placeholder for an unknown bus. Validation reports the error later."""
-_KEYS = ("base_mva", "name", "convention", "time_zone", "date_order", "decimal", "encoding")
+_KEYS = ("base_mva", "name", "convention", "time_zone", "date_order", "decimal", "encoding", "converters")
 _READ_APART = ("system.csv", "carriers.csv", SERIES)
 
 
@@ -86,7 +86,7 @@ def read_csv_folder(path: Path) -> Case:
     elements: tuple[Element, ...] = (*buses, *grid.branches, *grid.resources, *grid.converters, *grid.links)
     places = {label(element): row.place for element, row in zip(elements, rows, strict=True)}
     places |= {"": (str(path / "buses.csv"), ""), "base_mva": (str(path / "system.csv"), "")}
-    problems = validate_source(grid, places)
+    problems = validate_source(grid, places, any_converter=_choice(system, "converters", ("usual", "any")) == "any")
     costs = read_costs(grid, tables["costs.csv"], tables["cost_polynomials.csv"])
     stores = _stores(grid, tables["stores.csv"])
     series = series_in(folder, grid, stores)
@@ -254,7 +254,7 @@ def _converters(rows: Iterable[Row], bus_of: Mapping[str, Bus]) -> Iterator[tupl
         unit = Resource(
             id=first.text("id"),
             bus=first.text("id"),
-            min_mw=0.0,
+            min_mw=first.number("min_mw", 0.0),
             max_mw=first.number("max_mw"),
             carrier=bus.carrier,
             kind=first.text("kind", "converter"),
@@ -272,7 +272,7 @@ def _check_points(first: Row, others: Iterable[Row]) -> None:
             problem = f"converter {row.text('id')}: this operating point is given twice"
             raise row.error(problem, "remove the row, or change the id if it is another converter")
         known.add(_outputs(row))
-        for column in ("kind", "from_bus", "max_mw", "in_service"):
+        for column in ("kind", "from_bus", "min_mw", "max_mw", "in_service"):
             cell, shared = row.cells.get(column), first.cells.get(column)
             if cell and cell != shared:
                 problem = f"{column} is {cell}, but {shared or 'blank'} in line {first.line}"

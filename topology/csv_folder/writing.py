@@ -22,7 +22,7 @@ from topology.grid import (
     Resource,
 )
 from topology.tables.text import as_text
-from topology.validation import Element, label, validate
+from topology.validation import Element, has_unusual_converter, label, validate
 
 _BUS_CELLS = attrgetter(
     "id", "area", "demand_mw", "shunt_mw", "base_kv", "name", "latitude_deg", "longitude_deg", "carrier"
@@ -40,7 +40,7 @@ def write_csv_folder(case: Case, path: Path) -> None:
     regenerates them.
     """
     grid = case.grid
-    validate(grid)
+    validate(grid, any_converter=True)
     for cost in case.costs:
         if len(cost.polynomial) > 3:
             problem = f"a polynomial of degree {len(cost.polynomial) - 1} does not fit the columns c0, c1 and c2"
@@ -49,8 +49,9 @@ def write_csv_folder(case: Case, path: Path) -> None:
     ties = {b.id for b in grid.branches if area[b.from_bus] != area[b.to_bus]}
     at_converter = {unit.id: unit for unit in grid.resources if unit.bus not in area}
     convention = [] if grid.convention == "pglib" else [("convention", grid.convention)]
+    converters = [("converters", "any")] if has_unusual_converter(grid) else []
     tables: dict[str, Iterable[Sequence[_Cell]]] = {
-        "system.csv": [("base_mva", grid.base_mva), ("name", grid.name), *convention],
+        "system.csv": [("base_mva", grid.base_mva), ("name", grid.name), *convention, *converters],
         "buses.csv": [_BUS_CELLS(bus) for bus in grid.buses if bus.carrier != INSIDE],
         "branches.csv": [_branch_cells(b) for b in grid.branches if b.id not in ties],
         "tie_lines.csv": [_branch_cells(b) for b in grid.branches if b.id in ties],
@@ -85,12 +86,12 @@ def _converter_rows(grid: Grid, unit_at: Mapping[str, Resource]) -> Iterator[Seq
             continue
         whole = whole_of.get(converter.from_bus, converter)
         unit, outputs = unit_at[whole.id], [cell for output in converter.outputs for cell in output]
-        if unit.min_mw or len(converter.outputs) > len(OUTPUT_COLUMNS):
-            problem = f"it has a minimum of {unit.min_mw:g} MW and feeds {len(converter.outputs)} buses"
-            remedy = "in converters.csv, a converter must have a minimum of 0 MW and feed at most three buses"
+        if len(converter.outputs) > len(OUTPUT_COLUMNS):
+            problem = f"it feeds {len(converter.outputs)} buses"
+            remedy = "in converters.csv, a converter can feed at most three buses"
             raise GridError(grid.name, label(whole), problem, remedy)
         blank = [None] * (2 * len(OUTPUT_COLUMNS) - len(outputs))
-        yield (whole.id, unit.kind, whole.from_bus, unit.max_mw, *outputs, *blank, unit.in_service)
+        yield (whole.id, unit.kind, whole.from_bus, unit.max_mw, *outputs, *blank, unit.in_service, unit.min_mw or None)
 
 
 def _branch_cells(branch: Branch) -> Sequence[_Cell]:

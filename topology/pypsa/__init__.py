@@ -7,5 +7,7 @@ stores     storage units and stores
 plan       the decisions that link snapshots: storage, commitment, ramps and budgets
 buses      buses with their carriers, areas and positions
 reading    cases from PyPSA networks
+early      networks as early releases read them, for their stored runs
+pieces     the offers of a unit, as generators with one cost each
 writing    cases as PyPSA networks
 """

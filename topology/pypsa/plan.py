@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import logging
 import warnings
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
 import numpy as np
@@ -26,7 +26,8 @@ _STORE_RULES_OF_CONTENT = ("cyclic_state_of_charge_per_period", "e_cyclic_per_pe
 _STORE_SCHEDULES = ("p_set", "p_dispatch_set", "p_store_set", "state_of_charge_set", "e_set")
 _TIME_LIMIT_S = 600.0
 _SOLVER = {"output_flag": False, "threads": 1, "time_limit": _TIME_LIMIT_S}
-_LEEWAY_MW, _LEEWAY_SHARE = 1e-5, 1e-6
+_LEEWAY_MW, _LEEWAY_SHARE = 2e-4, 1e-6
+"""The leeway exceeds the few watts by which the market shifts demand and limits to find its prices."""
 _HIGHEST_PRICE = 1e5
 
 Reasons = dict[tuple[str, str], str]
@@ -72,7 +73,30 @@ def _budgets(elements: Elements) -> Iterator[tuple[str, str]]:
             yield from ((one.name, limit.name) for one in elements.of("carriers") if one.result(attribute).any())
 
 
-def has_results(elements: Elements) -> bool:
+def with_results(elements: Elements, reasons: Reasons) -> tuple[Elements, str]:
+    """Return the elements with results, and where these come from. Raises GridError if PyPSA finds no optimum."""
+    if not _has_results(elements):
+        return _solved(elements, None), "PyPSA's optimization"
+    has_prices = any(bus.result("marginal_price").any() for bus in elements.buses.values())
+    if has_prices or set(reasons.values()) <= {COMMITMENT, SHIFT}:
+        return elements, "the saved results"
+    # PyPSA saves no prices if it has decided on commitment.
+    return _solved(elements, lambda *_: _keep_commitment(elements)), "PyPSA's optimization with the saved commitment"
+
+
+def _keep_commitment(elements: Elements) -> None:
+    """Fix the variables of commitment at their saved values."""
+    for name, variable in elements.network.model.variables.items():
+        component, _, attribute = name.partition("-")
+        if attribute in ("status", "start_up", "shut_down"):
+            saved = {one.name: one.result(attribute) for one in elements.of(elements.network.c[component].list_name)}
+            labels = variable.labels.transpose("name", ..., "snapshot")
+            values = [np.resize(saved.get(unit, 0.0), labels.shape[1:]) for unit in labels.indexes["name"]]
+            variable.relax()
+            variable.fix(labels.copy(data=np.round(values, 6)))
+
+
+def _has_results(elements: Elements) -> bool:
     """Return whether the network was saved with results that fit its present demand, capacities and limits."""
 
     def is_close(found: FloatArray, expected: FloatArray) -> bool:
@@ -91,14 +115,16 @@ def has_results(elements: Elements) -> bool:
     )
 
 
-def solved(elements: Elements) -> Elements:
-    """Let PyPSA optimize the operation of the network. Raises GridError if it finds no optimum."""
+def _solved(elements: Elements, restrict: Callable[..., None] | None) -> Elements:
+    """Let PyPSA optimize the operation of the network. `restrict` may change the model first."""
     network, options = elements.network, {"solver_name": "highs", "solver_options": _SOLVER, "progress": False}
     with _silence():
         try:
             if elements.extendable:
                 network.optimize.fix_optimal_capacities()
-            _, outcome = network.optimize(multi_investment_periods=network.has_periods, **options)
+            _, outcome = network.optimize(
+                multi_investment_periods=network.has_periods, extra_functionality=restrict, **options
+            )
             decisions = [*network.model.binaries, *network.model.integers]
             if outcome == "optimal" and decisions:
                 # Prices exist only once the whole-number decisions are fixed.
@@ -132,7 +158,6 @@ class Plan:
 
     def __init__(self, elements: Elements, cost_hours: FloatArray) -> None:
         self._prices = {name: bus.result("marginal_price") for name, bus in elements.buses.items()}
-        self._has_prices = any(price.any() for price in self._prices.values())
         self._hours = np.where(cost_hours > 0, cost_hours, np.inf)
 
     def operation(self, element: Element, reason: str) -> Operation:
@@ -159,7 +184,7 @@ class Plan:
         size = float(np.abs(element.ports[0][1]).max()) or 1.0
         worth = sum((ratio * self._prices[bus] for bus, ratio in element.ports), np.zeros(1))
         price = np.clip(worth, -_HIGHEST_PRICE * size, _HIGHEST_PRICE * size).round(6)
-        leeway = self._has_prices * max(_LEEWAY_MW / size, _LEEWAY_SHARE * float(np.abs(power).max()))
+        leeway = max(_LEEWAY_MW / size, _LEEWAY_SHARE * float(np.abs(power).max()))
         low, high = np.maximum(power - leeway, operation.low), np.minimum(power + leeway, operation.high)
         low, high = (np.where(low > high, power, limit) for limit in [low, high])
         return Operation(low, high, cost - price * power, price)

@@ -36,7 +36,7 @@ from topology.grid import (
 from topology.pypsa.buses import read_buses
 from topology.pypsa.elements import BRANCHES, CONVERTERS, DISPATCHED, STORES, Element, Elements, compact
 from topology.pypsa.operation import Operation, operation_of
-from topology.pypsa.plan import STORAGE, Plan, has_own_rules, has_results, reasons_to_plan, solved
+from topology.pypsa.plan import STORAGE, Plan, has_own_rules, reasons_to_plan, with_results
 from topology.pypsa.snapshots import Snapshots
 from topology.pypsa.stores import Stores
 from topology.validation import counted, store_remedy, validate
@@ -70,12 +70,17 @@ def pypsa_library(source: str) -> Any:
 
 def read_pypsa(path: Path, *, plan: bool = False) -> Case:
     """Read the network at `path`. For `plan`, see `case_of_network`."""
-    library, source = pypsa_library(str(path)), str(path)
+    return case_of_network(load_network(path), str(path), plan=plan)
+
+
+def load_network(path: Path) -> Any:
+    """Return the `pypsa.Network` at `path`."""
+    library = pypsa_library(str(path))
     try:
-        network = library.Network(path)
-    except (OSError, ValueError, KeyError) as error:
-        raise GridError(source, "", f"PyPSA cannot read it ({error})", "give a network that PyPSA wrote") from None
-    return case_of_network(network, source, plan=plan)
+        return library.Network(path)
+    except (OSError, ValueError, KeyError, TypeError, IndexError) as error:
+        problem = f"PyPSA cannot read it ({' '.join(str(error).split())})"
+        raise GridError(str(path), "", problem, "give a network that PyPSA wrote") from None
 
 
 def case_of_network(network: Any, source: str, *, plan: bool = False) -> Case:
@@ -97,10 +102,9 @@ class _Reader:
         self._named = defaultdict[str, list[str]](list)
         for one in elements.extendable:
             self._named["capacities that are taken from the saved results, without capital costs"].append(one.name)
-        self._plan, self._origin = None, "the saved results"
+        self._plan, self._origin = None, ""
         if plan and self._reasons:
-            if not has_results(elements):
-                elements, self._origin = solved(elements), "PyPSA's optimization"
+            elements, self._origin = with_results(elements, self._reasons)
             self._plan = Plan(elements, self._snapshots.cost_hours)
         self._elements = elements
         demand_mw = self._demand_mw()
@@ -164,6 +168,9 @@ class _Reader:
     def _in_mw(self, operation: Operation, factor: FloatArray) -> Operation:
         """Return an operation in terms of the power at a bus, with finite limits."""
         scaled = operation.scaled(factor)
+        if scaled.low.min() <= -self._ample_mw:
+            # An offer counts its cost from its lowest power, so rounding its price later would change the total.
+            scaled = scaled._replace(linear=scaled.linear.round(6))
         return scaled._replace(low=self._finite(scaled.low), high=self._finite(scaled.high))
 
     def _finite(self, limit_mw: FloatArray) -> FloatArray:

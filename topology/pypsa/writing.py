@@ -1,82 +1,114 @@
 """Writes a case as a PyPSA network, so that a study can continue in PyPSA. PyPSA has to be installed.
 
-The network uses the same linear model as the market, so `n.optimize()` finds the same dispatch as `gridaccord clear`.
+The network uses the same linear model as the market, so `n.optimize()` finds the same cost as `gridaccord couple`.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
-from datetime import UTC, datetime, timedelta
-from itertools import pairwise
-from math import inf
+from dataclasses import replace
+from datetime import UTC, datetime
+from functools import cache
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 import numpy as np
 
+from topology.arrays import FloatArray
 from topology.dc import UNLIMITED_W, DcNetwork, build_dc_network
-from topology.grid import ELECTRICITY, Branch, Bus, Case, ControllableLink, CostRow, Grid, Resource, StoreRow
-from topology.plausibility import lower_convex_envelope, slope
+from topology.errors import GridError
+from topology.grid import ELECTRICITY, Branch, Bus, Case, ControllableLink, Grid, Resource, StoreRow
+from topology.pypsa.elements import compact
+from topology.pypsa.operation import Operation
+from topology.pypsa.pieces import pieces_of
 from topology.pypsa.reading import NETCDF, pypsa_library
+from topology.series import SECONDS_PER_HOUR, Series
+from topology.tables.text import as_text
 from topology.units import W_PER_MW
 from topology.validation import counted
+from topology.varying import EFFICIENCIES, QUANTITIES, varied, varied_grid
 
-_Row = dict[str, str | float | list[float]]
-"""The attributes of an element. A list has a value for each snapshot."""
-_Series = Mapping[tuple[str, str], list[float]]
-"""The values of a case's series, by element and id, in order of time."""
+_Row = dict[str, str | float | FloatArray]
+"""The attributes of an element. An array has one value, or one for each snapshot."""
+_CONSTANT_IN_PYPSA = ("branch_in_service", "reactance", "max_mwh")
+_UNLIMITED_MW = 1e6
+"""The rating of a phase shifter without a limit. PyPSA relates a transformer's reactance to its rating."""
 
 
 def write_pypsa(case: Case, path: Path) -> tuple[str, ...]:
     """Write `case` to a netCDF file if the path ends in .nc, otherwise to a folder. Return warnings about lost data.
 
-    All time series of the case must cover the same times.
+    Raises GridError if a series lacks values, or varies something that is constant in PyPSA.
     """
-    network = pypsa_library(str(path)).Network(name=case.grid.name)
-    times = sorted({datetime.fromisoformat(row.time).astimezone(UTC) for row in case.series})
-    if times:
-        network.set_snapshots([time.replace(tzinfo=None) for time in times])
-        step = min((later - time for time, later in pairwise(times)), default=timedelta(hours=1))
-        network.snapshot_weightings.loc[:, :] = step / timedelta(hours=1)
-    model = build_dc_network(case.grid)
-    generators, links = _units(case)
+    series = case.table.completed(case.grid.name)
+    for (element, name), values in series.columns.items():
+        if element in _CONSTANT_IN_PYPSA and len(compact(values)) > 1:
+            problem = f"{element} of {name} varies, which PyPSA cannot represent"
+            raise GridError(case.grid.name, "", problem, "remove this series, or export each state as a case")
+    case, network = replace(case, series=series), pypsa_library(str(path)).Network(name=case.grid.name)
+    if series:
+        network.set_snapshots([datetime.fromtimestamp(start, UTC).replace(tzinfo=None) for start in series.starts_s])
+        network.snapshot_weightings["objective"] = network.snapshot_weightings["generators"] = series.weights_h
+        network.snapshot_weightings["stores"] = np.array(series.durations_s) / SECONDS_PER_HOUR
+    models = _Models.of(case)
+    (generators, links), branches = _units(case, models), dict(_branches(case.grid, models))
     elements = {
         "Bus": {bus.id: _bus(bus) for bus in case.grid.buses},
         "Load": dict(_loads(case)),
-        "Line": dict(_lines(case.grid, model)),
+        "Line": {name: row for name, row in branches.items() if "phase_shift" not in row},
+        "Transformer": {name: row for name, row in branches.items() if "phase_shift" in row},
         "Generator": generators,
         "Link": links,
-        "StorageUnit": {store.id: _storage_unit(store) for store in case.stores},
+        "StorageUnit": {store.id: _storage_unit(store, series) for store in case.stores},
     }
     for kind, rows in elements.items():
-        _add(network, kind, rows, len(times))
+        _add(network, kind, rows)
     network.c.carriers.add_missing_carriers()
     if path.suffix == NETCDF:
         network.export_to_netcdf(path)
-    else:
-        network.export_to_csv_folder(path)
-    return tuple(_warnings(case, model))
+        return tuple(_warnings(case, models))
+    network.export_to_csv_folder(path)
+    cells = (cell for rows in elements.values() for name, row in rows.items() for cell in (name, *row.values()))
+    formulas = sorted({cell for cell in cells if isinstance(cell, str) and as_text(cell) != cell})
+    unsafe = [counted("names that a spreadsheet would run as formulas", formulas)] if formulas else []
+    return (*_warnings(case, models), *unsafe)
 
 
-def _add(network: Any, kind: str, rows: Mapping[str, _Row], snapshots: int) -> None:
+class _Models(NamedTuple):
+    """The linear model of each interval, or a single one if branches and links do not vary."""
+
+    by_interval: list[DcNetwork]
+
+    @staticmethod
+    def of(case: Case) -> _Models:
+        own = {key: one for key, one in case.table.columns.items() if QUANTITIES[key[0]].owner in ("branch", "link")}
+
+        @cache
+        def model(values: tuple[float, ...]) -> DcNetwork:
+            return build_dc_network(varied_grid(case.grid, dict(zip(own, values, strict=True))))
+
+        return _Models([*map(model, zip(*(one.tolist() for one in own.values()), strict=True))] or [model(())])
+
+    def in_mw(self, field: str) -> FloatArray:
+        """Return a field in MW, with a row for each element and a column for each interval."""
+        return np.array([getattr(model, field) for model in self.by_interval], dtype=np.float64).T / W_PER_MW
+
+
+def _add(network: Any, kind: str, rows: Mapping[str, _Row]) -> None:
     """Add elements of one kind. All have the same attributes."""
     columns: dict[str, Any] = {}
-    for attribute in next(iter(rows.values()), {}):
-        values = [row[attribute] for row in rows.values()]
-        if any(isinstance(value, list) for value in values):
-            every = [value if isinstance(value, list) else [value] * snapshots for value in values]
-            columns[attribute] = np.array(every, dtype=np.float64).T
-        else:
-            columns[attribute] = values
+    for attribute, first in next(iter(rows.values()), {}).items():
+        columns[attribute] = [row[attribute] for row in rows.values()]
+        if not isinstance(first, str):
+            values = [compact(np.atleast_1d(value)) for value in columns[attribute]]
+            table = np.transpose(np.broadcast_arrays(*values))
+            columns[attribute] = table if len(table) > 1 else table[0].tolist()
     if rows:
         network.add(kind, list(rows), **columns)
 
 
-def _series(case: Case) -> _Series:
-    found: dict[tuple[str, str], list[float]] = {}
-    for row in sorted(case.series, key=lambda row: datetime.fromisoformat(row.time)):
-        found.setdefault((row.element, row.id), []).append(row.value_mw)
-    return found
+def _values(series: Series, element: str, name: str, usual: float) -> FloatArray:
+    return series.columns.get((element, name), np.array([usual]))
 
 
 def _bus(bus: Bus) -> _Row:
@@ -89,133 +121,103 @@ def _bus(bus: Bus) -> _Row:
     }
 
 
-def _storage_unit(store: StoreRow) -> _Row:
-    return _limits([-store.charge_mw], [store.discharge_mw]) | {
+def _storage_unit(store: StoreRow, series: Series) -> _Row:
+    own = {field: _values(series, field, store.id, getattr(store, field)) for field in store._fields[2:]}
+    limits = _limits(-own["charge_mw"], own["discharge_mw"])
+    return limits | {
         "bus": store.bus,
-        "max_hours": store.max_mwh / (max(store.charge_mw, store.discharge_mw) or 1.0),
-        "efficiency_store": store.charge_efficiency,
-        "efficiency_dispatch": store.discharge_efficiency,
-        "standing_loss": store.loss_per_h,
+        "max_hours": own["max_mwh"] / float(limits["p_nom"]),
+        "efficiency_store": own["charge_efficiency"],
+        "efficiency_dispatch": own["discharge_efficiency"],
+        "standing_loss": own["loss_per_h"],
         "state_of_charge_initial": store.initial_mwh,
-        "inflow": store.inflow_mw,
+        "inflow": own["inflow_mw"],
     }
 
 
 def _loads(case: Case) -> Iterator[tuple[str, _Row]]:
-    series = _series(case)
     for name in case.load_buses:
         bus = case.grid.buses[case.grid.bus_position[name]]
-        varying = series.get(("demand", name))
-        demand_mw = [value + bus.shunt_mw for value in varying] if varying else bus.demand_mw + bus.shunt_mw
-        yield name, {"bus": name, "p_set": demand_mw}
+        yield name, {"bus": name, "p_set": _values(case.table, "demand", name, bus.demand_mw) + bus.shunt_mw}
 
 
-def _lines(grid: Grid, model: DcNetwork) -> Iterator[tuple[str, _Row]]:
-    """Return the branches in service. Reactances (ohm) are chosen to reproduce the market's susceptances."""
+def _branches(grid: Grid, models: _Models) -> Iterator[tuple[str, _Row]]:
+    """Yield the branches in service, with the market's susceptances. Those that shift the phase are transformers."""
+    model, shifts_mw = models.by_interval[0], models.in_mw("shift_flow_w")
+    limits_mw = np.minimum(models.in_mw("flow_max_w"), -models.in_mw("flow_min_w"))
     for branch, name in enumerate(model.branch_ids):
-        ends = int(model.from_bus[branch]), int(model.to_bus[branch])
-        voltage_kv = grid.buses[ends[0]].base_kv or 1.0
-        limit_w = _limit_w(model, branch)
-        yield (
-            name,
-            {
-                "bus0": model.bus_ids[ends[0]],
-                "bus1": model.bus_ids[ends[1]],
-                "x": voltage_kv**2 * W_PER_MW / int(model.susceptance_w_per_rad[branch]),
-                "s_nom": inf if limit_w >= UNLIMITED_W else limit_w / W_PER_MW,
-            },
-        )
+        tail, limit_mw = int(model.from_bus[branch]), limits_mw[branch]
+        mw_per_rad = int(model.susceptance_w_per_rad[branch]) * model.angle_scale(tail) / W_PER_MW
+        rating_mw = float(limit_mw.max()) or 1.0
+        row: _Row = {"bus0": model.bus_ids[tail], "bus1": model.bus_ids[model.to_bus[branch]]}
+        row["s_max_pu"] = limit_mw / rating_mw
+        if shifts_mw[branch].any():
+            rating_mw, shift_deg = min(rating_mw, _UNLIMITED_MW), np.degrees(-shifts_mw[branch] / mw_per_rad)
+            yield name, row | {"x": rating_mw / mw_per_rad, "s_nom": rating_mw, "phase_shift": shift_deg}
+        else:
+            ohm = (grid.buses[tail].base_kv or 1.0) ** 2 / mw_per_rad
+            yield name, row | {"x": ohm, "s_nom": np.inf if rating_mw >= UNLIMITED_W / W_PER_MW else rating_mw}
 
 
-def _limit_w(model: DcNetwork, branch: int) -> int:
-    return min(int(model.flow_max_w[branch]), -int(model.flow_min_w[branch]))
-
-
-def _units(case: Case) -> tuple[dict[str, _Row], dict[str, _Row]]:
+def _units(case: Case, models: _Models) -> tuple[dict[str, _Row], dict[str, _Row]]:
     """Return the rows of generators and of links. Converters become links. Each piece of a cost curve gets a row."""
-    grid, series = case.grid, _series(case)
+    grid, series, one = case.grid, case.table, np.ones(1)
     cost_of = {cost.resource: cost for cost in case.costs}
     converter_of = {converter.id: converter for converter in grid.converters}
     ports = max((len(converter.outputs) for converter in grid.converters), default=1)
+    working = [link for link in grid.links if link.in_service]
+    ranges = list(zip(working, models.in_mw("link_min_w"), models.in_mw("link_max_w"), strict=True))
     generators: dict[str, _Row] = {}
     links: dict[str, _Row] = {
-        link.id: _ends(link.from_bus, [(link.to_bus, 1.0)], ports)
-        | {"carrier": ""}
-        | _limits([link.min_mw], [link.max_mw])
-        | {"marginal_cost": 0.0, "marginal_cost_quadratic": 0.0}
-        for link in grid.links
-        if link.in_service
+        link.id: _ends(link.from_bus, [(link.to_bus, one)], ports) | _operation("", Operation(low, high))
+        for link, low, high in ranges
     }
-    for unit in grid.resources:
-        if not unit.in_service:
-            continue
-        converter = converter_of.get(unit.bus)
-        for number, operation in enumerate(_operation(unit, cost_of.get(unit.id), series), start=1):
-            name = unit.id if number == 1 else f"{unit.id} ({number})"
+    widest = varied(case, {("link_max", link.id): float(high.max()) for link, _, high in ranges})
+    for unit in (unit for unit in widest.grid.resources if unit.in_service):
+        converter, (fixed, pieces) = converter_of.get(unit.bus), pieces_of(unit, cost_of.get(unit.id), series)
+        for number, piece in enumerate(pieces, start=1):
+            name, row = unit.id if number == 1 else f"{unit.id} ({number})", _operation(unit.kind, piece)
             if converter is None:
-                generators[name] = {"bus": unit.bus, "carrier": unit.kind} | operation
+                generators[name] = row | {"bus": unit.bus, "sign": 1.0}
             else:
-                ends = _ends(converter.from_bus, converter.outputs, ports)
-                links[f"converter {name}" if name in links else name] = ends | {"carrier": unit.kind} | operation
+                pairs = zip(converter.outputs, EFFICIENCIES, strict=False)
+                outputs = [(end.bus, _values(series, element, converter.id, end.efficiency)) for end, element in pairs]
+                links[f"converter {name}" if name in links else name] = _ends(converter.from_bus, outputs, ports) | row
+        if fixed.any():
+            # This generator always runs and injects nothing. PyPSA's `stand_by_cost` would need whole-number variables.
+            row = _operation("fixed cost", Operation(one, one, linear=fixed))
+            bus = unit.bus if converter is None else converter.from_bus
+            generators[f"{unit.id} (fixed cost)"] = row | {"bus": bus, "sign": 0.0}
     return generators, links
 
 
-def _ends(from_bus: str, outputs: Sequence[tuple[str, float]], ports: int) -> _Row:
+def _ends(from_bus: str, outputs: Sequence[tuple[str, FloatArray]], ports: int) -> _Row:
     row: _Row = {"bus0": from_bus}
-    for port, (bus, efficiency) in enumerate([*outputs, *[("", 1.0)] * (ports - len(outputs))], start=1):
+    for port, (bus, efficiency) in enumerate([*outputs, *[("", np.ones(1))] * (ports - len(outputs))], start=1):
         row |= {f"bus{port}": bus, f"efficiency{port if port > 1 else ''}": efficiency}
     return row
 
 
-def _operation(unit: Resource, cost: CostRow | None, series: _Series) -> Iterator[_Row]:
-    """Yield a row of limits and costs for each piece of a unit's cost curve.
-
-    If the case has time series, units may run below their minimum, as in `gridaccord couple`.
-    """
-    is_relaxed = bool(series)
-    least_mw = series.get(("must_take", unit.id), [min(unit.min_mw, 0.0) if is_relaxed else unit.min_mw])
-    most_mw = [min(value, unit.max_mw) for value in series.get(("available", unit.id), [unit.max_mw])]
-    for left, right, linear, quadratic in _pieces(cost, is_relaxed):
-        start = min(max(0.0, left), right)
-        low, high = ([min(max(value, left), right) - start for value in values] for values in (least_mw, most_mw))
-        yield _limits(low, high) | {"marginal_cost": linear, "marginal_cost_quadratic": quadratic}
+def _operation(carrier: str, operation: Operation) -> _Row:
+    costs: _Row = {"marginal_cost": operation.linear, "marginal_cost_quadratic": operation.quadratic}
+    return _limits(operation.low, operation.high) | costs | {"carrier": carrier}
 
 
-def _pieces(cost: CostRow | None, is_relaxed: bool) -> list[tuple[float, float, float, float]]:
-    """Return the pieces of a cost: where each begins and ends in MW, and its linear and quadratic coefficient."""
-    if cost is None or cost.polynomial:
-        _, linear, quadratic = (*(cost.polynomial if cost else ()), 0.0, 0.0, 0.0)[:3]
-        return [(-inf, inf, linear, quadratic)]
-    points = list(cost.points)
-    if is_relaxed:
-        points = lower_convex_envelope([(0.0, 0.0), *(point for point in points if point[0])])
-    ends = [-inf, *(power_mw for power_mw, _ in points[1:-1]), inf]
-    slopes = [slope(one, other) for one, other in pairwise(points)]
-    return [(left, right, linear, 0.0) for (left, right), linear in zip(pairwise(ends), slopes, strict=True)]
+def _limits(low_mw: FloatArray, high_mw: FloatArray) -> _Row:
+    capacity_mw = float(max(np.abs(low_mw).max(), np.abs(high_mw).max())) or 1.0
+    return {"p_nom": capacity_mw, "p_min_pu": low_mw / capacity_mw, "p_max_pu": high_mw / capacity_mw}
 
 
-def _limits(low_mw: list[float], high_mw: list[float]) -> _Row:
-    capacity_mw = max(map(abs, (*low_mw, *high_mw))) or 1.0
-    row: _Row = {"p_nom": capacity_mw}
-    for attribute, values in (("p_min_pu", low_mw), ("p_max_pu", high_mw)):
-        shares = [value / capacity_mw for value in values]
-        row[attribute] = shares if len(shares) > 1 else shares[0]
-    return row
-
-
-def _warnings(case: Case, model: DcNetwork) -> Iterator[str]:
-    grid = case.grid
-    unequal = [name for at, name in enumerate(model.branch_ids) if model.flow_max_w[at] != -model.flow_min_w[at]]
+def _warnings(case: Case, models: _Models) -> Iterator[str]:
+    grid, differs = case.grid, models.in_mw("flow_max_w") != -models.in_mw("flow_min_w")
+    unequal = [name for at, name in enumerate(models.by_interval[0].branch_ids) if differs[at].any()]
     if unequal:
         yield counted("branches with a different limit in each direction (the lower one is used)", unequal)
     elements: tuple[Branch | ControllableLink | Resource, ...] = (*grid.branches, *grid.links, *grid.resources)
     idle = [one.id for one in elements if not one.in_service]
     if idle:
         yield counted("elements left out because they are out of service", idle)
-    if reserves := [store.id for store in case.stores if store.min_mwh]:
+    if reserves := [one.id for one in case.stores if _values(case.table, "min_mwh", one.id, one.min_mwh).any()]:
         yield counted("stores whose min_mwh is left out", reserves)
     if grid.measures:
         yield counted("carriers exported in MW instead of their own unit", [one.carrier for one in grid.measures])
-    constant = [cost.resource for cost in case.costs if cost.polynomial and cost.polynomial[0]]
-    if constant:
-        yield counted("units whose constant cost c0 is left out", constant)
