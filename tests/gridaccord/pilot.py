@@ -20,7 +20,7 @@ YEARS = {"begins": "2020-01-01T00:00:00+00:00", "ends": "2090-01-01T00:00:00+00:
 _GRID = {
     "buses": "id,area,demand_mw,base_kv\ne1,east,0,110\ne2,east,1,110\nw1,west,0,110\nw2,west,9,110",
     "branches": "id,from_bus,to_bus,resistance_pu,reactance_pu,rating_a_mw\n"
-    "L1,e1,e2,0,0.08,100\nL2,w1,w2,0,0.08,100\nT1,e2,w2,0,0.1,5",
+    "L1,e1,e2,0,0.08,100\nL2,w1,w2,0,0.08,100\nT1,e2,w2,0,0.1,50",
     "units": "id,bus,kind,min_mw,max_mw\nchp,e1,gas,0,90\npeak,w1,oil,0,40\nwind,e1,wind,0,30",
     "system": "key,value\nbase_mva,100",
 }
@@ -42,7 +42,7 @@ class Pilot:
     def __init__(self, folder, east_seats, **intervals):
         self.folder, self.processes, self._ended = folder, {}, threading.Event()
         *addresses, self.spare_address = (f"127.0.0.1:{port}" for port in free_ports(len(MEMBERS) + 1))
-        common = {"pace": {"delay_ms": 400, "heartbeat_ms": 500}, "assets": [{"name": "EUR"}], "epoch_length": 15}
+        common = {"pace": {"delay_ms": 400, "heartbeat_ms": 500}, "assets": [{"name": "EUR"}], "epoch_length": 20}
         accounts = [{"owner": name, "asset": "EUR", "balance": 10**12} for name in MEMBERS]
         region = {**common, "role": "region", "limits": {"EUR": 10**12}, "accounts": accounts}
         market = {"grid": "case", "opens": YEARS["begins"], "owners": OWNERS, "collateral": 10**10, "opening_s": 4}
@@ -54,7 +54,7 @@ class Pilot:
                 {"name": "east", "validators": east_seats, **region},
                 {"name": "west", "validators": ["rival"], **region},
             ],
-            "intervals": {**market, "billing_delay_s": 4, "step_s": 10, "absent_s": 5, **intervals},
+            "intervals": {**market, "billing_delay_s": 4, "step_s": 8, "absent_s": 5, **intervals},
         }
         meters = {"withdrawn": {"csv": {"file": "meter.csv", "unit": "kWh"}}}
         self.devices = {

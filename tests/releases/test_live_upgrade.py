@@ -15,7 +15,7 @@ from gridaccord.results.checks.verdict import Check
 from tests.gridaccord.pilot import MEMBERS, OWNERS, YEARS, Pilot, succeed
 from tests.gridaccord.support import gridaccord
 
-DURATION_S = 10
+DURATION_S = 15
 SIGNAL = ("version", '{"version": 2}')
 FEE = {"name": "fee", "payer": "grid", "payee": "works", "resources": ["load-e2"], "formula": "withdrawn_wh", **YEARS}
 
@@ -56,7 +56,7 @@ def payments(pilot, name):
 
 
 def test_a_live_market_is_upgraded_node_by_node(released, tmp_path):
-    with Pilot(tmp_path, MEMBERS, duration_s=DURATION_S, gate_closure_s=8, contracts=[FEE]) as pilot:
+    with Pilot(tmp_path, MEMBERS, duration_s=DURATION_S, gate_closure_s=14, contracts=[FEE]) as pilot:
         pilot.init(released)
         pilot.serve(*MEMBERS, source=released)
         for region in OWNERS:

@@ -77,11 +77,12 @@ class Crossed(Record):
 class RegionScores:
     """Entries of the module `interval_region`. Anyone may read them; only its handlers write them.
 
-    `now_s` is the start of the last interval whose gate is closed.
+    `now_s` is the start of the last interval whose gate is closed. Before the first gate, `has_gate` is False.
     """
 
     records: Records
     now_s: int
+    has_gate: bool = False
 
     @property
     def least(self) -> int:
@@ -158,8 +159,8 @@ class RegionScores:
         return 0 if lost is None else lost.on(self._day)
 
     def _put(self, owner: str, share_ppm: int) -> None:
-        is_after_gate = not owner.startswith(resource_entry("")) and self.records.get(b"gate") is not None
-        is_watched = is_after_gate and in_force(self.records.view, VERSION_2)
+        is_owner = not owner.startswith(resource_entry(""))
+        is_watched = is_owner and self.has_gate and in_force(self.records.view, VERSION_2)
         could_sell = is_watched and self.could_sell_at_gate(owner)
         self.records.put(self._key(owner), Lost(max(share_ppm, 0), self._day).encode())
         if is_watched and self.can_sell(owner) != could_sell:

@@ -21,6 +21,7 @@ from coordinator.ledger.formats.transaction import Transaction, sign_transaction
 from coordinator.ledger.machine import registry
 from coordinator.ledger.machine.handlers import VERSION
 from coordinator.ledger.machine.state import SIGNAL, Change
+from coordinator.ledger.machine.versions import in_force
 from coordinator.ledger.storage.keys import create_key, load_key
 from coordinator.node.between.paying import hub_of
 from coordinator.node.network.client import Client
@@ -343,7 +344,8 @@ async def _signal_version(client: Client, home: Home, chains: list[str], encoded
     for chain in chains:
         if not is_chosen(chain):
             await carry_out(client, home, chain, SIGNAL, encoded)
-        typer.echo(f"{chain}: {'a quorum agrees on' if is_chosen(chain) else 'signalled'} version {version}")
+        state = ", which is in force" if in_force(view_of(home, chain), version) else ""
+        typer.echo(f"{chain}: {'a quorum agrees on' if is_chosen(chain) else 'signalled'} version {version}{state}")
 
 
 async def _signal_change(client: Client, home: Home, chain: str, kind: str, message: Message) -> None:

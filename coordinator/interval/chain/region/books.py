@@ -275,7 +275,7 @@ class RegionIntervals:
     def scores(self) -> RegionScores:
         """The scores of owners, as of the last interval whose gate is closed."""
         gate = self.gate
-        return RegionScores(self.records, self.parameters.opens_s if gate is None else gate.start_s)
+        return RegionScores(self.records, self.parameters.opens_s if gate is None else gate.start_s, gate is not None)
 
     def accepted(self, topic: Topic) -> int | None:
         """Return the amount that the region agreed to pay or receive in a settlement, or None if it has not agreed.
