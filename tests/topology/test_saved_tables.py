@@ -4,7 +4,9 @@ from datetime import datetime
 
 import pytest
 
+from tests.gridaccord.support import gridaccord
 from topology.case_files import read_case
+from topology.csv_folder import write_csv_folder
 from topology.errors import GridError
 
 BUSES = "id,demand_mw,name\nnorth,0.5,Nord\nsouth,1200,Süd\n"
@@ -146,3 +148,32 @@ def test_a_table_with_more_texts_than_are_remembered(read, monkeypatch):
     whole = read(series=series)
     monkeypatch.setattr("topology.tables.table._REMEMBERED_TEXTS", 5)
     assert read(series=series) == whole
+
+
+@pytest.mark.parametrize(
+    ("files", "cost"),
+    [
+        ({"units": "id;bus;min_mw;max_mw\ncoal;north;0;90,5\ngas;south;0;200\n"}, 3875),
+        (
+            {"units": "ID, Bus, min_mw, max_mw,Notes,\ncoal , north, 0, 200,old,\ngas, south, 0, 200,,\n,,,,,\n \n"},
+            3400,
+        ),
+        ({"buses": "id,demand_mw,name\nnorth,0,Nord\nsouth,120,Süd\n".encode("cp1252")}, 3400),
+        ({"series": f"{LONG}2031-05-05 00:00,demand,south,60\n2031-05-05 01:00,demand,south,60\n"}, 2400),
+    ],
+)
+def test_saved_cases_clear_to_their_cost(read, tmp_path, files, cost):
+    command = "couple" if read(**files).series else "clear"
+    result = gridaccord(command, tmp_path, "--json").json
+    assert result.get("scenarios", [result])[0]["production_cost"] == pytest.approx(cost)
+
+
+def test_names_stay_text_in_spreadsheets(read, tmp_path):
+    files = {name: text.replace("north", "=1+1").replace("coal", "@unit") for name, text in CLEAN.items()}
+    case = read(**files, series="time,south\n2031-05-05,60\n")
+    assert gridaccord("couple", tmp_path, "--output", tmp_path / "results").code == 0
+    write_csv_folder(case, tmp_path / "copy")
+    assert read_case(tmp_path / "copy").grid == case.grid
+    for folder in ("results", "copy"):
+        lines = [line for file in (tmp_path / folder).rglob("*.csv") for line in file.read_text().splitlines()]
+        assert {cell for line in lines for cell in line.split(",") if {"=", "@"} & {*cell}} == {"'=1+1", "'@unit"}

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import io
+import re
 import zlib
 from collections.abc import Iterator
 from pathlib import Path
+from urllib.parse import unquote_plus
 from zipfile import BadZipFile, ZipFile
 
 from topology.errors import GridError
@@ -16,6 +18,7 @@ from topology.tables.text import read_bytes
 
 _LARGEST_BYTES = 2_000_000_000
 _HEAD_BYTES = 20_000
+_EQUIPMENT = re.compile(rb'<cim:(?:ACLineSegment|PowerTransformer|SynchronousMachine) +rdf:ID="_?([^"]+)"')
 _REMEDY = "give a ZIP file or a folder with the CGMES profiles EQ, SSH and TP, and the boundary files"
 
 
@@ -28,17 +31,23 @@ def cgmes_files(path: Path) -> tuple[Path, ...]:
 def read_cgmes(path: Path) -> Case:
     """Read a model. Elements keep their mRID. Raises GridError."""
     packed, has_state = io.BytesIO(), False
+    equipment: list[str] = []
     with ZipFile(packed, "w") as archive:
         for number, (name, content) in enumerate(_profiles(path)):
             # A document type could make the parser open other files.
             if b"<!DOCTYPE" in content:
                 raise GridError(str(path), name, "has a document type, which CGMES files never have", "remove it")
             has_state |= b"SteadyStateHypothesis" in content[:_HEAD_BYTES]
+            equipment += (unquote_plus(found.decode(errors="replace")) for found in _EQUIPMENT.findall(content))
             archive.writestr(f"grid{number}_{Path(name).stem}.xml", content)
     if not has_state:
         raise GridError(str(path), "", "has no CGMES profile SSH, which holds the demand", _REMEDY)
     network = load_network(packed.getvalue(), ".zip", path, _REMEDY)
-    return case_of(network, buses_of(network), Draft(path))
+    draft, converted = Draft(path), {*network.get_identifiables().index, *network.get_aliases()["alias"]}
+    for name in equipment:
+        if name not in converted:
+            draft.note("equipment that could not be connected and is left out (is a profile missing?)", name)
+    return case_of(network, buses_of(network), draft)
 
 
 def _profiles(path: Path) -> Iterator[tuple[str, bytes]]:

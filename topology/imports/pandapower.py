@@ -23,7 +23,7 @@ _UNSUPPORTED = ("tcsc", "vsc", "b2b_vsc", "vsc_stacked", "vsc_bipolar")
 
 
 def read_pandapower(path: Path) -> Case:
-    """Read a JSON file. A bus has its index as its id, and other elements have ids such as `line_3`. Raises GridError."""
+    """Read a JSON file. Buses are named by their index, other elements like `line_3`. Raises GridError."""
     try:
         return _Net(path).case()
     except GridError:
@@ -37,7 +37,6 @@ class _Net:
         self._tables = read_elements(path)
         self._draft = Draft(path)
         self._all_buses = {row.index for row in self._rows("bus")}
-        self._controllable: list[str] = []
         self._open = {
             (f"{_SWITCHED.get(row.text('et'))}_{row.text('element')}", row.text("bus"))
             for row in self._rows("switch")
@@ -84,9 +83,11 @@ class _Net:
 
     def _add_units(self) -> None:
         for row, bus in self._at_buses(*_SIGNS):
-            if row.kind == "ext_grid" or row.cells.get("controllable", row.kind == "gen"):
+            if self._keeps_set_point(row):
+                low_mw = high_mw = row.number("p_mw") * row.number("scaling", 1)
+                self._draft.note("generators without limits and costs, which keep their p_mw", row.id)
+            elif row.kind == "ext_grid" or row.cells.get("controllable", row.kind == "gen"):
                 low_mw, high_mw = row.number("min_p_mw", -math.inf), row.number("max_p_mw", math.inf)
-                self._controllable.append(row.id)
             else:
                 # The optimal power flow ignores the scaling of a fixed `gen`.
                 low_mw = high_mw = row.number("p_mw") * (1 if row.kind == "gen" else row.number("scaling", 1))
@@ -95,6 +96,11 @@ class _Net:
                     continue
             limits_mw = (low_mw, high_mw) if _SIGNS[row.kind] > 0 else (-high_mw, -low_mw)
             self._draft.add_unit(Resource(row.id, bus.id, *limits_mw, kind=row.kind))
+
+    def _keeps_set_point(self, row: Element) -> bool:
+        """Return whether a generator was made for power flows only. Any output of it would be optimal."""
+        has_costs = self._tables.get("poly_cost") or self._tables.get("pwl_cost")
+        return row.kind == "gen" and not (has_costs or row.cells.get("slack") or "max_p_mw" in row.cells)
 
     def _add_other_demand(self) -> None:
         for row, bus in self._at_buses("ward", "xward"):
@@ -154,7 +160,7 @@ class _Net:
     def _add_costs(self) -> None:
         rows = [row for row in self._rows("poly_cost", "pwl_cost") if row.text("power_type", "p") == "p"]
         units, costs = self._draft.units, {}
-        priced = {*self._controllable, *(name for name, unit in units.items() if unit.kind != "sgen")}
+        priced = units.keys() - {row.id for row in self._rows("sgen") if not row.cells.get("controllable")}
         if not rows:
             self._draft.warnings.append("the network has no costs; as in pandapower, generation costs 1 per MWh")
             costs = {name: CostRow(name, (0.0, 1.0)) for name in priced if units[name].kind in _SIGNS}

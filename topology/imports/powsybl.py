@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 import math
+import warnings
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from importlib import import_module
@@ -41,9 +42,12 @@ def load_network(content: bytes, suffix: str, path: Path, remedy: str) -> Any:
             raise GridError(str(path), "", f"cannot be read ({' '.join(str(error).split())[:200]})", remedy) from None
 
 
-def rows(network: Any, kind: str) -> Iterator[_Row]:
+def rows(network: Any, kind: str, **options: bool) -> Iterator[_Row]:
     """Yield the elements of one kind, such as `lines`."""
-    yield from getattr(network, f"get_{kind}")(all_attributes=True).reset_index().to_dict("records")
+    # The library warns about columns for voltage control, which are not used here.
+    with warnings.catch_warnings(action="ignore", category=DeprecationWarning):
+        frame = getattr(network, f"get_{kind}")(all_attributes=True, **options)
+    yield from frame.reset_index().to_dict("records")
 
 
 def buses_of(network: Any) -> dict[str, Bus]:
@@ -82,10 +86,8 @@ class _Conversion:
         self._network = network
         self._buses = buses
         self._draft = draft
-        self._limits: dict[tuple[str, str], list[_Row]] = {}
-        for row in rows(network, "loading_limits"):
-            if row["acceptable_duration"] == _PERMANENT and 0 < row["value"] < _NO_RATING:
-                self._limits.setdefault((row["element_id"], row["side"]), []).append(row)
+        # If a terminal has several sets of limits, the library may select none. Then all of them count.
+        self._limits = _permanent_limits(network, of_all_sets=True) | _permanent_limits(network, of_all_sets=False)
 
     def _connected(self, kind: str, *ends: str) -> Iterator[tuple[_Row, list[Bus]]]:
         for row in rows(self._network, kind):
@@ -171,6 +173,14 @@ class _Conversion:
             self._draft.add_link(link, None if efficiency == 1 else efficiency)
             problem = "DC lines that the market controls, with the efficiency at their set point"
             self._draft.note(problem, f"{link.id} up to {link.max_mw:g} MW")
+
+
+def _permanent_limits(network: Any, *, of_all_sets: bool) -> dict[tuple[str, str], list[_Row]]:
+    limits: dict[tuple[str, str], list[_Row]] = {}
+    for row in rows(network, "loading_limits", show_inactive_sets=of_all_sets):
+        if row["acceptable_duration"] == _PERMANENT and 0 < row["value"] < _NO_RATING:
+            limits.setdefault((row["element_id"], row["side"]), []).append(row)
+    return limits
 
 
 def _name(row: _Row) -> str:

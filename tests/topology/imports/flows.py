@@ -21,7 +21,7 @@ def powsybl_flows_mw(network, grid):
     from pypowsybl import loadflow
 
     loadflow.run_dc(network, loadflow.Parameters(distributed_slack=True))
-    power_mw = -network.get_generators().p.fillna(0).rename(str.strip)
+    power_mw = -network.get_generators(attributes=["p"]).p.fillna(0).rename(str.strip)
     ours = flows_mw(grid, [(unit.bus, power_mw.get(unit.id, 0)) for unit in grid.resources])
     theirs = {**network.get_lines().p1, **network.get_2_windings_transformers().p1, **network.get_boundary_lines().p}
     for name, row in network.get_3_windings_transformers().iterrows():

@@ -1,0 +1,80 @@
+"""pandapower networks clear to the results that pandapower saved in them."""
+
+import json
+import sys
+from pathlib import Path
+
+import pytest
+
+from tests.gridaccord.support import gridaccord
+from tests.topology.imports.flows import flows_mw
+from topology.case_files import read_case
+from topology.errors import GridError
+
+MESHED, TWO_BUSES = (Path(__file__).with_name(f"{name}.json") for name in ("meshed", "two_buses"))
+NET = json.loads(MESHED.read_text())["_object"]
+
+
+def column(table, name):
+    frame = json.loads(NET[table]["_object"])
+    return [row[frame["columns"].index(name)] for row in frame["data"]]
+
+
+def test_two_buses():
+    assert gridaccord("clear", TWO_BUSES, "--json").json["objective"] == pytest.approx(3400)
+
+
+def test_cost_and_prices_are_pandapowers():
+    result = gridaccord("clear", MESHED, "--json").json
+    prices = column("res_bus", "lam_p")[:7]
+    assert result["objective"] == pytest.approx(NET["optimal_cost"])
+    assert (result["lmp_min"], result["lmp_max"]) == pytest.approx((min(prices), max(prices)), abs=1e-3)
+    assert result["congested"]
+
+
+def test_flows_are_pandapowers():
+    injections_mw = [
+        ("1", column("res_gen", "p_mw")[0]),
+        ("2", -column("res_load", "p_mw")[-1]),
+        ("3", -column("res_dcline", "p_to_mw")[0]),
+        ("0", column("res_ext_grid", "p_mw")[0] - column("res_dcline", "p_from_mw")[0] + 0.5),
+        *zip("45", column("res_sgen", "p_mw"), strict=True),
+    ]
+    ours = flows_mw(read_case(MESHED).grid, injections_mw)
+    for kind, side, leg in (
+        ("line", "from", ""),
+        ("impedance", "from", ""),
+        ("trafo", "hv", ""),
+        ("trafo3w", "hv", ":hv"),
+    ):
+        for index, flow_mw in enumerate(column(f"res_{kind}", f"p_{side}_mw")):
+            assert ours.get(f"{kind}_{index}{leg}", 0) == pytest.approx(flow_mw or 0, abs=1e-4)
+
+
+def test_a_network_for_power_flows_keeps_its_set_points(tmp_path):
+    (tmp_path / "net.json").write_text(TWO_BUSES.read_text().replace("poly_cost", "x").replace("max_p_mw", "y"))
+    assert [unit.max_mw for unit in read_case(tmp_path / "net.json").grid.resources] == [1000, 0]
+
+
+def test_modules_that_a_file_names_are_not_imported(tmp_path, monkeypatch):
+    (tmp_path / "named_in_a_file.py").touch()
+    monkeypatch.syspath_prepend(tmp_path)
+    (tmp_path / "meshed.json").write_text(MESHED.read_text().replace("pandas.core.frame", "named_in_a_file"))
+    assert read_case(tmp_path / "meshed.json") == read_case(MESHED)
+    assert "named_in_a_file" not in sys.modules
+
+
+REFUSED = {
+    "is not a pandapower network in JSON": "[" * 100_000,
+    "no table of buses": "{}",
+    "pandapower 1": '{"sn_kva": 1000}',
+    "line 0: length_km is not a number": TWO_BUSES.read_text().replace("length_km", "length"),
+    "tcsc 0: this kind of element is not supported": TWO_BUSES.read_text().replace('"line"', '"tcsc"'),
+}
+
+
+@pytest.mark.parametrize("cause", REFUSED)
+def test_unusable_files_are_refused(tmp_path, cause):
+    (tmp_path / "net.json").write_text(REFUSED[cause])
+    with pytest.raises(GridError, match=cause):
+        read_case(tmp_path / "net.json")

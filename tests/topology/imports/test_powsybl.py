@@ -1,0 +1,113 @@
+"""PSS/E and CGMES files give the flows of powsybl's DC load flow."""
+
+import math
+import sys
+from dataclasses import replace
+from pathlib import Path
+from zipfile import ZipFile
+
+import pypowsybl
+import pytest
+
+from tests.topology.imports.flows import flows_mw, powsybl_flows_mw
+from topology.case_files import case_files, read_case
+from topology.errors import GridError
+from topology.imports.draft import Draft
+from topology.imports.powsybl import buses_of, case_of
+
+RAW = Path(__file__).with_name("two_buses.raw").read_text()
+SHIFTER = """1,2,0,'2',1,1,1,0,0,2,'',1,1,1.0
+0.0,0.2,100.0
+1.05,0.0,3.0,60.0,60.0,60.0,0,0,1.1,0.9,1.1,0.9,33,0,0.0,0.0,0.0
+1.0,0.0
+"""
+
+
+@pytest.fixture
+def read_raw(tmp_path):
+    def read(text):
+        (tmp_path / "GRID.RAW").write_text(text, encoding="cp1252", newline="\r\n")
+        return read_case(tmp_path / "GRID.RAW")
+
+    return read
+
+
+@pytest.mark.parametrize("separator", [",", " "])
+def test_raw_buses_keep_their_numbers_names_and_areas(read_raw, separator):
+    grid = read_raw(RAW.replace("'SOUTH',220.0,1,1", "'SÜD/A 1',220.0,1,7").replace(",", separator)).grid
+    assert [(bus.id, bus.name, bus.area) for bus in grid.buses] == [("1", "NORTH", "1"), ("2", "SÜD/A 1", "7")]
+    assert flows_mw(grid, [("1", 80)]) == pytest.approx({"L-1-2-1": 80})
+    assert grid.branches[0].ratings.normal_mw == 100
+
+
+def test_raw_taps_and_shifts_count(read_raw):
+    grid = read_raw(RAW.replace("transformers follow\n", f"\n{SHIFTER}")).grid
+    shifter_mw = 100 * (0.8 * 0.1 - math.radians(3)) / (0.1 + 0.2 * 1.05)
+    assert flows_mw(grid, [("1", 80)]) == pytest.approx({"L-1-2-1": 80 - shifter_mw, "T-1-2-2": shifter_mw})
+    assert grid.branches[1].ratings.normal_mw == 60
+
+
+def test_an_isolated_bus_is_left_out(read_raw):
+    case = read_raw(RAW.replace("'SOUTH',220.0,1", "'SOUTH',220.0,4"))
+    assert ([bus.id for bus in case.grid.buses], case.grid.branches) == (["1"], ())
+    assert "isolated buses (type 4), left out: 1 (2)" in case.warnings
+
+
+def test_raw_version_35(tmp_path):
+    pypowsybl.network.create_ieee14().save(tmp_path / "grid.raw", "PSS/E")
+    assert ",35," in (tmp_path / "grid.raw").read_text()[:40]
+    ours, theirs = powsybl_flows_mw(
+        pypowsybl.network.load(tmp_path / "grid.raw"), read_case(tmp_path / "grid.raw").grid
+    )
+    assert len(ours) == 20
+    assert ours == pytest.approx(theirs, abs=1e-4)
+
+
+def test_unusable_raw_files_are_refused(read_raw, monkeypatch):
+    for text, cause in (
+        (RAW.partition("1,2,'1'")[0], "ends before its last section"),
+        (RAW.replace("33", "30"), "version 30 is not supported"),
+        (RAW.replace("80.0", "much"), "cannot be read"),
+    ):
+        with pytest.raises(GridError, match=cause):
+            read_raw(text)
+    monkeypatch.setitem(sys.modules, "pypowsybl", None)
+    with pytest.raises(GridError, match="pip install pypowsybl"):
+        read_raw(RAW)
+
+
+@pytest.mark.parametrize("sample", ["ieee14", "eurostag_tutorial_example1_with_tie_lines_and_areas"])
+def test_cgmes_flows_are_powsybls(tmp_path, sample):
+    getattr(pypowsybl.network, f"create_{sample}")().save(tmp_path / "grid.zip", "CGMES")
+    grid = read_case(tmp_path / "grid.zip").grid
+    ours, theirs = powsybl_flows_mw(pypowsybl.network.load(tmp_path / "grid.zip"), grid)
+    assert ours == pytest.approx(theirs, abs=1e-4)
+    assert max(ours.values()) > 100
+
+
+def test_three_windings_phase_shifters_and_boundary_points():
+    network = pypowsybl.network.create_micro_grid_be_network()
+    grid = case_of(network, buses_of(network), Draft(Path("be"))).grid
+    # powsybl's DC load flow ignores the conductance of shunts.
+    grid = replace(grid, buses=tuple(replace(bus, shunt_mw=0) for bus in grid.buses))
+    ours, theirs = powsybl_flows_mw(network, grid)
+    assert ours == pytest.approx(theirs, abs=1e-4)
+    assert {bus.area for bus in grid.buses} == {"BE"}
+    assert all(branch.ratings.normal_mw for branch in grid.branches)
+
+
+def test_a_folder_of_packed_profiles(tmp_path):
+    pypowsybl.network.create_four_substations_node_breaker_network().save(tmp_path / "grid", "CGMES")
+    plain = read_case(tmp_path)
+    assert {"HVDC1", "HVDC2"} <= {link.id for link in plain.grid.links}
+    for file in case_files(tmp_path):
+        with ZipFile(file.with_suffix(".zip"), "w") as archive:
+            archive.write(file, file.name)
+        file.unlink()
+    assert read_case(tmp_path) == plain
+    (tmp_path / "grid_SSH.zip").unlink()
+    with pytest.raises(GridError, match="has no CGMES profile SSH"):
+        read_case(tmp_path)
+    (tmp_path / "more.xml").write_text('<!DOCTYPE a><a xmlns="http://iec.ch/TC57/"/>')
+    with pytest.raises(GridError, match="has a document type"):
+        read_case(tmp_path)
