@@ -9,6 +9,7 @@ provider:
   head_ip: 192.0.2.10
   worker_ips: [192.0.2.11, 192.0.2.12, 192.0.2.13]
 
+# `ray up` copies this private key to the head, which logs in to the workers with it. Use a key for this cluster alone.
 auth:
   ssh_user: gridaccord
   ssh_private_key: ~/.ssh/id_ed25519
@@ -24,7 +25,8 @@ file_mounts:
   ~/.ray/auth_token: ~/.ray/auth_token
   ~/gridaccord: .
 
-rsync_exclude: [.git, .venv, results]
+# The slash matters: without it, `results` would also drop the package gridaccord/results.
+rsync_exclude: [/.git, /.venv, /results, /build, __pycache__, ".*_cache"]
 
 # On every machine, at each `ray up`: Python and make are all it takes.
 setup_commands:
@@ -38,11 +40,15 @@ head_setup_commands:
     "ray[default]==$(~/gridaccord/.venv/bin/python -c 'import ray; print(ray.__version__)')"
 
 # Ports are fixed so that a firewall can name them.
+# With Ray's second autoscaler, one listed worker never starts. Without an empty URL, Ray reports that reports are off.
+# The health checks give up a silent machine after about ten seconds.
 head_start_ray_commands:
   - ~/gridaccord/.venv/bin/ray stop
   - >-
     ulimit -n 65536;
-    RAY_AUTH_MODE=token RAY_USAGE_STATS_ENABLED=0 ~/gridaccord/.venv/bin/ray start --head
+    RAY_AUTH_MODE=token RAY_enable_autoscaler_v2=0 RAY_USAGE_STATS_ENABLED=0 RAY_USAGE_STATS_REPORT_URL=
+    RAY_health_check_period_ms=500 RAY_health_check_timeout_ms=1500 RAY_health_check_failure_threshold=5
+    RAY_worker_niceness=0 ~/gridaccord/.venv/bin/ray start --head
     --node-ip-address=192.0.2.10 --port=6379
     --node-manager-port=6380 --object-manager-port=6381 --runtime-env-agent-port=6382
     --min-worker-port=10002 --max-worker-port=10999
@@ -53,7 +59,8 @@ worker_start_ray_commands:
   - ~/gridaccord/.venv/bin/ray stop
   - >-
     ulimit -n 65536;
-    RAY_AUTH_MODE=token RAY_USAGE_STATS_ENABLED=0 ~/gridaccord/.venv/bin/ray start --address=$RAY_HEAD_IP:6379
+    RAY_AUTH_MODE=token RAY_USAGE_STATS_ENABLED=0 RAY_worker_niceness=0
+    ~/gridaccord/.venv/bin/ray start --address=$RAY_HEAD_IP:6379
     --node-manager-port=6380 --object-manager-port=6381 --runtime-env-agent-port=6382
     --min-worker-port=10002 --max-worker-port=10999
 

@@ -3,11 +3,16 @@
 from __future__ import annotations
 
 import re
+import subprocess
+from io import BytesIO
 from pathlib import Path
 from typing import Any
+from zipfile import ZipFile
 
 import pytest
 import yaml
+
+from actors.cluster.sources import source_archive
 
 CLUSTER = Path(__file__).parents[1] / "cluster.yaml"
 
@@ -45,6 +50,14 @@ def test_the_launcher_refuses_unknown_keys() -> None:
     given = yaml.safe_load(CLUSTER.read_text(encoding="utf-8"))
     with pytest.raises(Exception, match="workers_least"):
         launched({**given, "workers_least": 3})
+
+
+def test_rsync_copies_every_module_and_the_examples_but_no_environment(tmp_path: Path) -> None:
+    excluded = [f"--exclude={one}" for one in yaml.safe_load(CLUSTER.read_text(encoding="utf-8"))["rsync_exclude"]]
+    command = ["rsync", "-a", "--dry-run", "--out-format=%n", *excluded, f"{CLUSTER.parent}/", tmp_path]
+    copied = set(subprocess.check_output(command, text=True).splitlines())
+    assert {*ZipFile(BytesIO(source_archive())).namelist(), "examples/five_buses/day.yaml"} <= copied
+    assert ".venv/" not in copied
 
 
 def test_it_has_only_addresses_for_documentation() -> None:

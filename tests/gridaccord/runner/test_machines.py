@@ -33,6 +33,7 @@ def test_validators_run_on_the_machines_of_the_scenario_or_nothing_starts(tmp_pa
     with ray_nodes() as nodes:
         cluster: dict[str, object] = {"address": nodes.address, "port": min(free_ports(4))}
         cluster["hosts"] = {"alpha": FIRST, "bravo": FIRST, "charlie": SECOND, "delta": SECOND}
+        cluster["folder"] = str(tmp_path / "disk")
         scenario, folder = scenario_file(tmp_path, intervals=1, cluster=cluster), tmp_path / "run"
         early = tmp_path / "early"
         assert f"no Ray node is at {SECOND}; use addresses from {FIRST}" in failed(start_run(scenario, early), early)
@@ -40,5 +41,8 @@ def test_validators_run_on_the_machines_of_the_scenario_or_nothing_starts(tmp_pa
         running = start_run(scenario, folder)
         wait(lambda: of_kind(events(folder), "interval_opened") or running.poll() is not None, "an interval", WITHIN_S)
         assert validators(second) == 2
+        assert len(list(tmp_path.glob("disk/*/chains/hub/ledger.sqlite"))) == 2
         assert running.wait(timeout=WITHIN_S) == 0, folder.with_suffix(".err").read_text(encoding="utf-8")
     assert len(of_kind(events(folder), "interval_ended")) == 1
+    assert len(list(folder.glob("consortium/*/chains/hub/ledger.sqlite"))) == 4
+    assert not list((tmp_path / "disk").iterdir())

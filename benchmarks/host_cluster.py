@@ -1,0 +1,120 @@
+"""A Ray cluster of four test hosts on this Linux machine, started with `ray up` from the project's `cluster.yaml`.
+
+The hosts share no folder that a run writes to, and have no route out. They cannot install packages either, so they
+borrow the libraries of this environment. They run the code that `ray up` has copied. This needs root, sshd and rsync.
+"""
+
+from __future__ import annotations
+
+import os
+import shlex
+import subprocess
+import sys
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+import yaml
+
+ROOT = Path(__file__).resolve().parents[1]
+HEAD, WORKERS = 1, (2, 3, 4)
+REMEDIES = {"cut": "join", "freeze": "thaw"}
+"""The ways in which a host can fail, each with the command of `hosts.sh` that ends the failure."""
+WITHIN_S = 600.0
+_BIN = "/home/gridaccord/.venv/bin"
+_LIBRARIES = [path for path in sys.path if path.endswith("site-packages")]
+_PROGRAMS = {"ray": "ray.scripts.scripts", "gridaccord": "gridaccord.cli"}
+_COUNT_NODES = """
+import ray, time
+ray.init("auto")
+while sum(node["Alive"] for node in ray.nodes()) < 4:
+    time.sleep(0.5)
+"""
+
+
+class HostCluster:
+    """The hosts, with their files in `folder`."""
+
+    def __init__(self, folder: Path) -> None:
+        self._folder = folder
+
+    def home(self, host: int) -> Path:
+        """Return the home folder of a host, as this machine sees it."""
+        return self._folder / str(host) / "home"
+
+    def start(self, *arguments: object) -> subprocess.Popen[bytes]:
+        """Start a command of `hosts.sh`."""
+        command = ["bash", str(ROOT / "benchmarks/hosts.sh"), *map(str, arguments)]
+        settings = {"HOSTS_DIR": str(self._folder), "HOSTS_PATH": f"{_BIN}:/usr/sbin:/usr/bin"}
+        with self._folder.with_suffix(".log").open("ab") as log:
+            return subprocess.Popen(
+                command, env=os.environ | settings, stdin=subprocess.DEVNULL, stdout=log, stderr=log
+            )
+
+    def finish(self, process: subprocess.Popen[bytes]) -> None:
+        """Wait for a command. Raises RuntimeError with the latest output if it fails."""
+        if process.wait(WITHIN_S):
+            raise RuntimeError(self._folder.with_suffix(".log").read_text(errors="replace")[-3000:])
+
+    def do(self, *arguments: object) -> None:
+        """Carry out a command of `hosts.sh`. Raises RuntimeError."""
+        self.finish(self.start(*arguments))
+
+    def gridaccord(self, arguments: str) -> subprocess.Popen[bytes]:
+        """Start a command of GridAccord on the head."""
+        return self.start("on", HEAD, f"RAY_ADDRESS=auto gridaccord {arguments} --quiet")
+
+    def wait_for_event(self, process: subprocess.Popen[bytes], run: str, kind: str) -> None:
+        """Wait until a run on the head has had an event of this kind, or has ended."""
+        file, deadline = self.home(HEAD) / run / "events.jsonl", time.monotonic() + WITHIN_S
+        while process.poll() is None and not (file.exists() and f'"{kind}"' in file.read_text(encoding="utf-8")):
+            if time.monotonic() > deadline:
+                raise TimeoutError(f"{file} has no event {kind}")
+            time.sleep(0.05)
+
+    def wait_for_workers(self) -> None:
+        """Wait until the head has started Ray on all workers. It also does so after a worker's failure."""
+        self.do("on", HEAD, f"python -c {shlex.quote(_COUNT_NODES)}")
+
+    def launch(self) -> None:
+        """Create the hosts, and start Ray on them."""
+        self.do("up", 1 + len(WORKERS), ROOT, sys.base_prefix, *_LIBRARIES)
+        for host in (HEAD, *WORKERS):
+            self._install(host)
+        with (self.home(HEAD) / ".profile").open("a", encoding="utf-8") as profile:
+            # The second variable keeps Ray from looking up the route to a public name server.
+            profile.write("export RAY_AUTH_MODE=token RAY_ENABLE_WINDOWS_OR_OSX_CLUSTER=0\n")
+        text = (ROOT / "cluster.yaml").read_text(encoding="utf-8")
+        for host in (HEAD, *WORKERS):
+            text = text.replace(f"192.0.2.{9 + host}", f"10.213.0.{host}")
+        config = yaml.safe_load(text) | {"setup_commands": [], "head_setup_commands": []}
+        config["auth"]["ssh_user"] = "root"
+        (self.home(HEAD) / "cluster.yaml").write_text(yaml.safe_dump(config), encoding="utf-8")
+        self.do("ssh")
+        self.do("on", HEAD, f"ray get-auth-token --generate && cd {shlex.quote(str(ROOT))} && ray up -y ~/cluster.yaml")
+        self.wait_for_workers()
+
+    def _install(self, host: int) -> None:
+        """Create the environment that the setup commands of `cluster.yaml` would install."""
+        environment = self.home(host) / "gridaccord/.venv"
+        subprocess.run([Path(sys.executable).resolve(), "-m", "venv", "--without-pip", environment], check=True)
+        (packages,) = environment.glob("lib/*/site-packages")
+        (packages / "borrowed.pth").write_text("\n".join(["/home/gridaccord", *_LIBRARIES]), encoding="utf-8")
+        for name, module in _PROGRAMS.items():
+            program = environment / "bin" / name
+            program.write_text(f'#!/bin/sh\nexec {_BIN}/python -P -m {module} "$@"\n', encoding="utf-8")
+            program.chmod(0o755)
+
+
+@contextmanager
+def host_cluster() -> Iterator[HostCluster]:
+    """Provide the cluster. At the end, remove the hosts with their processes and files."""
+    with TemporaryDirectory(prefix="hosts-", dir="/tmp") as folder:
+        cluster = HostCluster(Path(folder) / "hosts")
+        try:
+            cluster.launch()
+            yield cluster
+        finally:
+            cluster.do("down")
