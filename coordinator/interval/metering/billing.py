@@ -49,6 +49,8 @@ _OLDER_AT_ONCE, _METERS_AT_ONCE = 8, 20_000
 After a restart, many old intervals must be examined. Without this limit, they would delay the current interval.
 """
 _NEVER = 2**62
+_BULK_READINGS, _QUIET_MS, _POSTPONED_MS = 15_000, 15_000, 600_000
+"""A large file arrives in many large batches. Corrections wait until these pause, but at most ten minutes."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -83,6 +85,8 @@ class Billing:
         self._ties: Meters = {}
         self._counted: dict[Interval, Counted] = {}
         self._counted_ties: dict[Interval, Counted] = {}
+        self._bulk_ms = 0, 0
+        """The time at which the last series of large batches began, and the time at which it counts as over."""
         self._last_tree: StateTree | None = None
         self._due: DueBill | None = None
         self._again_ms = _NEVER
@@ -91,6 +95,9 @@ class Billing:
     def on_block(self, final: Finalized) -> None:
         """Process the region's next final block: readings in the block can change the bills of past intervals."""
         for batch in final.batches.values():
+            if batch.size >= _BULK_READINGS:
+                now_ms, (began_ms, over_ms) = final.block.header.time_ms, self._bulk_ms
+                self._bulk_ms = began_ms if now_ms < over_ms else now_ms, now_ms + _QUIET_MS
             for column in (signed.column for signed in batch.columns):
                 self._new_marks.setdefault((column.start_s + column.duration_s, column.end_s), []).append(column.device)
 
@@ -193,6 +200,10 @@ class Billing:
             lacks_readings, rows = self._rows(books.context.view, interval, period, own, positions)
             first = tuple(row for row in rows if positions[row.resource].version == 0)
             return None if self._waits(interval, books, time_ms, lacks_readings) else DueBill(interval, 1, first)
+        resumed_ms = min(self._bulk_ms[0] + _POSTPONED_MS, self._bulk_ms[1])
+        if period is not None and time_ms < resumed_ms:
+            self._again_ms = min(self._again_ms, resumed_ms)
+            return None
         if _can_correct(books, interval, [positions[name] for name in own], time_ms):
             _, rows = self._rows(books.context.view, interval, period, own, positions)
             if late := [row for row in rows if _corrects(row, positions[row.resource], period)]:

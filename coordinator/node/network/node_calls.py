@@ -157,7 +157,7 @@ class NodeCalls:
             return await self.again(attempt)
 
     async def send_all(self, requests: Sequence[tuple[str, bytes]]) -> pb.SubmitReply:
-        """Submit transactions without waiting for a block after each. Return the outcome of the last one.
+        """Submit up to 250 transactions without waiting for a block after each. Return the outcome of the last one.
 
         Each request has a kind and a content. After a failure, all are sent again, so a repetition must do no harm.
         """
@@ -167,16 +167,19 @@ class NodeCalls:
             known = await client.call(
                 "GetParticipant", pb.ParticipantRequest(chain_id=chain_id, participant=self.organization)
             )
-            for place, (kind, content) in enumerate(requests):
-                body = Transaction(
-                    self.organization, known.next_sequence + place, known.height + _VALID_BLOCKS, kind, content
+
+            def submit(place: int) -> Awaitable[pb.SubmitReply]:
+                until_height, is_last = known.height + _VALID_BLOCKS, place == len(requests) - 1
+                body = Transaction(self.organization, known.next_sequence + place, until_height, *requests[place])
+                encoded = sign_transaction(self._signer, chain_id, body).encoded
+                return client.call(
+                    "Submit", pb.SubmitRequest(chain_id=chain_id, transaction=encoded, wait=is_last), _PATIENCE_S
                 )
-                signed = sign_transaction(self._signer, chain_id, body)
-                request = pb.SubmitRequest(
-                    chain_id=chain_id, transaction=signed.encoded, wait=place == len(requests) - 1
-                )
-                reply: pb.SubmitReply = await client.call("Submit", request, _PATIENCE_S)
-            return reply
+
+            # No block can take the others before the first one. It is sent at the end, so that they share a block.
+            for place in range(1, len(requests) - 1):
+                await submit(place)
+            return (await asyncio.gather(*map(submit, sorted({0, len(requests) - 1}, reverse=True))))[0]
 
         async with self._sending:
             return await self.again(attempt, _COLUMN_S * len(requests))
