@@ -27,7 +27,7 @@ _ACTUAL, _NULL, _VARIABLE = "A", "N", "V"
 _QUALITY = re.compile(r"[AEFNSV]\d*")
 _SECONDS_PER_DAY = 86_400
 _ASK = "ask the sender for a complete NEM12 file"
-_START = re.compile(r'\s*"?(?:100"?([,;\t]) ?"?NEM1[23]|200(,).*\s+300,\d{8},)', re.IGNORECASE)
+_START = re.compile(r'^ *"?(?:100"?([,;\t]) ?"?NEM1[23]|200(,).*\s+300,\d{8},)', re.IGNORECASE | re.MULTILINE)
 
 
 @dataclass
@@ -40,8 +40,8 @@ class _Day:
 
 
 def is_nem(text: str) -> bool:
-    """Return whether a text starts like NEM12 or NEM13. Some portals leave out the record 100."""
-    return bool(_START.match(text))
+    """Return whether a text has the first records of NEM12 or NEM13. Some portals leave out the record 100."""
+    return bool(_START.search(text))
 
 
 def read_nem12(text: str, source: str, suffix: str | None) -> MeterFile:
@@ -64,7 +64,7 @@ def read_nem12(text: str, source: str, suffix: str | None) -> MeterFile:
 
 def _days(text: str, source: str) -> Iterator[tuple[str, str, _Day]]:
     """Yield the meter, the suffix and each day. A day's qualities are complete only when the iteration has ended."""
-    start = _START.match(text)
+    start = _START.search(text)
     assert start
     reader = csv.reader(io.StringIO(text, newline=None), delimiter=start[1] or start[2], skipinitialspace=True)
     details: list[str] = []

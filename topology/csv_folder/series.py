@@ -136,6 +136,9 @@ def _wide(instants: Instants, times: Container[int], ids: _Ids, measures: Sequen
         cells = table.cells(*(places[key] for key in keys))
         numbers = table.converted(cells, partial(_optional, _converter(read, measures, element)))
         columns |= dict(zip(keys, np.array(numbers)[cells.codes.T], strict=True))
+    for key, values in columns.items():
+        if len(values) and np.isnan(values).all():
+            raise table.error(None, f"column {table.names[places[key]]!r} is empty", "fill it, or remove it")
     return {key: (starts_s, columns[key]) for key in places}
 
 

@@ -17,8 +17,8 @@ from topology.imports.pandapower_transformers import SIDES, at_its_tap, three_wi
 _SIGNS = {"ext_grid": 1, "gen": 1, "sgen": 1, "load": -1, "storage": -1}
 """Turns the power of each kind of element into an injection."""
 _SWITCHED = {"l": "line", "t": "trafo", "t3": "trafo3w"}
-_SWITCH_ANGLE = math.atan2(1, 2)
-"""pandapower gives a switch twice as much resistance as reactance."""
+_SWITCH_ANGLE = math.atan2(2, 1)
+"""`rundcopp` gives a switch twice as much reactance as resistance."""
 _UNSUPPORTED = ("tcsc", "vsc", "b2b_vsc", "vsc_stacked", "vsc_bipolar")
 
 

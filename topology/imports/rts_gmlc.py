@@ -85,7 +85,7 @@ def _bus(row: Row) -> Bus:
         demand_mw=row.number("mw_load"),
         shunt_mw=row.number("mw_shunt_g", 0.0),
         area=row.text("area", "1"),
-        base_kv=row.number("basekv", 0.0),
+        base_kv=row.optional("basekv") or row.number("base_kv", 0.0),
         name=row.text("bus_name", ""),
         latitude_deg=row.optional("lat"),
         longitude_deg=row.optional("lng"),

@@ -64,10 +64,10 @@ def header_with(names: Collection[str]) -> HeaderFinder:
 
 
 def is_row_of_units(cells: Sequence[str]) -> bool:
-    others = [cell for cell in cells if not _UNIT.fullmatch(cell)]
     # A first cell such as `W` is rather the name of an element.
-    has_units = len(others) < len(cells) and not (cells[0].isalpha() and _UNIT.fullmatch(cells[0]))
-    return has_units and all(cell.lower() in ("", "-", "[-]", "unit", "units") for cell in others)
+    if len(cells) < 2 or (cells[0].isalpha() and _UNIT.fullmatch(cells[0])):
+        return False
+    return cells[0] != "-" and all(_UNIT.fullmatch(cell) or cell.lower() in ("", "-", "[-]") for cell in cells)
 
 
 def is_notes(name: str) -> bool:
@@ -259,7 +259,7 @@ def _encoded(
 
 def _with_units(table: Table) -> Table:
     """Move a row of units into the names of the columns, where readers look for units."""
-    if not len(table) or len(table.names) == 1 or not is_row_of_units(table.row(0)):
+    if not len(table) or not is_row_of_units(table.row(0)):
         return table
     names = tuple(
         f"{name} ({unit})" if _UNIT.fullmatch(unit) and not key.endswith(f"_{keyword(unit)}") else name
