@@ -51,7 +51,7 @@ def test_calls_streams_and_peers_leave_a_frozen_node(cluster):
             await anext(stream)
             seen = [await anext(blocks)]
             with frozen(cluster, "alpha"):
-                content = ledger_pb2.Transfer(to="bravo", asset="EUR", amount=1).SerializeToString()
+                content = ledger_pb2.Transfer(to="beta", asset="EUR", amount=1).SerializeToString()
                 reply = await calls.send("transfer", content)
                 seen += [await anext(blocks) for _ in range(reply.height - 1)]
                 assert reply.code == ""
@@ -69,7 +69,7 @@ def test_a_stream_gives_up_if_the_chain_has_no_quorum(cluster):
         with pytest.raises(CallFailed, match="makes no progress; check that over two thirds"):
             _ = [block async for block in calls.blocks(1)]
 
-    cluster.kill("charlie")
+    cluster.kill("gamma")
     cluster.kill("delta")
     with_gateway(cluster, work, standstill_s=1)
 
