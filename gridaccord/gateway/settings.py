@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import csv
 from pathlib import Path
 from typing import Annotated, Self
 
@@ -18,6 +17,8 @@ from gridaccord.gateway.adapter import Adapter, MessageSource
 from gridaccord.gateway.csv_file import CsvSettings
 from gridaccord.gateway.mqtt import MqttSettings
 from gridaccord.gateway.sunspec import Inverter, SunSpecSettings
+from gridaccord.meter_files.forecast import read_forecast_w
+from topology.errors import GridError
 
 
 class Connection(Strict):
@@ -116,14 +117,9 @@ class OfferSettings(Strict):
 
     def _forecast_w(self, path: Path, interval: Interval) -> int:
         try:
-            with path.open(encoding="utf-8", newline="") as stream:
-                _, *rows = filter(None, csv.reader(stream))
-            return {int(start_s): int(power_w) for start_s, power_w in rows}.get(interval.start_s, self.fixed_w)
-        except OSError as error:
-            raise ConfigurationError(f"{path}: {error.strerror}; check the path") from None
-        except ValueError as error:
-            form = "each line after the header must have a time and a power, both whole numbers"
-            raise ConfigurationError(f"{path}: {error}; {form}") from None
+            return read_forecast_w(path).get(interval.start_s, self.fixed_w)
+        except GridError as error:
+            raise ConfigurationError(str(error)) from None
 
 
 class DeviceSettings(Strict):

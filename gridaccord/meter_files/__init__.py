@@ -7,4 +7,5 @@ nem12         the Australian format NEM12
 green_button  the North American format Green Button (ESPI)
 reader        recognizes the format of a file and reads it
 log           the current value in a table that another program keeps writing
+forecast      the power that a device expects in each interval
 """

@@ -35,7 +35,10 @@ class ConventionName(StrEnum):
 
 
 CasePath = Annotated[
-    Path, typer.Argument(metavar="CASE", help="A folder of CSV files, a MATPOWER .m file or a PyPSA network.")
+    Path,
+    typer.Argument(
+        metavar="CASE", help="A folder of CSV files, or a case of MATPOWER, PyPSA, PSS/E, CGMES or pandapower."
+    ),
 ]
 Regions = Annotated[
     str,
