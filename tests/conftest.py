@@ -55,6 +55,7 @@ _SLOW = (
     "gridaccord/backup/test_live_nodes.py",
     "benchmarks/test_whole_run.py",
     "examples/test_notebooks.py",
+    "gridaccord/readings/test_live_node.py",
     "gridaccord/readings/test_any_history.py",
     "test_wheel.py",
     "coordinator/escrow/test_escrow_model.py",

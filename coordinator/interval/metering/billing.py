@@ -1,7 +1,8 @@
 """Finds the next bill that is due in a region. Also reads the meters at this region's end of each tie-line.
 
 A bill is due whenever the energy that follows from today's readings and logs differs from the energy that was billed.
-An interval whose gate closed under protocol version 1 has no period. Only its estimates are corrected.
+An interval whose gate closed under protocol version 1 has no period. Its measured bills are final, unless a meter's log
+corrects them.
 
 The result is cached. An interval is examined again only if something has changed on which its bill depends.
 """
@@ -9,7 +10,7 @@ The result is cached. An interval is examined again only if something has change
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import takewhile
 
@@ -18,7 +19,7 @@ from coordinator.interval.chain.region.books import PARAMETERS_PREFIX, Period
 from coordinator.interval.chain.region.ceilings import CEILINGS_PREFIX
 from coordinator.interval.chain.region_records import Position
 from coordinator.interval.conduct.meter_names import CHECK
-from coordinator.interval.metering.counting import AroundWh, Counted, Counting
+from coordinator.interval.metering.counting import AroundWh, Counted, Counting, resources_with
 from coordinator.interval.metering.energy import (
     Meters,
     Point,
@@ -204,9 +205,10 @@ class Billing:
         if period is not None and time_ms < resumed_ms:
             self._again_ms = min(self._again_ms, resumed_ms)
             return None
-        if _can_correct(books, interval, [positions[name] for name in own], time_ms):
+        revisable = self._revisable(books, interval, own, time_ms)
+        if revisable or (period is None and any(positions[name].substituted for name in own)):
             _, rows = self._rows(books.context.view, interval, period, own, positions)
-            if late := [row for row in rows if _corrects(row, positions[row.resource], period)]:
+            if late := [row for row in rows if _corrects(row, positions[row.resource], row.resource in revisable)]:
                 version = min(positions[row.resource].version for row in late) + 1
                 following = (row for row in late if positions[row.resource].version + 1 == version)
                 return DueBill(interval, version, tuple(following))
@@ -214,6 +216,15 @@ class Billing:
             self._changed.remove(interval)
             self._counted.pop(interval, None)
         return None
+
+    def _revisable(self, books: RegionIntervals, interval: Interval, own: Meters, time_ms: int) -> Collection[str]:
+        """Return the resources whose bills follow any change. This ends before nodes delete the readings."""
+        period = books.period(interval)
+        # With a stepper, the time of an interval says nothing about the age of its blocks.
+        ended_s = period.gate_time_s if period and books.parameters.stepper else interval.end_s
+        if time_ms // 1000 > ended_s + reading_rules(books.context.view).late_limit_s:
+            return ()
+        return self.counting.edited(own, interval) if period is None else own.keys()
 
     def _rows(
         self, view: View, interval: Interval, period: Period | None, own: Meters, positions: Mapping[str, Position]
@@ -233,7 +244,7 @@ class Billing:
         lacks_readings = any(row.substituted and row.resource in own for row in rows)
         if found is not None:
             rows = estimated(counted.energy_wh, own, interval, positions, behind(self._feeders, own), found)
-        spread = {name for name in own if counted.spread and not counted.spread.isdisjoint(devices({name: own[name]}))}
+        spread = resources_with(counted.spread, own)
         return lacks_readings, [replace(row, substituted=True) if row.resource in spread else row for row in rows]
 
     def _waits(self, interval: Interval, books: RegionIntervals, time_ms: int, lacks_readings: bool) -> bool:
@@ -284,18 +295,8 @@ class Billing:
         return known | self.counting.count(others, interval).energy_wh if others else known
 
 
-def _can_correct(books: RegionIntervals, interval: Interval, with_meters: Sequence[Position], time_ms: int) -> bool:
-    """Return True if readings can still change an interval's bill. Later, nodes may have deleted some of them."""
-    period = books.period(interval)
-    if period is None:
-        return any(position.substituted for position in with_meters)
-    # With a stepper, the time of an interval says nothing about the age of its blocks.
-    ended_s = period.gate_time_s if books.parameters.stepper else interval.end_s
-    return bool(with_meters) and time_ms // 1000 <= ended_s + reading_rules(books.context.view).late_limit_s
-
-
-def _corrects(row: Metered, billed: Position, period: Period | None) -> bool:
+def _corrects(row: Metered, billed: Position, is_revisable: bool) -> bool:
     """Return True if a row must replace a resource's last bill."""
-    if period is None:
+    if not is_revisable:
         return billed.substituted and not (row.substituted and row.energy_wh == billed.metered_wh)
     return row != Metered(row.resource, billed.metered_wh, billed.substituted, billed.estimated_wh)

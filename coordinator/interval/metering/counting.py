@@ -123,6 +123,12 @@ class Counting:
                 found[resource] = left
         return found if self.logs else meters
 
+    def edited(self, meters: Meters, interval: Interval) -> set[str]:
+        """Return the resources with a meter whose log has an entry for the time of an interval."""
+        within_s = range(interval.start_s, interval.end_s + 1)
+        names = {name for name in self._lives if any(one.event.at_s in within_s for one in self.logs[name].entries)}
+        return resources_with(names, meters)
+
     def affected_s(self, devices: Sequence[str], from_s: int, until_s: int) -> tuple[int, int]:
         """Return the time whose energy can change if these devices get new marks from `from_s` to `until_s`."""
         near = (self._around_wh(devices, from_s - 1), self._around_wh(devices, until_s + 1))
@@ -145,3 +151,9 @@ class Counting:
 
     def _life(self, device: str) -> Life:
         return self._lives.get(device, UNEVENTFUL)
+
+
+def resources_with(devices: Collection[str], meters: Meters) -> set[str]:
+    """Return the resources that have one of these devices."""
+    own = meters.items() if devices else ()
+    return {name for name, points in own if any(register.device in devices for point in points for register in point)}

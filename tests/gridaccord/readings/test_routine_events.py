@@ -12,6 +12,7 @@ from coordinator.interval.statements.schedules import Metered
 from coordinator.ledger.errors import Refusal
 from coordinator.ledger.machine.meter_log import METER_EVENTS, Happened, MeterEvent, MeterEvents
 from coordinator.ledger.machine.state import SIGNAL, Change
+from protos.gridaccord.v1 import ledger_pb2 as pb
 from tests.coordinator.interval.interval_chain import QUORUM
 
 METER, SECOND = "load.withdrawn", "load.withdrawn.b"
@@ -194,3 +195,15 @@ def test_protocol_version_1_keeps_its_rules(pilot):
     site = pilot(500, None, 520, version=1)
     assert billed_kwh(site) == [5, 5]
     assert "signal version 2" in site.run("remove", METER, code=1)
+
+
+def test_a_glitch_that_was_billed_under_version_1_can_be_corrected_after_the_upgrade(pilot):
+    site = pilot(50_000, 999_999, 50_020, version=1, epoch_length=8)
+    assert billed_kwh(site) == [949_999, 5]
+    for name in QUORUM:
+        site.block((SIGNAL, Change("version", pb.Version(version=2).SerializeToString()).encode()), signer=name)
+    while site.chain.state.header.version < 2:
+        site.block()
+    site.run("correct", METER, "--at", site.time(1), "--register", "50010kWh", "--reason", "glitch")
+    show(site, None, 50_040)
+    assert billed_kwh(site) == [10] * 4
