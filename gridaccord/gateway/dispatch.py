@@ -19,7 +19,7 @@ from coordinator.ledger.formats.receipt import Receipt
 from coordinator.ledger.machine.genesis import Genesis
 from coordinator.node.network.node_calls import event_proof
 from coordinator.node.setup.log import Log
-from gridaccord.gateway.adapter import REPEAT_S, Adapter, problem_of
+from gridaccord.gateway.adapters.adapter import REPEAT_S, Adapter, problem_of
 from gridaccord.gateway.ledger import interval_at
 from gridaccord.gateway.settings import Control
 from gridaccord.gateway.store import Store

@@ -30,7 +30,7 @@ from coordinator.ledger.machine.versions import VERSION_2, in_force
 from coordinator.node.network.node_calls import COLUMNS_PER_BATCH, NodeCalls
 from coordinator.node.setup.errors import CallFailed
 from coordinator.node.setup.log import Log
-from gridaccord.gateway.adapter import Adapter, DeviceError, MessageSource, problem_of
+from gridaccord.gateway.adapters.adapter import Adapter, DeviceError, MessageSource, problem_of
 from gridaccord.gateway.ledger import RegionLedger, interval_at
 from gridaccord.gateway.store import Place, Store, place
 

@@ -13,10 +13,10 @@ from coordinator.interval.statements.topics import Interval
 from coordinator.market.offers import MICRO, Step
 from coordinator.node.setup.errors import ConfigurationError
 from coordinator.node.setup.home import ChainName, File, Key, Name, Strict
-from gridaccord.gateway.adapter import Adapter, MessageSource
-from gridaccord.gateway.csv_file import CsvSettings
-from gridaccord.gateway.mqtt import MqttSettings
-from gridaccord.gateway.sunspec import Inverter, SunSpecSettings
+from gridaccord.gateway.adapters.adapter import Adapter, MessageSource
+from gridaccord.gateway.adapters.csv_file import CsvSettings
+from gridaccord.gateway.adapters.mqtt import MqttSettings
+from gridaccord.gateway.adapters.sunspec import Inverter, SunSpecSettings
 from gridaccord.meter_files.forecast import read_forecast_w
 from topology.errors import GridError
 

@@ -13,10 +13,10 @@ from pathlib import Path
 import pytest
 from pymodbus.client import ModbusTcpClient
 
-from gridaccord.gateway.adapter import DeviceError
-from gridaccord.gateway.csv_file import CsvSettings
-from gridaccord.gateway.mqtt import MqttSettings, MqttTopic
-from gridaccord.gateway.sunspec import SunSpecSettings
+from gridaccord.gateway.adapters.adapter import DeviceError
+from gridaccord.gateway.adapters.csv_file import CsvSettings
+from gridaccord.gateway.adapters.mqtt import MqttSettings, MqttTopic
+from gridaccord.gateway.adapters.sunspec import SunSpecSettings
 from gridaccord.runner.ports import free_ports
 from tests.gridaccord.gateway.mqtt_broker import broker, publish
 
@@ -85,7 +85,7 @@ def test_mqtt_reads_fresh_messages_only_and_survives_a_lost_broker(
         assert soon(meter.read) == 12_500
         process.send_signal(signal.SIGSTOP)
         with monkeypatch.context() as patch, pytest.raises(DeviceError, match="did not confirm"):
-            patch.setattr("gridaccord.gateway.mqtt_broker._PUBLISHED_WITHIN_S", 0.2)
+            patch.setattr("gridaccord.gateway.adapters.mqtt_broker._PUBLISHED_WITHIN_S", 0.2)
             expired.write(1)
     with broker(tmp_path, port):
         soon(lambda: power.write(7))

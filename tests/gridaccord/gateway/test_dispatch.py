@@ -15,8 +15,8 @@ from actors.fleet.fleet import Fleet
 from actors.fleet.orders import DispatchOrder
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.node.setup.log import Log
-from gridaccord.gateway.adapter import DeviceError
-from gridaccord.gateway.csv_file import CsvSettings
+from gridaccord.gateway.adapters.adapter import DeviceError
+from gridaccord.gateway.adapters.csv_file import CsvSettings
 from gridaccord.gateway.dispatch import Controlled, Dispatching
 from gridaccord.gateway.settings import Control
 from gridaccord.gateway.store import Store

@@ -30,7 +30,7 @@ from coordinator.ledger.machine.readings import (
 )
 from coordinator.node.setup.errors import CallFailed
 from coordinator.node.setup.log import Log
-from gridaccord.gateway.adapter import DeviceError
+from gridaccord.gateway.adapters.adapter import DeviceError
 from gridaccord.gateway.ledger import interval_at
 from gridaccord.gateway.metering import Meter, Metering, SigningMeter
 from gridaccord.gateway.store import Store

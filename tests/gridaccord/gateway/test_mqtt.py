@@ -14,8 +14,8 @@ import yaml
 from pydantic import ValidationError
 
 from coordinator.node.setup.errors import ConfigurationError
-from gridaccord.gateway import mqtt, mqtt_broker
-from gridaccord.gateway.adapter import DeviceError
+from gridaccord.gateway.adapters import mqtt, mqtt_broker
+from gridaccord.gateway.adapters.adapter import DeviceError
 from gridaccord.gateway.settings import Control
 from gridaccord.runner.ports import free_ports
 from tests.docs.pages import blocks

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from gridaccord.gateway.adapter import DeviceError
+from gridaccord.gateway.adapters.adapter import DeviceError
 from gridaccord.gateway.settings import Control, DeviceSettings
 from tests.gridaccord.gateway.sunspec_device import device
 

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from gridaccord.gateway.adapter import DeviceError
-from gridaccord.gateway.csv_file import CsvSettings
+from gridaccord.gateway.adapters.adapter import DeviceError
+from gridaccord.gateway.adapters.csv_file import CsvSettings
 
 FILES = Path(__file__).parent / "files"
 NOW_S = int(datetime.fromisoformat("2026-10-25T02:15:05Z").timestamp())

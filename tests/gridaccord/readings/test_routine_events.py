@@ -12,8 +12,10 @@ from coordinator.interval.statements.schedules import Metered
 from coordinator.ledger.errors import Refusal
 from coordinator.ledger.machine.meter_log import METER_EVENTS, Happened, MeterEvent, MeterEvents
 from coordinator.ledger.machine.state import SIGNAL, Change
+from gridaccord.gateway.adapters.sunspec import Inverter, SunSpecSettings
 from protos.gridaccord.v1 import ledger_pb2 as pb
 from tests.coordinator.interval.interval_chain import QUORUM
+from tests.gridaccord.gateway.sunspec_device import device
 
 METER, SECOND = "load.withdrawn", "load.withdrawn.b"
 
@@ -206,4 +208,14 @@ def test_a_glitch_that_was_billed_under_version_1_can_be_corrected_after_the_upg
         site.block()
     site.run("correct", METER, "--at", site.time(1), "--register", "50010kWh", "--reason", "glitch")
     show(site, None, 50_040)
+    assert billed_kwh(site) == [10] * 4
+
+
+def test_a_sunspec_counter_passes_32_bits_without_any_setting(utility):
+    site = utility(length_s=30)
+    with device() as server:
+        site.start_gateway([METER], adapter=Inverter(SunSpecSettings(address=server.address, direction="withdrawn")))
+        for step, energy_wh in enumerate(range(-15_000, 30_000, 10_000)):
+            server.load({"ID": 203, "TotWhImp": energy_wh % 2**32, "TotWh_SF": 0})
+            (site.interval if step else site.read)({METER: None})
     assert billed_kwh(site) == [10] * 4

@@ -24,7 +24,7 @@ from coordinator.node.readings.checks import BatchChecks
 from coordinator.node.setup.errors import CallFailed
 from coordinator.node.setup.log import Log
 from gridaccord.cli import app
-from gridaccord.gateway.adapter import DeviceError
+from gridaccord.gateway.adapters.adapter import DeviceError
 from gridaccord.gateway.ledger import RegionLedger
 from gridaccord.gateway.meter_keys import meter_key
 from gridaccord.gateway.metering import Meter, Metering
@@ -132,11 +132,11 @@ class Utility:
 
     # The gateway.
 
-    def start_gateway(self, devices, rollover_wh=None):
+    def start_gateway(self, devices, rollover_wh=None, adapter=None):
         if self._store:
             self._store.close()
         asyncio.run(self.own.register(self.own.unregistered(devices)))
-        adapters = {name: SimpleNamespace(read=lambda name=name: self._show(name)) for name in devices}
+        adapters = {name: adapter or SimpleNamespace(read=lambda name=name: self._show(name)) for name in devices}
         meters = [
             Meter(name, adapters[name], meter_key(self._state, name), (rollover_wh or {}).get(name)) for name in devices
         ]

@@ -11,7 +11,7 @@ from typing import Annotated, Literal
 from pydantic import Field
 
 from coordinator.node.setup.home import File, Strict
-from gridaccord.gateway.adapter import DeviceError
+from gridaccord.gateway.adapters.adapter import DeviceError
 from gridaccord.meter_files.log import Log, open_log
 from gridaccord.meter_files.series import Kind, MeterFormat
 from topology.errors import GridError

@@ -11,9 +11,9 @@ from typing import Annotated, Literal, TypeVar
 from pydantic import Field, field_validator
 
 from coordinator.node.setup.home import Strict
-from gridaccord.gateway.adapter import REPEAT_S, Address, DeviceError, imported
-from gridaccord.gateway.modbus import Registers, endpoint
-from gridaccord.gateway.sunspec_models import Model, Place, find_models
+from gridaccord.gateway.adapters.adapter import REPEAT_S, Address, DeviceError, imported
+from gridaccord.gateway.adapters.modbus import Registers, endpoint
+from gridaccord.gateway.adapters.sunspec_models import Model, Place, find_models
 
 _COUNTERS: Mapping[int, Mapping[str, str]] = {
     **{model: {"injected": "WH"} for model in (101, 102, 103)},
@@ -150,8 +150,8 @@ class Inverter:
         if controls is None:
             raise self._lacks("power limit in model 123 or 704")
         full_w = self._full_power_w(registers, controls)
-        safe = None if self._safe_w is None else 100 * min(self._safe_w / full_w, 1)
-        self._apply(controls, function, 100 * min(power_w / full_w, 1), safe, is_release_safe=safe == 100)
+        safe = None if self._safe_w is None else 100 * min(self._safe_w / full_w, Fraction(1))
+        self._apply(controls, function, 100 * min(power_w / full_w, Fraction(1)), safe, is_release_safe=safe == 100)
 
     def _full_power_w(self, registers: Registers, controls: Model) -> Fraction:
         for number, name in _FULL_POWER[controls.number]:

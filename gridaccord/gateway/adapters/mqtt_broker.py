@@ -15,7 +15,7 @@ from typing import Any
 
 from coordinator.node.setup.errors import ConfigurationError
 from coordinator.node.setup.home import File, Strict
-from gridaccord.gateway.adapter import REPEAT_S, Address, DeviceError, host_and_port, imported
+from gridaccord.gateway.adapters.adapter import REPEAT_S, Address, DeviceError, host_and_port, imported
 
 _PUBLISHED_WITHIN_S, _KEEP_ALIVE_S = 5.0, 20
 _FIRST_PAUSE_S, _LONGEST_PAUSE_S = 0.25, 4.0

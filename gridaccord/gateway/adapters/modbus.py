@@ -16,7 +16,7 @@ from functools import cache
 from threading import Lock
 from typing import Any, TypeVar
 
-from gridaccord.gateway.adapter import DeviceError, host_and_port, imported
+from gridaccord.gateway.adapters.adapter import DeviceError, host_and_port, imported
 
 READ_MAX = 125
 """The most registers that one request can read."""

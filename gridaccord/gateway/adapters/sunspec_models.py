@@ -14,8 +14,8 @@ from fractions import Fraction
 from functools import cache
 from typing import Any
 
-from gridaccord.gateway.adapter import DeviceError, imported
-from gridaccord.gateway.modbus import READ_MAX, Refused, Registers, Unanswered
+from gridaccord.gateway.adapters.adapter import DeviceError, imported
+from gridaccord.gateway.adapters.modbus import READ_MAX, Refused, Registers, Unanswered
 
 _BASES, _MARK, _END = (40_000, 0, 50_000), b"SunS", 0xFFFF
 _HEADER = struct.Struct(">HH")

@@ -14,8 +14,8 @@ from typing import Annotated
 from pydantic import Field, field_validator
 
 from coordinator.node.setup.home import Strict
-from gridaccord.gateway.adapter import DeviceError, Unit, register_wh
-from gridaccord.gateway.mqtt_broker import NEVER, Broker, BrokerConnection
+from gridaccord.gateway.adapters.adapter import DeviceError, Unit, register_wh
+from gridaccord.gateway.adapters.mqtt_broker import NEVER, Broker, BrokerConnection
 
 Topic = Annotated[str, Field(min_length=1, max_length=2**14 - 1, pattern=r"^[^#+]+$")]
 _NUMBER = re.compile(r"[-+]?(\d{1,30}\.?\d{0,30}|\.\d{1,30})([eE][-+]?\d{1,2})?")

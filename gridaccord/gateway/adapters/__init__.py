@@ -1,0 +1,10 @@
+"""The gateway's connections to meters and devices.
+
+adapter         the interface of all adapters, and their shared helpers
+csv_file        meters and set points in CSV files
+mqtt_broker     the connection to an MQTT broker
+mqtt            meters and set points on MQTT topics
+modbus          registers over Modbus TCP
+sunspec_models  finds and decodes the SunSpec models of a device
+sunspec         inverters, batteries and meters with SunSpec models
+"""
