@@ -43,13 +43,14 @@ def _cost(table: Table, number: int, model: str, count: int, values: Sequence[fl
         raise table.error(number, "a cost is NaN or infinite", "give finite numbers")
     unit = f"{_OWNERS[table.name][0]}{number}"
     if model == "1":
-        return CostRow(unit, points=_points(table, number, used))
+        points = _points(table, number, used)
+        return CostRow(unit, points=points) if len(points) > 1 else CostRow(unit, polynomial=(points[0][1],))
     return CostRow(unit, polynomial=_polynomial(table, number, used))
 
 
 def _points(table: Table, number: int, values: Sequence[float]) -> tuple[tuple[float, float], ...]:
     points = tuple(point for point, _ in groupby(zip(values[::2], values[1::2], strict=True)))
-    if len(points) < 2:
+    if len(values) == 2:
         raise table.error(number, "a piecewise cost has one point", "give at least two points")
     if any(left[0] >= right[0] for left, right in pairwise(points)):
         raise table.error(number, "the points are not in ascending MW", "sort them, and give one cost for each power")
