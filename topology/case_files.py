@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from pathlib import Path
 
 from topology.csv_folder.layout import LAYOUTS, SERIES
@@ -22,7 +23,6 @@ from topology.regions import regions_automatic, regions_by_area, regions_from_fi
 
 BY_AREA = "area"
 _FILE_READERS = {
-    ".m": read_matpower,
     ".raw": read_psse,
     ".json": read_pandapower,
     ".zip": read_cgmes,
@@ -42,7 +42,8 @@ def read_case(path: Path, *, plan: bool = False, ideal_dc_lines: bool = False) -
 
 
 def _read_case(path: Path, plan: bool, ideal_dc_lines: bool) -> Case:
-    if (read := _FILE_READERS.get(path.suffix.lower())) and not path.is_dir():
+    readers = {".m": partial(read_matpower, ideal_dc_lines=ideal_dc_lines), **_FILE_READERS}
+    if (read := readers.get(path.suffix.lower())) and not path.is_dir():
         return with_series(read(path), path.parent)
     if is_pypsa(path):
         return read_pypsa(path, plan=plan)
