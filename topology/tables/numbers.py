@@ -8,7 +8,7 @@ from __future__ import annotations
 import math
 import re
 import unicodedata
-from collections.abc import Iterable
+from collections.abc import Sequence
 from functools import cached_property
 
 from topology.tables.text import Notation
@@ -44,7 +44,7 @@ def meanings(cell: str) -> dict[str, float]:
 class NumberReader:
     """Reads the numbers of one table. It looks through `cells` only if it meets an ambiguous number."""
 
-    def __init__(self, cells: Iterable[str], separator: str, notation: Notation) -> None:
+    def __init__(self, cells: Sequence[str], separator: str, notation: Notation) -> None:
         self._cells = cells
         self._separator = separator
         self._notation = notation
@@ -52,7 +52,7 @@ class NumberReader:
     def __call__(self, cell: str) -> float:
         """Return the value of a cell. Raises CellError."""
         try:
-            value = float(cell)
+            value = float(cell.replace(",", ".") if "," in cell and self._has_only_decimal_commas else cell)
         except ValueError:
             value = self._spelled(cell)
         else:
@@ -81,13 +81,15 @@ class NumberReader:
     def _is_plain_csv(self) -> bool:
         if self._notation.decimal:
             return self._notation.decimal == "."
-        return self._separator == "," and (not any("," in cell for cell in self._listed) or "," not in self._marks)
+        return self._separator == "," and (not any("," in cell for cell in self._cells) or "," not in self._marks)
 
     @cached_property
-    def _listed(self) -> list[str]:
-        return list(self._cells)
+    def _has_only_decimal_commas(self) -> bool:
+        """Whether every comma is a decimal mark. Knowing this makes large tables several times faster to read."""
+        is_usual = self._notation.decimal == "," if self._notation.decimal else self._separator == ";"
+        return is_usual and not any("." in cell or cell.count(",") > 1 for cell in self._cells)
 
     @cached_property
     def _marks(self) -> set[str]:
         """The decimal marks of the numbers that have one meaning."""
-        return {mark for values in map(meanings, self._listed) if len(values) == 1 for mark in values}
+        return {mark for values in map(meanings, self._cells) if len(values) == 1 for mark in values}
