@@ -35,6 +35,7 @@ _SLOW = (
     "gridaccord/runner/test_runs.py",
     "coordinator/node/readings/test_readings.py",
     "releases/test_live_upgrade.py",
+    "releases/test_continuing.py",
     "coordinator/node/manifests",
     "coordinator/node/byzantine",
     "coordinator/node/between/test_between_regions.py",

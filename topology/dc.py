@@ -24,7 +24,7 @@ import scipy.sparse.linalg as spl
 
 from topology.arrays import BoolArray, FloatArray, IntArray
 from topology.errors import GridError
-from topology.grid import INSIDE, Branch, Grid, Measure
+from topology.grid import ELECTRICITY, INSIDE, Branch, Grid, Measure
 from topology.grid import Convention as Convention
 from topology.susceptances import Fitted, Line, fit_susceptances
 from topology.units import RATIO_BITS, W_PER_MW, watts
@@ -105,10 +105,19 @@ class DcNetwork:
     link_to: IntArray
     link_min_w: IntArray
     link_max_w: IntArray
-    carriers: tuple[str, ...]
+    carriers: tuple[str, ...] = ()
+    """The carrier of each bus. The default is electricity."""
     conversions: Conversions = NO_CONVERSIONS
     measures: tuple[Measure, ...] = ()
     angle_scales: tuple[float, ...] = ()
+
+    def __post_init__(self) -> None:
+        if not self.carriers:
+            object.__setattr__(self, "carriers", (ELECTRICITY,) * self.bus_count)
+
+    def with_flow_limits(self, flow_min_w: IntArray, flow_max_w: IntArray) -> DcNetwork:
+        """Return this network with other limits."""
+        return replace(self, flow_min_w=flow_min_w, flow_max_w=flow_max_w)
 
     def angle_scale(self, bus: int) -> float:
         """Return the factor that turns the susceptances at a bus into real ones (see `topology.susceptances`)."""

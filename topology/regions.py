@@ -10,7 +10,7 @@ first bus of an island becomes its reference (angle 0), and is published like a 
 from __future__ import annotations
 
 from collections.abc import Collection, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 import numpy as np
@@ -148,7 +148,7 @@ class RegionGrid:
     link_ends: tuple[LinkEnd, ...]
     buses: IntArray
     branches: IntArray
-    converters: IntArray
+    converters: IntArray = field(default_factory=lambda: np.zeros(0, dtype=np.int64))
 
 
 @dataclass(frozen=True)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from collections import Counter
 from collections.abc import Iterator
 from datetime import datetime
 from pathlib import Path
@@ -83,10 +84,25 @@ def silenced(events: list[Event]) -> dict[int, frozenset[str]]:
     """Map the start of each interval (in ms) to the regions that the scenario silenced in it."""
     found = {}
     for event in events:
-        silent = event.get("silent")
-        if event["kind"] == "interval_opened" and isinstance(silent, list):
-            found[milliseconds(event.get("interval"))] = frozenset(map(str, silent))
+        if event["kind"] == "interval_opened":
+            silent = event.get("silent")
+            names = silent if isinstance(silent, list) else _silent_in(events, _number(event.get("number")) or 0)
+            found[milliseconds(event.get("interval"))] = frozenset(map(str, names))
     return found
+
+
+def _silent_in(events: list[Event], number: float) -> list[object]:
+    """The first release recorded only when a silence began and ended. A resumed run may have done so twice."""
+    changes = {
+        (one["kind"], one.get("target"), _number(one.get("number")) or 0)
+        for one in events
+        if one.get("fault") == "silent"
+    }
+    lasting = Counter[object]()
+    for kind, region, at in changes:
+        if at <= number:
+            lasting[region] += 1 if kind == "fault" else -1
+    return list(+lasting)
 
 
 def case_times(events: list[Event]) -> dict[int, str]:

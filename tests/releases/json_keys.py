@@ -27,7 +27,7 @@ def keys(value, path=""):
     """Return the paths of all keys in a JSON value."""
     if isinstance(value, list):
         return {found for item in value for found in keys(item, f"{path}[]")}
-    if isinstance(value, dict):
+    if isinstance(value, dict) and path != ".code":  # The keys in `code` are hashes of the sources.
         return {found for key, item in value.items() for found in (f"{path}.{key}", *keys(item, f"{path}.{key}"))}
     return set()
 

@@ -21,6 +21,25 @@ def test_the_whole_surface_of_70d8284_works():
     assert not broken, f"list moved names in gridaccord_base/moved.py; put new parameters last, with defaults\n{broken}"
 
 
+def test_only_the_listed_parts_of_d7f4712_are_lost():
+    """docs/guides/upgrade.md gives the reasons. The list must never grow."""
+    listed = (HERE / "d7f4712.lost.txt").read_text(encoding="utf-8").splitlines()
+    assert list(problems("d7f4712")) == listed
+
+
+def test_old_names_work_as_they_did():
+    from actors.scenario import Market
+    from coordinator.ledger.receipt import Receipt, decode_receipt
+    from coordinator.service import errors
+    from protos.gridaccord.v1.coupling_pb2 import IntervalResult
+
+    receipt = Receipt(bytes(32), 1, 0, bytes(32), "", ())
+    assert decode_receipt(receipt.encode()) == receipt
+    assert errors.CallFailed("", is_passing=True).is_passing
+    assert IntervalResult(priced_gate=[3]).priced_gate == IntervalResult(priced_flowgate=[3]).priced_gate == [3]
+    assert Market(step_blocks=60, absent_blocks=21) == Market(step_s=15, absent_s=6)
+
+
 def sample(first, second=0, *, third=0):
     """Stands for a function of today."""
 

@@ -1,0 +1,62 @@
+"""Data that the releases stored. Each `COMMIT.tar.xz` holds what that commit made of the files in its `inputs/`.
+
+run/           a finished run with its tables; the folders of some organizations are left out
+sweep/         a finished sweep
+interrupted/   (70d8284) the same run, stopped after two intervals
+consortium/    (d7f4712) the nodes of the run, served for one more interval. They stopped with an unbilled schedule,
+               offers for the next interval, a tie-line out of service, and an undecided payment
+keys.json      see `json_keys.py`
+printed.json   what `--json` printed for commands that need running nodes
+
+The archives have no private keys. Each key was the SHA-256 of `ORGANIZATION/FILE`, so `equip` can write it again.
+"""
+
+import hashlib
+import json
+import tarfile
+from datetime import UTC, datetime
+from pathlib import Path
+
+import yaml
+
+from coordinator.node.setup.certificates import renew, write_private
+from coordinator.node.setup.identity import certificate_pem, key_pem, make_authority
+from gridaccord.runner.ports import free_ports
+
+HERE = Path(__file__).parent
+RELEASES = FORMAT_2, FORMAT_3 = ("d7f4712", "70d8284")
+MEMBERS = ("alpha", "bravo", "charlie", "delta")
+
+
+def unpack(release, folder):
+    with tarfile.open(HERE / f"{release}.tar.xz") as archive:
+        archive.extractall(folder, filter="data")
+    return folder
+
+
+def read_json(path):
+    return json.loads(Path(path).read_bytes())
+
+
+def contents(folder):
+    return {path: path.read_bytes() for path in Path(folder).rglob("*") if path.is_file()}
+
+
+def equip(consortium):
+    """Give the nodes their keys, new TLS certificates and free ports."""
+    now = datetime.now(UTC)
+    authority = make_authority("test", now, 30)
+    (consortium / "authority").mkdir()
+    write_private(consortium / "authority/authority.key", key_pem(authority.key))
+    (consortium / "authority/authority.pem").write_bytes(certificate_pem(authority.certificate))
+    addresses = {name: f"127.0.0.1:{port}" for name, port in zip(MEMBERS, free_ports(len(MEMBERS)), strict=True)}
+    for name in MEMBERS:
+        home = consortium / name
+        for folder in ("keys", "tls"):
+            (home / folder).mkdir()
+        for key in ("validator.key", "participant.key"):
+            write_private(home / "keys" / key, hashlib.sha256(f"{name}/{key}".encode()).hexdigest().encode())
+        renew(consortium, name, now, 30)
+        settings = yaml.safe_load((home / "node.yaml").read_text())
+        peers = [{**peer, "address": addresses[peer["name"]]} for peer in settings["peers"]]
+        (home / "node.yaml").write_text(yaml.safe_dump({**settings, "listen": addresses[name], "peers": peers}))

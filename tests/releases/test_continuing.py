@@ -1,0 +1,145 @@
+"""The runs and consortia of the releases give the same results, and go on with today's nodes."""
+
+import json
+import shutil
+import subprocess
+import sys
+import time
+from contextlib import ExitStack
+from pathlib import Path
+
+import pyarrow.parquet as pq
+import pytest
+
+from benchmarks.processes import environment
+from coordinator.interval.chain.hub_books import HubIntervals
+from gridaccord import read_case
+from gridaccord.results.run_ledgers import read_ledger
+from gridaccord.sweep.columns import row_of
+from gridaccord.sweep.combinations import read_sweep
+from gridaccord.sweep.market_day import run_day
+from tests.gridaccord.support import gridaccord
+from tests.releases.json_keys import keys, printed_keys
+from tests.releases.stored import MEMBERS, contents, equip, read_json
+
+OWNERS = {"north": "alpha", "lake": "bravo", "south": "charlie"}
+OFFERED_S = 1_709_294_400
+
+
+def tables(run):
+    files = Path(run).glob("tables/*.parquet")
+    return {one.stem: pq.read_table(one).to_pydict() for one in files if one.stem not in ("chains", "checks")}
+
+
+def assert_same(stored, today):
+    for table, columns in stored.items():
+        for name, values in columns.items():
+            is_real = any(isinstance(value, float) for value in values)
+            assert today[table][name] == (pytest.approx(values, abs=1e-6) if is_real else values), f"{table}.{name}"
+
+
+def test_commands_print_the_same_keys_and_the_report_has_the_same_tables(each_release):
+    stored = tables("run")
+    shutil.rmtree("run/tables")
+    lost = {command: set(found) - printed_keys(command) for command, found in read_json("keys.json").items()}
+    assert not {command: found for command, found in lost.items() if found}
+    assert len(stored) > 10
+    assert_same(stored, tables("run"))
+
+
+def test_a_sweep_computes_the_same_prices(each_release):
+    stored = pq.read_table("sweep/results.parquet").to_pylist()[1]
+    combination = read_sweep(Path("inputs/sweep.yaml")).combinations[1]
+    row = row_of(run_day(combination.scenario, combination.study, read_case(combination.scenario.case)))
+    prices = {name: value for name, value in stored.items() if name.startswith("lmp_")}
+    assert len(prices) == 3
+    assert {name: row[name] for name in prices} == pytest.approx(prices)
+
+
+def test_a_released_proof_verifies(format_3):
+    assert gridaccord("verify", "proof.json").out.startswith(read_json("proof.json")["statement"])
+
+
+def resume(folder):
+    command = ["run", "inputs/run.yaml", "--resume", "-o", folder, "--in-process", "--json"]
+    return json.loads(subprocess.check_output([sys.executable, "-m", "gridaccord.cli", *command], env=environment()))
+
+
+def test_an_interrupted_run_ends_as_its_release_would_have(format_3):
+    equip(format_3 / "interrupted/consortium")
+    Path("interrupted/logs").mkdir()
+    printed, released = resume("interrupted"), read_json("printed.json")["run"]
+    assert keys(printed) >= keys(released)
+    assert printed["verified"]
+    stored = tables("run")
+    assert_same({name: stored[name] for name in ("prices", "dispatch", "flows", "contracts")}, tables("interrupted"))
+
+
+def test_a_run_of_format_2_resumes_and_keeps_its_ledgers(format_2):
+    before = set(contents("run/consortium").values())
+    assert "another scenario" in gridaccord("run", "inputs/swept.yaml", "--resume", "-o", "run", "--in-process").err
+    assert "format 2" in str(resume("run")["unchecked"])
+    Path("run/manifest.json").write_text(json.dumps({**read_json("run/manifest.json"), "state": "running"}))
+    assert "format 2" not in str(resume("run")["unchecked"])
+    assert set(contents("run/earlier/consortium").values()) == before
+    assert gridaccord("report", "run/earlier", "--json").json["verified"]
+
+
+def serve(home, stack):
+    command = [sys.executable, "-m", "gridaccord.cli", "serve", home]
+    with Path(f"{Path(home).name}.log").open("a") as log:
+        node = stack.enter_context(subprocess.Popen(command, env=environment(), stderr=log))
+    stack.callback(node.terminate)
+    return node
+
+
+def until(holds):
+    deadline = time.monotonic() + 150
+    while not holds():
+        assert time.monotonic() < deadline, Path("alpha.log").read_text()[-3000:]
+        time.sleep(0.5)
+
+
+def test_successors_serve_payments_and_the_market(format_2):
+    equip(format_2 / "consortium")
+    before = contents("consortium")
+    with ExitStack() as stack:
+        assert serve("consortium/alpha", stack).wait(60) == 1
+        assert "gridaccord migrate" in Path("alpha.log").read_text()
+        chains = gridaccord("migrate", "consortium", "-o", "new", "--json").json["chains"]
+        for name in MEMBERS:
+            serve(f"new/{name}", stack)
+        printed = _operate()
+    assert contents("consortium") == before
+    assert not keys(read_json("printed.json")) - keys(printed)
+    assert (printed["prove"]["balance"], printed["prove"]["chain_id"]) == (7_000_001, chains["south"]["chain_id"])
+    assert gridaccord("audit", "new/alpha/chains/south", "--json").json["valid"]
+    assert gridaccord("report", "new/alpha", "--json").json["verified"]
+    found = tables("new/alpha")
+    assert found["intervals"]["coupled"] == [True]
+    assert dict(zip(found["tie_lines"]["branch"], found["tie_lines"]["flow_mw"], strict=True))["5"] == 0
+    assert sorted(found["bills"]["metered_mwh"]) == [-20, -10, 30]
+
+
+def _operate():
+    """Pay between regions, and clear the offers that were made on the old chains. Return what the commands print."""
+    printed = {}
+    for name in MEMBERS:
+        printed["status"] = gridaccord("status", f"new/{name}", "--wait", "--json").json
+    payment = ("--from", "north", "--to", "south:delta", "--asset", "EUR", "--amount", "1", "--wait", "--json")
+    printed["pay"] = gridaccord("pay", "new/alpha", *payment).json
+    target = json.dumps({"start_s": OFFERED_S, "duration_s": 3600})
+    for chain, owner in OWNERS.items():
+        printed["submit"] = gridaccord(
+            "submit", f"new/{owner}", "interval_target", target, "--chain", chain, "--json"
+        ).json
+    until(lambda: HubIntervals.of(read_ledger(Path("new/alpha/chains/hub/ledger.sqlite"))).last)
+    printed["prove"] = gridaccord("prove", "new/alpha", "delta", "EUR", "--chain", "south", "--json").json
+    assert not gridaccord(
+        "submit",
+        "new/alpha",
+        "signal_validators",
+        json.dumps({"validators": [f"{name}-validator" for name in MEMBERS]}),
+        "--json",
+    ).json["code"]
+    return printed

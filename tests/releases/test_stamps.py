@@ -1,0 +1,104 @@
+"""Stored files say their format, and the hashes that identify a run survive new keys."""
+
+import io
+import json
+import sqlite3
+from contextlib import closing
+from dataclasses import dataclass, field
+from pathlib import Path
+
+import numpy as np
+import pytest
+
+from actors.fleet import plan
+from actors.fleet.fleet import Fleet
+from coordinator.ledger.machine.genesis import decode_genesis
+from coordinator.node.between.escrow_index import EscrowIndex
+from coordinator.node.readings.file import BatchFile
+from coordinator.node.transactions.transaction_index import TransactionIndex
+from gridaccord import GridAccordError, read_scenario
+from gridaccord.gateway.store import Store
+from gridaccord.runner.prepare import prepare
+from gridaccord.runner.run_folder import RunFolder
+from gridaccord.scenario import scenario
+from gridaccord.sweep.combinations import read_sweep
+from gridaccord.sweep.sweep_folder import SweepFolder
+from gridaccord_base.identities import counted_repr, counted_settings
+from tests.gridaccord.support import gridaccord
+from tests.releases.stored import contents, read_json
+
+
+def test_a_new_key_counts_only_where_it_is_set():
+    class Devices(scenario.Devices):
+        added: int = 7
+
+    before = counted_settings(scenario.Devices())
+    assert counted_settings(Devices()) == counted_settings(Devices(added=7)) == before
+    assert counted_settings(Devices(added=8)) == {**before, "added": 8}
+
+
+def test_a_new_field_counts_only_where_it_is_set():
+    @dataclass(frozen=True)
+    class Late(plan.Late):
+        added: dict = field(default_factory=dict)
+
+    assert counted_repr((Late(5, 1, 2),)) == "(Late(share_ppm=5, from_s=1, until_s=2),)"
+    assert counted_repr((Late(5, added={1: 2}),)) != counted_repr((Late(5),))
+
+
+def test_a_released_run_is_recognized_with_its_fleets(format_3):
+    given = read_scenario("inputs/run.yaml")
+    assert given.config_hash == read_json("interrupted/manifest.json")["config_hash"]
+    assert read_sweep(Path("inputs/sweep.yaml")).config_hash == read_json("sweep/manifest.json")["config_hash"]
+    run = prepare(given, RunFolder(format_3 / "interrupted"), resume=True)
+    for part in run.parts:
+        fleet = Fleet.restore(part.fleets[0], decode_genesis(part.genesis), part.snapshots[0])
+        assert fleet.next_interval == part.fleets[0].intervals[2]
+    later = io.BytesIO()
+    np.savez(later, **{**np.load(io.BytesIO(fleet.snapshot())), "format": "gridaccord-fleet-99"})
+    with pytest.raises(GridAccordError, match="upgrade GridAccord"):
+        Fleet.restore(part.fleets[0], decode_genesis(part.genesis), later.getvalue())
+
+
+def test_a_released_sweep_keeps_its_results(each_release):
+    sweep, folder = read_sweep(Path("inputs/sweep.yaml")), SweepFolder(Path("sweep"))
+    before = contents("sweep")
+    folder.begin(sweep, resume=True)
+    assert folder.changes(sweep.combinations).total() == 2
+    assert contents("sweep") == before
+    folder.keep(sweep.combinations[0], {"objective": 1.0})
+    assert folder.row(sweep.combinations[0]) == {"objective": 1.0}
+    assert set(before.values()) < set(contents("sweep").values())
+    assert read_json("sweep/manifest.json")["state"] == "running"
+
+
+@pytest.mark.parametrize(
+    ("file", "kind", "command"),
+    [
+        ("run/manifest.json", "run", "report run --quiet"),
+        ("interrupted/manifest.json", "run", "run inputs/run.yaml --resume -o interrupted --in-process --quiet"),
+        ("interrupted/progress.json", "progress", "run inputs/run.yaml --resume -o interrupted --in-process --quiet"),
+        ("sweep/manifest.json", "sweep", "sweep inputs/sweep.yaml --resume -o sweep --quiet"),
+        ("sweep/done/*.json", "sweep-row", "sweep inputs/sweep.yaml --resume -o sweep --quiet"),
+    ],
+)
+def test_a_file_of_a_later_release_gets_one_line(format_3, file, kind, command):
+    path = next(format_3.glob(file))
+    path.write_text(json.dumps({**read_json(path), "format": f"gridaccord-{kind}-99"}))
+    before = contents(format_3)
+    ran = gridaccord(*command.split())
+    (line,) = ran.err.splitlines()
+    assert ran.code == 1
+    assert path.name in line
+    assert line.endswith("upgrade GridAccord")
+    assert contents(format_3).items() >= before.items()
+
+
+@pytest.mark.parametrize("kind", [BatchFile, EscrowIndex, TransactionIndex, Store])
+def test_a_database_is_stamped_and_a_later_one_refused(kind, tmp_path):
+    kind(tmp_path / "file").close()
+    with closing(sqlite3.connect(tmp_path / "file")) as connection:
+        assert connection.execute("PRAGMA user_version").fetchone()[0] >= 1
+        connection.execute("PRAGMA user_version = 99")
+    with pytest.raises(GridAccordError, match="upgrade GridAccord"):
+        kind(tmp_path / "file")
