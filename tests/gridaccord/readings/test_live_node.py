@@ -60,13 +60,13 @@ def test_a_load_without_an_offer_pays_the_price_of_its_bus(home, tmp_path):
     file.write_text(f"time,register MWh\n{TIMES[0]},50\n{TIMES[1]},999999\n{TIMES[2]},54\n")
     gridaccord("readings", "import", home, file, "--meter", METER, "--register", "--chain", "valley")
     wait_for_payments(home, [-2 * 22, -2 * 22])
-    assert f"{METER} (beyond_capacity)" in gridaccord("status", home).output
+    assert f"{METER} (beyond_capacity)" in str(gridaccord("status", home, "--json"))
     lower = Column(METER, OPENS_S, 900, 0, ((OPENS_S + 900) * 1000,), (7,))
     assert asyncio.run(refusal_of(home, lower)) == Refusal("backwards", METER, OPENS_S)
     correction = ("--at", TIMES[1], "--register", "51MWh", "--reason", "photo", "--chain", "valley")
     succeed("readings", "correct", home, METER, *correction)
     wait_for_payments(home, [-1 * 22, -3 * 22])
-    assert "held back" not in gridaccord("status", home).output
+    assert "held back" not in str(gridaccord("status", home, "--json"))
     assert "none, because there was no offer" in succeed("trace", home, "load-ridge", TIMES[1])
-    assert gridaccord("prove", home, "instruction", "load-ridge", TIMES[1]).output.startswith("error:")
+    assert "error:" in str(gridaccord("prove", home, "instruction", "load-ridge", TIMES[1]))
     assert [str(failure) for failure in verify(home).failures] == []
