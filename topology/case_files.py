@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 
@@ -22,7 +23,7 @@ from topology.pypsa.reading import is_pypsa, read_pypsa
 from topology.regions import regions_automatic, regions_by_area, regions_from_file
 
 BY_AREA = "area"
-_FILE_READERS = {
+_FILE_READERS: dict[str, Callable[[Path], Case]] = {
     ".raw": read_psse,
     ".json": read_pandapower,
     ".zip": read_cgmes,

@@ -157,7 +157,7 @@ class Log:
             time = " ".join(table.row(row)[place] for place in self._columns.end or self._columns.time)
             problem = f"the newest row is from {time}, more than {self._valid_s} s from now"
             raise table.error(row, problem, "check the meter's clock, time_zone and valid_s")
-        twins = [table.row(twin) for twin in np.flatnonzero(self._times_s == self._times_s[row])]
+        twins = [table.row(int(twin)) for twin in np.flatnonzero(self._times_s == self._times_s[row])]
         for place in (*self._columns.channels, *self._columns.others):
             labels = {twin[place] for twin in twins}
             if len(labels) > 1 and (place in self._columns.channels or not any(map(meanings, labels))):

@@ -130,7 +130,8 @@ def _wide(instants: Instants, times: Container[int], ids: _Ids, measures: Sequen
     if not places:
         raise table.error(None, "there is no column of values", "add element,id,value_mw or columns like demand:ID")
     starts_s = _distinct(instants, np.arange(len(table)), "the row")
-    read, columns = table.number_reader(table.cells(*places.values())), {}
+    read = table.number_reader(table.cells(*places.values()))
+    columns: dict[Key, FloatArray] = {}
     for element in dict.fromkeys(element for element, _ in places):
         keys = [key for key in places if key[0] == element]
         cells = table.cells(*(places[key] for key in keys))
