@@ -18,7 +18,6 @@ from coordinator.consensus.effects import Broadcast, Effect
 from coordinator.consensus.inputs import Input
 from coordinator.consensus.messages import Message, Proposal, Vote
 from coordinator.consensus.signing import Signer, VoteKind, vote_bytes
-from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.metering.billing import Billing, DueBill
 from coordinator.interval.statements.schedules import Metered
 from coordinator.ledger.machine.view import View
@@ -63,26 +62,21 @@ class FalseBilling:
     """Replaces `RegionSeat.billing`, and bills only a fraction (`factor`) of the metered withdrawal."""
 
     def __init__(self, billing: Billing, factor: float) -> None:
-        self._billing, self._factor = billing, factor
+        self._billing, self._factor, self._true_rows = billing, factor, billing.rows
+        # The billing itself must believe the false rows. Otherwise it would keep correcting them.
+        billing.rows = self._false_rows  # type: ignore[method-assign, assignment]
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._billing, name)
 
     def due(self, view: View, time_ms: int) -> DueBill | None:
         """Return the bill that is due, with falsified amounts of energy."""
-        due = self._billing.due(view, time_ms)
-        if due is None:
-            return None
-        # The honest billing code wants to correct each false bill. Such corrections are dropped.
-        billed = RegionIntervals.of(view).positions(due.interval).items()
-        known = {
-            Metered(name, one.metered_wh, one.substituted, one.estimated_wh) for name, one in billed if one.version
-        }
-        rows = tuple(row for row in map(self._falsified, due.rows) if row not in known)
-        return replace(due, rows=rows) if rows else None
+        return self._billing.due(view, time_ms)
+
+    def _false_rows(self, *arguments: Any) -> tuple[bool, list[Metered]]:
+        lacks_readings, rows = self._true_rows(*arguments)
+        return lacks_readings, [self._falsified(row) for row in rows]
 
     def _falsified(self, row: Metered) -> Metered:
-        # Leave estimates for missing readings unchanged. The honest billing code recomputes each estimate, and would
-        # keep correcting a bill that shows a different value.
         is_false = row.energy_wh < 0 and not row.substituted
         return replace(row, energy_wh=round(row.energy_wh * self._factor)) if is_false else row

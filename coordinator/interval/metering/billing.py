@@ -171,15 +171,20 @@ class Billing:
         self._again_ms = 0
 
     def _find(self, books: RegionIntervals, time_ms: int) -> DueBill | None:
-        """Return a due bill or None. Recent intervals come first."""
+        """Return a due bill or None. Recent intervals come first.
+
+        With a stepper, nothing is urgent, and they come last. The newest bill then shows that no correction is pending.
+        """
         self._again_ms = _NEVER
         older = sorted(self._changed.difference(self._recent), key=self._rank)
         at_once = max(1, min(_OLDER_AT_ONCE, _METERS_AT_ONCE // (1 + sum(map(len, self._by_owner.values())))))
-        for interval in (*(one for one in self._recent if one in self._changed), *older[:at_once]):
+        recent = [one for one in self._recent if one in self._changed]
+        is_patient = books.parameters.stepper and older and self._periods.get(older[0])
+        for interval in [*older, *recent][:at_once] if is_patient else [*recent, *older[:at_once]]:
             bill = self._bill_of(interval, books, time_ms)
             if bill is not None:
                 return bill
-        if older[at_once:]:
+        if older[at_once:] or is_patient:
             self._again_ms = 0
         return None
 
@@ -198,7 +203,7 @@ class Billing:
         own = {name: self._by_owner[key] for name, key in keys.items() if key in self._by_owner}
         self._held.discard(interval)
         if any(position.version == 0 for position in positions.values()):
-            lacks_readings, rows = self._rows(books.context.view, interval, period, own, positions)
+            lacks_readings, rows = self.rows(books.context.view, interval, period, own, positions)
             first = tuple(row for row in rows if positions[row.resource].version == 0)
             return None if self._waits(interval, books, time_ms, lacks_readings) else DueBill(interval, 1, first)
         resumed_ms = min(self._bulk_ms[0] + _POSTPONED_MS, self._bulk_ms[1])
@@ -207,7 +212,7 @@ class Billing:
             return None
         revisable = self._revisable(books, interval, own, time_ms)
         if revisable or (period is None and any(positions[name].substituted for name in own)):
-            _, rows = self._rows(books.context.view, interval, period, own, positions)
+            _, rows = self.rows(books.context.view, interval, period, own, positions)
             if late := [row for row in rows if _corrects(row, positions[row.resource], row.resource in revisable)]:
                 version = min(positions[row.resource].version for row in late) + 1
                 following = (row for row in late if positions[row.resource].version + 1 == version)
@@ -226,7 +231,7 @@ class Billing:
             return ()
         return self.counting.edited(own, interval) if period is None else own.keys()
 
-    def _rows(
+    def rows(
         self, view: View, interval: Interval, period: Period | None, own: Meters, positions: Mapping[str, Position]
     ) -> tuple[bool, list[Metered]]:
         """Return whether readings are missing, and the energy to bill, with estimates for meters suspected of theft."""
