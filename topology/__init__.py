@@ -11,10 +11,11 @@ composites    converters with several operating points, and links with losses
 varying       the quantities that may vary in time, and the case of one interval
 validation    checks of a grid before anything is computed from it
 plausibility  checks for values that are probably wrong, such as kW instead of MW
-matpower      cases as MATPOWER files
+susceptances  fits bus couplers and other extreme branches into the range of integers
 dc            the linear (DC) power flow model in integers
 tables/       reads tables as people and spreadsheets save them
 csv_folder/   cases as folders of CSV files
+matpower/     cases as MATPOWER files
 pypsa/        cases as PyPSA networks
 imports/      cases from PSS/E, CGMES, pandapower and RTS-GMLC
 regions       cuts a grid into regions, whose networks are private and whose tie-lines are public

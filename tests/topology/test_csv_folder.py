@@ -240,7 +240,6 @@ def test_a_missing_folder_is_named(tmp_path: Path) -> None:
         ("buses.csv", "North", '"North\nSea"', "line 3: a cell has a line break"),
         ("branches.csv", "a,1,2", "a,1,3", "line 2: branch a (1-3): bus '3' does not exist"),
         ("branches.csv", "a,1,2", "t,1,2", "tie_lines.csv: line 2: branch t (2-1): id t is used twice"),
-        ("branches.csv", "0.01,0.1", "0.01,0", "branches.csv: line 2: branch a (1-2): reactance is zero"),
         ("branches.csv", "0.01,0.1", "0.01,", "line 2: reactance_pu is blank"),
         ("branches.csv", ",50,", ",-50,", "line 2: branch a (1-2): ratings.short_term_mw -50 is negative"),
         ("branches.csv", "TRUE", "maybe", "line 2: transformer 'maybe' is neither true nor false"),
