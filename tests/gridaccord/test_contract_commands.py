@@ -23,7 +23,7 @@ from tests.coordinator.ledger.support import MILLION
 
 def output_of(region: Region, monkeypatch: pytest.MonkeyPatch, *arguments: str) -> str:
     monkeypatch.setattr(contract, "Home", lambda path: SimpleNamespace(path=path))
-    monkeypatch.setattr(contract, "_region", lambda home, chain: "A")
+    monkeypatch.setattr(contract, "own_region", lambda home, chain: "A")
     monkeypatch.setattr(contract, "view_of", lambda home, chain: region.chain.state.view)
     result = CliRunner().invoke(contract.commands, arguments)
     assert result.exit_code == 0, result.exception
