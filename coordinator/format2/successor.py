@@ -71,7 +71,7 @@ def successor_of(old: Store, hub: Successor | None, modules: Sequence[Module]) -
     """Return the successor of an audited chain. A region needs that of its hub. Raises MigrationError."""
     view, tip = View(TranslatedState(old.state.tree)), old.state.header
     _check_at_rest(old, view)
-    books, content = closing_books(old, hub and hub.old), json.loads(old.genesis.encoded)
+    books, content = closing_books(old, hub.old if hub else None), json.loads(old.genesis.encoded)
     content |= {"time_ms": tip.time_ms, "version": VERSION_2, "accounts": [], **_members(view)}
     content["parameters"]["salt"] = hashlib.sha256(old.genesis.encoded + tip.digest).hexdigest()
     sections = content["modules"]

@@ -6,7 +6,7 @@ The exit code is 0 if every check passes, and 1 if one fails or there is nothing
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Annotated
 
@@ -63,17 +63,18 @@ def create_report(run: Path, show_progress: Callable[[str], None]) -> tuple[Veri
     show_progress(f"verifying {len(record.outcomes)} intervals on {len(record.folder.chains)} chains")
     verification = verify_record(record)
     counts |= write_verification(run, verification)
-    write_report(run)
+    write_report(run, verification.unchecked)
     return verification, counts
 
 
-def write_report(run: Path) -> Path:
+def write_report(run: Path, unchecked: Sequence[str] = ()) -> Path:
     """Write RUN/report.html from the tables in the run's folder, and return its path."""
     file = run / REPORT
     found = figures(read_tables(run / FOLDER))
     manifest = json.loads((run / MANIFEST).read_text(encoding="utf-8"))
     title = str(manifest.get("scenario", run.resolve().name))
-    file.write_text(page(found, title, _facts(manifest), manifest.get("places")), encoding="utf-8")
+    facts = _facts(manifest) | ({"not checked:": "; ".join(unchecked)} if unchecked else {})
+    file.write_text(page(found, title, facts, manifest.get("places")), encoding="utf-8")
     return file
 
 
