@@ -1,6 +1,6 @@
 """200 random networks cost what PyPSA finds for each of them.
 
-PyPSA's time goes into setting a problem up, so it gets 20 unconnected networks at once. Each network's cost is its part
+PyPSA's time goes into setting a problem up, so it gets 50 unconnected networks at once. Each network's cost is its part
 of PyPSA's own objective. The market clears each network separately. Every second one links its snapshots.
 """
 
@@ -19,10 +19,11 @@ from topology.case_files import read_case
 from topology.series import WHOLE_CASE, Series
 
 pytestmark = WITHOUT_ADVICE
-BATCHES, NETWORKS, SNAPSHOTS = 10, 20, 4
+BATCHES = ("unsolved", "unequal steps", "numbered with commitment", "periods")
+NETWORKS, SNAPSHOTS = 50, 4
 
 
-def elements(random, *, is_linked, is_solved):
+def elements(random, *, is_linked, is_solved, commits):
     """Yield the kind, name and attributes of each element of a network."""
     draw = random.uniform
 
@@ -87,7 +88,7 @@ def elements(random, *, is_linked, is_solved):
             ("Generator", "biogas", {"e_sum_max": draw(20, 200), **coal}),
             ("GlobalConstraint", "budget", budget),
         ]
-        if is_solved:
+        if commits and random.random() < 0.5:
             switching = {
                 "start_up_cost": draw(0, 500),
                 "shut_down_cost": 40.0,
@@ -107,7 +108,7 @@ def batch(seed):
     random, network = Random(f"pypsa batch {seed}"), network_at()
     hours = [random.choice([0.25, 1.0, 3.0]) for _ in range(SNAPSHOTS)]
     unequal = [HOURS[0] + timedelta(hours=start) for start in accumulate([0, *hours[:-1]])]
-    network.set_snapshots([HOURS, unequal, range(SNAPSHOTS), HOURS[:2], unequal][seed % 5])
+    network.set_snapshots([HOURS, unequal, range(SNAPSHOTS), HOURS[:2]][BATCHES.index(seed)])
     if len(network.snapshots) < SNAPSHOTS:
         network.periods = [2031, 2040]
         network.investment_period_weightings["objective"] = [1.0, 0.6]
@@ -115,7 +116,9 @@ def batch(seed):
         network.snapshot_weightings[column] = hours
     alike = defaultdict(dict)
     for number in range(NETWORKS):
-        for kind, name, row in elements(random, is_linked=number % 2, is_solved=seed % 2):
+        for kind, name, row in elements(
+            random, is_linked=number % 2, is_solved=seed != "unsolved", commits="commitment" in seed
+        ):
             own = {
                 key: f"{number}/{one}" if key.startswith("bus") or one == "coal" else one for key, one in row.items()
             }
@@ -151,16 +154,16 @@ def part(case, number):
     return replace(case, grid=grid, series=Series(case.table.times, columns))
 
 
-@pytest.mark.parametrize("seed", range(BATCHES))
+@pytest.mark.parametrize("seed", BATCHES)
 def test_random_networks_cost_what_pypsa_finds(tmp_path, seed):
-    network, path = batch(seed), tmp_path / ("networks.nc" if seed % 3 else "networks")
+    network, path = batch(seed), tmp_path / ("networks.nc" if seed in BATCHES[:2] else "networks")
     save = network.export_to_netcdf if path.suffix else network.export_to_csv_folder
-    if not seed % 2:
+    if seed == "unsolved":
         save(path)
     optimum(network)
-    if seed % 2:
+    if seed != "unsolved":
         save(path)
     expected, case = operating_costs(network), read_case(path, plan=True)
     assert len(expected) == NETWORKS
-    assert any("the saved" in warning for warning in case.warnings) == bool(seed % 2)
+    assert any("the saved" in warning for warning in case.warnings) == (seed != "unsolved")
     assert {number: cost_of(part(case, number)) for number in expected} == pytest.approx(dict(expected), rel=1e-6)
