@@ -47,7 +47,7 @@ _SLOW = (
     "gridaccord/runner/test_machines.py",
     "gridaccord/runner/test_examples.py",
     "gridaccord/sweep/test_sweeping.py",
-    "topology/pypsa/test_random_networks.py",
+    "topology/pypsa",
     "coordinator/node/between/test_following_hub.py",
     "gridaccord/test_pilot.py",
     "coordinator/node/test_versions.py",

@@ -19,7 +19,7 @@ from topology.tables.text import as_text
 
 _COLUMNS: Mapping[str, str] = {
     "intervals": "time duration_s objective production_cost gap rounds bytes seconds disclosed_share flowgates"
-    " lmp_min lmp_weighted lmp_max shed_mw curtailed_mw violated_mw lmp_mean",
+    " lmp_min lmp_weighted lmp_max shed_mw curtailed_mw violated_mw lmp_mean weight_h",
     "prices": "time bus region carrier lmp energy congestion loss",
     "dispatch": "time unit bus dispatched_mw offered_mw curtailed_mw",
     "flows": "time kind id from_bus to_bus flow_mw limit_mw shadow_price",
@@ -105,7 +105,7 @@ def _interval_row(result: IntervalResult) -> Sequence[_Cell]:
     counts = (result.rounds, result.bytes_sent, result.seconds, result.disclosed_share, result.flowgates)
     prices = (result.lmp_min, result.lmp_weighted, result.lmp_max)
     costs = (result.objective, result.production_cost, result.gap)
-    return (result.interval.duration_s, *costs, *counts, *prices, *unserved, result.lmp_mean)
+    return (result.interval.duration_s, *costs, *counts, *prices, *unserved, result.lmp_mean, result.interval.hours)
 
 
 def _flow_rows(result: IntervalResult) -> Iterator[Sequence[_Cell]]:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from importlib import import_module
 
 import networkx as nx
 
@@ -11,8 +10,6 @@ from topology.grid import ELECTRICITY, Bus
 from topology.pypsa.elements import BRANCHES, CONVERTERS, Elements
 
 _ELECTRIC = ("AC", "DC", ELECTRICITY, "")
-_DEGREES = 4326
-"""The EPSG code of latitude and longitude."""
 
 
 def read_buses(elements: Elements, demand_mw: Mapping[str, float]) -> tuple[dict[str, Bus], list[str]]:
@@ -20,7 +17,7 @@ def read_buses(elements: Elements, demand_mw: Mapping[str, float]) -> tuple[dict
     wires: nx.MultiGraph[str] = nx.MultiGraph([(one.text("bus0"), one.text("bus1")) for one in elements.of(*BRANCHES)])
     carriers, areas, places, warnings = _carriers(elements, wires), _areas(elements, wires), _places(elements), []
     if not all(abs(latitude) <= 90 and abs(longitude) <= 180 for latitude, longitude in places.values()):
-        warnings.append("x and y of the buses are not degrees, so maps leave them out; set `n.srid` to their EPSG code")
+        warnings.append("x and y of the buses are not degrees, so maps leave them out")
         places = {}
     buses = {}
     for name, bus in elements.buses.items():
@@ -58,9 +55,5 @@ def _areas(elements: Elements, wires: nx.MultiGraph[str]) -> dict[str, str]:
 
 def _places(elements: Elements) -> dict[str, tuple[float, float]]:
     """Return the latitude and longitude of the buses that have a position."""
-    points = {name: (float(bus.result("x")[0]), float(bus.result("y")[0])) for name, bus in elements.buses.items()}
-    points = {name: point for name, point in points.items() if any(point)}
-    if points and elements.network.srid != _DEGREES:
-        projection = import_module("pyproj").Transformer.from_crs(elements.network.crs, _DEGREES, always_xy=True)
-        points = {name: projection.transform(*point) for name, point in points.items()}
-    return {name: (y, x) for name, (x, y) in points.items()}
+    places = {name: (float(bus.result("y")[0]), float(bus.result("x")[0])) for name, bus in elements.buses.items()}
+    return {name: place for name, place in places.items() if any(place)}

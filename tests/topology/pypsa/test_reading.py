@@ -66,12 +66,6 @@ def test_piecewise_costs_and_a_controlled_phase_shifter(tmp_path):
     assert cost_of(case_of_network(network, "steps", plan=True)) == pytest.approx(best)
 
 
-def test_projected_coordinates_become_degrees(tmp_path):
-    buses = "name,x,y\nnorth,4321000,3210000\nsouth,4321000,3000000\n"  # The first is the origin of EPSG:3035.
-    north = read_case(saved(tmp_path, buses=buses, network=USUAL["network"].replace("4326", "3035"))).grid.buses[0]
-    assert (north.latitude_deg, north.longitude_deg) == pytest.approx((52, 10))
-
-
 @pytest.mark.parametrize("name", ["low_voltage", "varying_link", "weightings"])
 def test_a_network_costs_the_same_as_a_csv_folder(tmp_path, name):
     write_csv_folder(read_case(saved(tmp_path, name)), tmp_path / "own")
