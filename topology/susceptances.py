@@ -14,7 +14,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 if TYPE_CHECKING:
     import networkx as nx
@@ -97,7 +97,8 @@ def _meshes(lines: Sequence[Line], members: Sequence[int]) -> list[list[int]]:
     import networkx as nx
 
     graph = _graph(lines, members)
-    graph.remove_edges_from(list(nx.bridges(graph)))
+    bridges: list[Any] = list(nx.bridges(graph))
+    graph.remove_edges_from(bridges)
     parts = (buses for buses in nx.connected_components(graph) if len(buses) > 1)
     return [[number for _, _, number in graph.edges(buses, keys=True)] for buses in parts]
 

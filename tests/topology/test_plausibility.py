@@ -19,6 +19,7 @@ GRID = Grid(
 )
 # Unit gen74 of MATPOWER's case_RTS_GMLC.m: the second slope is 0.000069 per MWh below the first.
 PUBLISHED = ((396.0, 3208.986), (397.33333, 3219.79067), (398.66667, 3230.59533), (400.0, 3241.4))
+COSTS = (CostRow("gen74", (0.0, 20.0)),)
 TIME = "2035-05-01T00:00:00+00:00"
 
 
@@ -27,7 +28,7 @@ def with_points(*points: tuple[float, float]) -> Case:
 
 
 def with_series(element: str, name: str, value_mw: float) -> Case:
-    return Case(GRID, series=(SeriesRow(TIME, element, name, value_mw),))
+    return Case(GRID, COSTS, series=(SeriesRow(TIME, element, name, value_mw),))
 
 
 def test_a_rounding_error_in_published_costs_is_repaired_with_a_warning() -> None:
@@ -66,7 +67,7 @@ def test_demand_in_kw_is_an_error_with_the_likely_cause() -> None:
         (with_series("demand", "b", 500.0), "is 500 MW, and all units in service produce 400 MW at most"),
         (with_series("demand", "b", 0.05), "is the file in GW?"),
         (with_series("available", "gen74", 300_000.0), "(is it in kW?): 1 (gen74)"),
-        (Case(replace(GRID, buses=(Bus("a", demand_mw=900.0), Bus("b")))), "demand of all buses is 900 MW"),
+        (Case(replace(GRID, buses=(Bus("a", demand_mw=900.0), Bus("b"))), COSTS), "demand of all buses is 900 MW"),
     ],
 )
 def test_power_that_may_be_in_another_unit_gives_a_warning(case: Case, text: str) -> None:
@@ -75,5 +76,5 @@ def test_power_that_may_be_in_another_unit_gives_a_warning(case: Case, text: str
 
 
 def test_a_plausible_series_has_no_warning() -> None:
-    for case in (with_series("demand", "b", 45.0), with_series("available", "gen74", 390.0), Case(GRID)):
+    for case in (with_series("demand", "b", 45.0), with_series("available", "gen74", 390.0), Case(GRID, COSTS)):
         assert check_plausibility(case, "case") == case
