@@ -1,8 +1,8 @@
 """Reads MATPOWER case files (`.m`). Such a file is a MATLAB program, but it is never executed.
 
 expressions  evaluates arithmetic on numbers and matrices
-statements   follows the assignments of a file, and refuses all other code
 tables       the tables of the case format, and their columns
+statements   follows the assignments of a file, and refuses all other code
 costs        the costs of generators and DC lines
 dc_lines     DC lines, with their losses and costs
 reading      builds a case from the tables
