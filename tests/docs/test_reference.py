@@ -9,7 +9,7 @@ from pathlib import Path
 from docs.extension import GENERATED, expanded, settings
 from gridaccord.results.tables import PROOFS, TABLES
 from gridaccord.scenario.scenario import Fault, FaultKind
-from gridaccord.sweep.columns import COMBINATION, ERROR, FIGURES, LMP, PROFIT, SEED
+from gridaccord.sweep.columns import COMBINATION, ERROR, FIGURES, LMP, LMP_MEAN, PROFIT, SEED
 from tests.docs.pages import DOCS, ROOT
 from tests.gridaccord.support import gridaccord
 
@@ -59,7 +59,7 @@ def test_every_column_of_a_run_and_of_a_sweep_is_there() -> None:
     wanted = [column for table in (*TABLES, *PROOFS) for column in table.columns]
     assert [row[0] for row in page] == [f"`{column.name}`" for column in wanted]
     assert all(column.meaning for column in wanted)
-    sweep = (COMBINATION, SEED, *FIGURES, LMP, PROFIT, ERROR)
+    sweep = (COMBINATION, SEED, *FIGURES, LMP, LMP_MEAN, PROFIT, ERROR)
     assert [row[0] for row in rows("reference/sweep", "column")] == [f"`{column.name}`" for column in sweep]
 
 
