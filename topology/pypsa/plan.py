@@ -186,7 +186,8 @@ class Plan:
         price = np.clip(worth, -_HIGHEST_PRICE * size, _HIGHEST_PRICE * size).round(6)
         leeway = max(_LEEWAY_MW / size, _LEEWAY_SHARE * float(np.abs(power).max()))
         low, high = np.maximum(power - leeway, operation.low), np.minimum(power + leeway, operation.high)
-        low, high = (np.where(low > high, power, limit) for limit in [low, high])
+        # Limits in whole watts keep the cost exact, even if the price is far above it.
+        low, high = ((np.where(low > high, power, limit) * size).round(6) / size for limit in [low, high])
         return Operation(low, high, cost - price * power, price)
 
 
