@@ -6,6 +6,7 @@ summary     sums over all intervals
 output      the outcome as CSV files
 money       a larger unit of money, for coupling very high prices
 market      the market of all regions in one process; sweeps use it too
+true_costs  adds the decimals of costs that offers cannot hold
 study       couples the intervals of a case
 display     the outcome on the screen, or as JSON
 command     the commands for a case, with their options

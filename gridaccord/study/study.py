@@ -15,6 +15,7 @@ from gridaccord.scenario.price_caps import rules_for
 from gridaccord.study.coupled import CentralReference, IntervalResult, area_label
 from gridaccord.study.market import DEFAULT_WINDOW_PER_MWH, ChangingMarket, RegionalMarket
 from gridaccord.study.reading import CoupledInterval, read_outcome
+from gridaccord.study.true_costs import at_true_costs, lost_centrally, lost_decimals
 from topology.case_files import BY_AREA, choose_regions
 from topology.dc import Convention, DcNetwork, build_dc_network
 from topology.grid import Case, Grid
@@ -111,13 +112,16 @@ class Study:
         offers, book, tables = self._offered(interval)
         market = self._markets.at(interval.changes)
         outcome = market.couple(Interval(interval.start_s, interval.duration_s), [table.steps for table in tables])
-        return read_outcome(CoupledInterval(market.cut, self._rules, interval, offers, book, tables, outcome))
+        result = read_outcome(CoupledInterval(market.cut, self._rules, interval, offers, book, tables, outcome))
+        return at_true_costs(result, offers, lost_decimals(self.case, interval, offers))
 
     def central(self, interval: MarketInterval) -> CentralReference:
         """Solve one interval centrally, with all data and the true costs. Raises OfferError, SolverError."""
         network, demand_w = self._network_and_demand(interval)
-        solution = true_optimum(network, self._refined(interval), demand_w, self._rules)
-        return CentralReference(solution.objective_micro_per_h / MICRO, solution.seconds)
+        offers, rules = self._refined(interval), self._rules
+        solution, lost = true_optimum(network, offers, demand_w, rules), lost_decimals(self.case, interval, offers)
+        more = lost_centrally(network, _book(self.case, interval, offers, rules), rules, lost) if lost.any() else 0.0
+        return CentralReference(solution.objective_micro_per_h / MICRO + more, solution.seconds)
 
     def _network_and_demand(self, interval: MarketInterval) -> tuple[DcNetwork, dict[str, int]]:
         return self._markets.at(interval.changes).cut.network, interval_demand_w(self.case.grid, interval)

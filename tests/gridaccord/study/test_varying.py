@@ -73,6 +73,13 @@ def test_the_series_of_a_link_with_losses_apply_in_both_directions(tmp_path):
     assert_costs(scenario, 3 * USUAL - 12 * (0.5 * 70 - 20))
 
 
+def test_costs_count_with_all_their_decimals(tmp_path):
+    scenario_with(tmp_path, rows("marginal_cost", "gas", [0.0123456789]))
+    found = gridaccord("clear", tmp_path, "--check", "--json").json
+    costs = [found["objective"], found["production_cost"], found["central"]["objective"]]
+    assert costs == pytest.approx([120 * 0.0123456789] * 3, rel=1e-9)
+
+
 def test_regions_announce_the_outages_of_tie_lines(tmp_path):
     scenario = scenario_with(tmp_path, rows("branch_in_service", "1", [1, 0, 0, 1, 0], range(0, 300, 60)))
     outages = market_of(scenario, read_case(tmp_path)).outages
