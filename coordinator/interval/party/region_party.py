@@ -22,6 +22,7 @@ from coordinator.market.coupling.interval_state import PublicationWindow
 from coordinator.market.coupling.public import PublicNetwork
 from coordinator.market.coupling.region import RegionAgent
 from coordinator.market.errors import CertificateError, OfferError, ProtocolError, SolverError
+from coordinator.market.fixed_point import PRICE_BITS
 from coordinator.market.offers import MarketRules
 from protos.gridaccord.v1 import coupling_pb2 as pb
 from topology.arrays import IntArray
@@ -187,7 +188,10 @@ class RegionParty:
         elif isinstance(message, Agreed):
             transfer = message.regions[self._known.grid.index].amount
             others = priced(self._unoffered, self._offered.network, agent.clearing)
-            schedule = Schedule(transfer, scheduled(self._offered, agent.clearing), others)
+            rows = scheduled(self._offered, agent.clearing)
+            # If nobody has offered anything, a price of 0 means nothing. The energy then waits for the next price.
+            has_price = rows or any(abs(row.price) >> PRICE_BITS for row in others)
+            schedule = Schedule(transfer, rows, others if has_price else ())
             self._messages[_at(topic, Step.SCHEDULE)] = schedule.encode()
         else:
             assert isinstance(message, Blamed), "there are no other hub messages"

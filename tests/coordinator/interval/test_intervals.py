@@ -274,3 +274,13 @@ def test_with_the_rule_held_an_excluded_region_keeps_its_last_exchange() -> None
     assert net.neutral(1) == sum(agreement.regions[1].amount for agreement in net.agreements())
     for chain in (net.hub, *net.regions):
         check_books(chain.state.tree)
+
+
+def test_energy_of_an_hour_without_any_offer_waits_for_the_next_price() -> None:
+    net, (empty, following) = net_of(2)
+    net.run(empty[0])
+    books = RegionIntervals.of(net.regions[0].state.view)
+    assert (books.scheduled_topic.interval, books.positions(empty[0])) == (empty[0], {})
+    offer_all(net, following)
+    net.run(following[0])
+    assert RegionIntervals.of(net.regions[0].state.view).period(following[0]).from_s == empty[0].start_s

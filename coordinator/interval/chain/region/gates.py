@@ -6,6 +6,7 @@ from coordinator.interval.chain.region.books import (
     GATE_KEY,
     OFFER_KEY,
     PERIOD_KEY,
+    SCHEDULE_KEY,
     SEALED,
     SEALING_NAME,
     TARGET_KEY,
@@ -70,8 +71,17 @@ def close_gate(books: RegionIntervals, interval: Interval) -> None:
             break
         books.records.delete(key)
     books.records.put(GATE_KEY, interval.encode())
-    view, block, last = books.context.view, books.context.block, books.scheduled_topic
+    view, block = books.context.view, books.context.block
     if in_force(view, VERSION_2):
-        from_s = interval.start_s if last is None else last.interval.end_s
+        from_s = _unbilled_from_s(books, interval)
         period = Period(from_s, reading_rules(view).late_limit_s, block.height, block.time_ms // 1000)
         books.records.put(PERIOD_KEY + interval.encode(), period.encode())
+
+
+def _unbilled_from_s(books: RegionIntervals, interval: Interval) -> int:
+    """Return the time from which no schedule covers the energy. An empty schedule covers none."""
+    last = books.scheduled_topic
+    if last is None:
+        return interval.start_s
+    period, is_empty = books.period(last.interval), not any(books.records.items(SCHEDULE_KEY + last.interval.encode()))
+    return period.from_s if period and is_empty else last.interval.end_s
