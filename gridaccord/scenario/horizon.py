@@ -63,8 +63,13 @@ def check_gapless(intervals: Sequence[MarketInterval], source: str) -> None:
             raise ConfigurationError(f"{source}: {problem}; fill it, set `intervals: {count}`, or use `couple`")
 
 
-def check_stores(case: Case, source: str) -> None:
-    """Raise ConfigurationError if a series changes what a store cannot plan with."""
+def check_devices(case: Case, source: str) -> None:
+    """Raise ConfigurationError if a series changes what a store cannot plan with, or a converter can reverse."""
+    reversing = {name for name, values in case.table.of_element("must_take").items() if (values < 0).any()}
+    for unit in case.grid.resources:
+        if unit.in_service and unit.bus not in case.grid.bus_position and (unit.min_mw < 0 or unit.id in reversing):
+            problem = f"converter {unit.id} can run backwards, which devices and chains do not support"
+            raise ConfigurationError(f"{source}: {problem}; declare a converter for each direction")
     for key in case.table.columns:
         if key[0] in _CONSTANT_FOR_STORES:
             raise _refusal(source, key, "a store that bids for itself needs one value", "make it constant")

@@ -23,8 +23,8 @@ from gridaccord.scenario.cases import SECONDS_PER_HOUR, MarketInterval, run_inte
 from gridaccord.scenario.consortium import owner_of
 from gridaccord.scenario.horizon import (
     announced_outages,
+    check_devices,
     check_gapless,
-    check_stores,
     of_one_length,
     without_gaps,
     without_series,
@@ -103,7 +103,7 @@ def market_of(
     Raises ConfigurationError, GridError, OfferError, FleetError.
     """
     case = without_series(case, scenario.ignore_series).with_convention((choices or scenario).convention)
-    check_stores(case, scenario.shown_case)
+    check_devices(case, scenario.shown_case)
     network = build_dc_network(case.grid)
     chosen = zip(network.bus_ids, choose_regions(case.grid, network, scenario.regions), strict=True)
     kept = choices.region_of_site if choices else {}

@@ -18,6 +18,7 @@ from typing import Any
 import numpy as np
 
 from topology.arrays import FloatArray
+from topology.composites import BACK
 from topology.errors import GridError
 from topology.grid import (
     LINK_LOSSES,
@@ -106,7 +107,7 @@ class _Reader:
         if plan and self._reasons:
             elements, self._origin = with_results(elements, self._reasons)
             self._plan = Plan(elements, self._snapshots.cost_hours)
-        self._elements = elements
+        self._elements, self._is_for_devices = elements, not plan
         demand_mw = self._demand_mw()
         self._buses, self._warnings = read_buses(elements, {bus: fmean(one) for bus, one in demand_mw.items()})
         sizes = [*demand_mw.values(), *(one.capacity for one in elements.of(*DISPATCHED))]
@@ -224,7 +225,7 @@ class _Reader:
         name = _unique(element.name, "process", self._links)
         low, high = np.minimum(operation.low, 0.0) if operation.may_stop else operation.low, operation.high
         if operation.has_cost or (efficiency != 1).any():
-            # As in `topology.composites.lossy_link`, except that one converter serves both directions.
+            # As in `topology.composites.lossy_link`, except that one link serves both directions.
             head = self._buses[f"{name}:end"] = Bus(f"{name}:end", area=head.area, carrier=head.carrier)
             wider = self._finite(2 * np.array([[min(low.min(), 0.0)], [max(high.max(), 0.0)]]))
             losses = operation._replace(low=wider[0], high=wider[1])
@@ -240,7 +241,19 @@ class _Reader:
     def _add_converter(
         self, name: str, kind: str, tail: Bus, outputs: list[tuple[Bus, FloatArray]], operation: Operation
     ) -> None:
-        area, most_mw = outputs[0][0].area, max(-float(operation.low.min()), float(operation.high.max()))
+        """Add a converter. Devices and chains run converters only forwards, so they get one for each direction."""
+        (head, efficiency), *others = outputs
+        if self._is_for_devices and operation.low.min() < 0 < efficiency.min():
+            back = operation._replace(low=operation.low.clip(max=0), high=operation.high.clip(max=0))
+            fed = [(tail, 1 / efficiency), *((bus, -ratio / efficiency) for bus, ratio in others)]
+            self._add_in_area(head.area, name + BACK, "converter", head, fed, back.scaled(-efficiency))
+            operation = operation._replace(low=operation.low.clip(min=0), high=operation.high.clip(min=0))
+        self._add_in_area(head.area, name, kind, tail, outputs, operation)
+
+    def _add_in_area(
+        self, area: str, name: str, kind: str, tail: Bus, outputs: list[tuple[Bus, FloatArray]], operation: Operation
+    ) -> None:
+        most_mw = max(-float(operation.low.min()), float(operation.high.max()))
         ends = tuple(
             Output(self._near(bus, area, most_mw * float(np.abs(one).max())), self._snapshots.vary(series, name, one))
             for (bus, one), series in zip(outputs, EFFICIENCIES, strict=False)

@@ -6,6 +6,9 @@ from pathlib import Path
 import pytest
 import yaml
 
+from gridaccord.scenario.scenario import Devices, Scenario
+from gridaccord.sweep.combinations import Study
+from gridaccord.sweep.market_day import run_day
 from tests.gridaccord.support import gridaccord
 from tests.topology.pypsa.support import WITHOUT_ADVICE, cost_of, network_at, optimum
 from topology.case_files import read_case
@@ -30,6 +33,13 @@ def test_a_network_costs_what_pypsa_finds(tmp_path, capfd, name):
     found = gridaccord("clear" if "one_snapshot" in name else "couple", saved(tmp_path, name), "--json").json
     assert found.get("scenarios", [found])[0]["objective"] == pytest.approx(NETWORKS[name]["cost"], abs=0.005)
     assert not capfd.readouterr().out, "the solver's output would spoil the JSON"
+
+
+@pytest.mark.parametrize(("link", "saving"), [("d,south,lv,50,-1,1", 0), ("d,south,lv,50,-1,0.75", 2 * 10 * 20)])
+def test_a_sweep_runs_links_backwards(tmp_path, link, saving):
+    path = saved(tmp_path, "low_voltage", links=f"name,bus0,bus1,p_nom,p_min_pu,efficiency\n{link}")
+    day = run_day(Scenario(name="back", case=path, devices=Devices(flexible_share=0)), Study(), read_case(path))
+    assert sum(one.objective for one in day.intervals) == pytest.approx(2400 - saving)
 
 
 def test_a_dear_unit_sets_its_price(tmp_path):
@@ -68,7 +78,7 @@ def test_piecewise_costs_and_a_controlled_phase_shifter(tmp_path):
 
 @pytest.mark.parametrize("name", ["low_voltage", "varying_link", "weightings"])
 def test_a_network_costs_the_same_as_a_csv_folder(tmp_path, name):
-    write_csv_folder(read_case(saved(tmp_path, name)), tmp_path / "own")
+    write_csv_folder(read_case(saved(tmp_path, name), plan=True), tmp_path / "own")
     assert cost_of(read_case(tmp_path / "own")) == pytest.approx(NETWORKS[name]["cost"])
 
 
