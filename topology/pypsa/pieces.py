@@ -83,7 +83,10 @@ def _relaxed(polynomial: tuple[float, ...], min_mw: float, max_mw: float) -> lis
     for side, nearest_mw, farthest_mw in ((1, min_mw, max_mw), (-1, -max_mw, -min_mw)):
         if farthest_mw > 0:
             touch_mw = side * (min(max(best_mw, nearest_mw), farthest_mw) or farthest_mw)
-            pieces.append(_Piece(*sorted((0.0, touch_mw)), constant / touch_mw + linear + quadratic * touch_mw))
+            pieces.append(
+                _Piece(min(0.0, touch_mw), max(0.0, touch_mw), constant / touch_mw + linear + quadratic * touch_mw)
+            )
             if abs(touch_mw) < farthest_mw:
-                pieces.append(_Piece(*sorted((touch_mw, side * inf)), linear + 2 * quadratic * touch_mw, quadratic))
+                left_mw, right_mw = sorted((touch_mw, side * inf))
+                pieces.append(_Piece(left_mw, right_mw, linear + 2 * quadratic * touch_mw, quadratic))
     return pieces or _whole(polynomial)
