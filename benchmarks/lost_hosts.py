@@ -10,7 +10,9 @@ code is 1 if a price, a schedule or a bill differs, or if a failure costs 20 s o
 from __future__ import annotations
 
 import random
+import shutil
 import statistics
+import subprocess
 import time
 from pathlib import Path
 from typing import Annotated
@@ -24,6 +26,7 @@ from benchmarks.interruptions import RECOVERY_S, differences
 from gridaccord.results.events import read_events
 from gridaccord.sweep.sweep_folder import SweepFolder
 
+ATTEMPTS = 3
 SCENARIO = "small.yaml"
 _FILES = {
     SCENARIO: "{name: small, case: gridaccord/examples/five_buses/grid, intervals: 3, devices: {meters: 20}}",
@@ -49,10 +52,22 @@ def _seconds_to(run: Path, kind: str) -> float:
     return elapsed_s[kind] - elapsed_s["chains_ready"]
 
 
+def _start_with_all_nodes(cluster: HostCluster, name: str) -> subprocess.Popen[bytes]:
+    """Start a run in which every node takes part. Ray may restart a worker once more just after its return."""
+    for _ in range(ATTEMPTS):
+        cluster.wait_for_workers()
+        process = cluster.gridaccord(f"run {SCENARIO} -o {name}")
+        cluster.wait_for_event(process, name, "interval_opened")
+        if all(event["kind"] != "validators_absent" for event in read_events(cluster.home(HEAD) / name)):
+            return process
+        progress(f"{name}: a node was absent before the failure; repeating the run")
+        cluster.finish(process)
+        shutil.rmtree(cluster.home(HEAD) / name)
+    raise RuntimeError(f"{name}: a node was absent at each of {ATTEMPTS} starts")
+
+
 def _disturbed_run(cluster: HostCluster, name: str, failure: str, host: int, after_s: float) -> Path:
-    cluster.wait_for_workers()
-    process = cluster.gridaccord(f"run {SCENARIO} -o {name}")
-    cluster.wait_for_event(process, name, "chains_ready")
+    process = _start_with_all_nodes(cluster, name)
     time.sleep(after_s)
     cluster.do(failure, host)
     cluster.finish(process)
