@@ -32,18 +32,18 @@ _FILE_READERS: dict[str, Callable[[Path], Case]] = {
 _FORMATS = "MATPOWER (.m), PyPSA (.nc), PSS/E (.raw), pandapower (.json), CGMES (.zip) or a folder of CSV files"
 
 
-def read_case(path: Path, *, plan: bool = False, ideal_dc_lines: bool = False) -> Case:
+def read_case(path: Path, *, plan: bool = False, as_early_release: bool = False) -> Case:
     """Read a case in any format. A format without time series may have a `series.csv` beside it.
 
     With `plan`, the stores and commitment of a PyPSA network follow PyPSA's results (see `topology.pypsa.plan`).
-    With `ideal_dc_lines`, the DC lines of a MATPOWER file have neither losses nor costs.
+    With `as_early_release`, MATPOWER's DC lines have neither losses nor costs, and names in CSV files are not trimmed.
     Raise GridError with the name of the file.
     """
-    return check_plausibility(_read_case(path, plan, ideal_dc_lines), str(path))
+    return check_plausibility(_read_case(path, plan, as_early_release), str(path))
 
 
-def _read_case(path: Path, plan: bool, ideal_dc_lines: bool) -> Case:
-    readers = {".m": partial(read_matpower, ideal_dc_lines=ideal_dc_lines), **_FILE_READERS}
+def _read_case(path: Path, plan: bool, as_early_release: bool) -> Case:
+    readers = {".m": partial(read_matpower, ideal_dc_lines=as_early_release), **_FILE_READERS}
     if (read := readers.get(path.suffix.lower())) and not path.is_dir():
         return with_series(read(path), path.parent)
     if is_pypsa(path):
@@ -59,7 +59,7 @@ def _read_case(path: Path, plan: bool, ideal_dc_lines: bool) -> Case:
         return read_rts_gmlc(path)
     if _is_foreign(path) and cgmes_files(path):
         return with_series(read_cgmes(path), path)
-    return read_csv_folder(path)
+    return read_csv_folder(path, verbatim=as_early_release)
 
 
 def _is_foreign(folder: Path) -> bool:

@@ -46,5 +46,5 @@ def _market_of_early_release(folder: RunFolder, scenario: Scenario) -> ScenarioM
     files = {path.parent.name: path for path in folder.consortium.glob(f"*/chains/*/{GRID}")}
     region_of = {site: one.name for one in map(read_region, files.values()) for site in one.network.site_ids}
     path = scenario.case
-    case = read_as_early_release(path) if is_pypsa(path) else read_case(path, ideal_dc_lines=True)
+    case = read_as_early_release(path) if is_pypsa(path) else read_case(path, as_early_release=True)
     return market_of(scenario, case, choices=Choices("pglib", region_of, None))

@@ -48,14 +48,14 @@ _KEYS = ("base_mva", "name", "convention", "time_zone", "date_order", "decimal",
 _READ_APART = ("system.csv", "carriers.csv", SERIES)
 
 
-def read_csv_folder(path: Path) -> Case:
-    """Read the case in the folder at `path`.
+def read_csv_folder(path: Path, *, verbatim: bool = False) -> Case:
+    """Read the case in the folder at `path`. With `verbatim`, names keep their padding and spelling.
 
     Tie-lines come after the other branches. Costs are in the order of the units.
     """
     if not path.is_dir():
         raise GridError(str(path), "", "is not a folder", "give the folder that holds system.csv and buses.csv")
-    folder = Folder(path, Notation(how_to_set="set {key} to {value} in system.csv"))
+    folder = Folder(path, Notation(how_to_set="set {key} to {value} in system.csv", verbatim=verbatim))
     system = _system(folder)
     folder.notation = _notation(system, folder.notation)
     carrier_rows = folder.rows("carriers.csv")

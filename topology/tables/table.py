@@ -185,7 +185,7 @@ def parse_table(
     stream = io.TextIOWrapper(io.BytesIO(content), encoding, newline=None)
     head = list(islice(stream, HEADER_WITHIN_LINES))
     separator, header = _layout(head, find_header, source)
-    records = _records(chain(head[header.position :], stream), separator, header.position, source)
+    records = _records(chain(head[header.position :], stream), separator, header.position, source, notation.verbatim)
     header_line, first = next(records)
     names = tuple(" ".join(name.splitlines()) for name in map(cleaned, first))
     if not header.has_names:
@@ -193,7 +193,9 @@ def parse_table(
         records = chain([(header_line, first)], records)
     while len(names) > 1 and not names[-1]:
         names = names[:-1]
-    texts, codes, lines, broken = _encoded(records, len(names), source, skip_broken)
+    texts, codes, lines, broken = _encoded(
+        records, len(names), source, skip_broken, str if notation.verbatim else cleaned
+    )
     last_line = max([header_line, *lines[-1:].tolist(), *broken])
     table = Table(source, notation, separator, header_line, names, texts, codes, lines, last_line, broken, warnings)
     filled = np.fromiter(map(bool, texts), dtype=bool, count=len(texts))
@@ -220,8 +222,10 @@ def _split(line: str, separator: str) -> list[str]:
     return []
 
 
-def _records(lines: Iterable[str], separator: str, skipped: int, source: str) -> Iterator[tuple[int, list[str]]]:
-    reader = csv.reader(lines, delimiter=separator, skipinitialspace=True, strict=True)
+def _records(
+    lines: Iterable[str], separator: str, skipped: int, source: str, verbatim: bool
+) -> Iterator[tuple[int, list[str]]]:
+    reader = csv.reader(lines, delimiter=separator, skipinitialspace=not verbatim, strict=True)
     try:
         for cells in reader:
             yield skipped + reader.line_num, cells
@@ -231,7 +235,7 @@ def _records(lines: Iterable[str], separator: str, skipped: int, source: str) ->
 
 
 def _encoded(
-    records: Iterable[tuple[int, list[str]]], width: int, source: str, skip_broken: bool
+    records: Iterable[tuple[int, list[str]]], width: int, source: str, skip_broken: bool, clean: Callable[[str], str]
 ) -> tuple[list[str], NDArray[np.int32], NDArray[np.int32], tuple[int, ...]]:
     broken: list[int] = []
     texts: list[str] = []
@@ -251,9 +255,9 @@ def _encoded(
         codes.extend(map(code_of, cells))
         lines.append(line)
         if len(known) > _REMEMBERED_TEXTS:
-            texts += map(cleaned, known)
+            texts += map(clean, known)
             known.clear()
-    texts += map(cleaned, known)
+    texts += map(clean, known)
     return texts, np.asarray(codes, dtype=np.int32).reshape(-1, width), np.asarray(lines, dtype=np.int32), tuple(broken)
 
 
