@@ -43,7 +43,10 @@ def read_case(path: Path, *, plan: bool = False, as_early_release: bool = False)
 
 
 def _read_case(path: Path, plan: bool, as_early_release: bool) -> Case:
-    readers = {".m": partial(read_matpower, ideal_dc_lines=as_early_release), **_FILE_READERS}
+    readers: dict[str, Callable[[Path], Case]] = {
+        ".m": partial(read_matpower, ideal_dc_lines=as_early_release),
+        **_FILE_READERS,
+    }
     if (read := readers.get(path.suffix.lower())) and not path.is_dir():
         return with_series(read(path), path.parent)
     if is_pypsa(path):

@@ -132,7 +132,7 @@ class BoundaryImpedance:
         Near a bus coupler, the product with Z loses many digits. One step of iterative refinement restores them.
         """
         angles = self.matrix[:, buses] @ injection
-        missing = -(self._laplacian @ angles)
+        missing = -np.asarray(self._laplacian @ angles)
         missing[buses] += injection
         return np.asarray(angles + self.matrix @ missing)
 

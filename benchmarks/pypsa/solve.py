@@ -13,6 +13,7 @@ import json
 import sys
 import time
 from importlib.metadata import version
+from typing import Any
 
 import numpy as np
 import pandas as pd
@@ -30,7 +31,7 @@ def network_of(given: dict[str, np.ndarray]) -> pypsa.Network:
     buses = [f"bus-{number}" for number in range(given["withdrawal_mw"].shape[1])]
     network.add("Bus", buses, v_nom=1.0)
     lines = [f"line-{number}" for number in range(len(given["from_bus"]))]
-    ends = {"bus0": named(buses, given["from_bus"]), "bus1": named(buses, given["to_bus"])}
+    ends: dict[str, Any] = {"bus0": named(buses, given["from_bus"]), "bus1": named(buses, given["to_bus"])}
     network.add("Line", lines, **ends, x=1.0 / given["susceptance_mw"], r=0.0, s_nom=given["limit_mw"])
     links = [f"link-{number}" for number in range(len(given["link_from"]))]
     if links:
@@ -38,7 +39,7 @@ def network_of(given: dict[str, np.ndarray]) -> pypsa.Network:
         ends = {"bus0": named(buses, given["link_from"]), "bus1": named(buses, given["link_to"])}
         network.add("Link", links, **ends, p_nom=high, p_min_pu=low / high, p_max_pu=1.0)
     loads = pd.DataFrame(given["withdrawal_mw"], columns=[f"load-{bus}" for bus in buses])
-    network.add("Load", loads.columns, bus=buses, p_set=loads)
+    network.add("Load", list(loads.columns), bus=buses, p_set=loads)
     names = [f"step-{number}" for number in range(steps)]
     widths = pd.DataFrame(given["width_mw"], columns=names)
     prices = pd.DataFrame(given["price_per_mwh"], columns=names)

@@ -214,7 +214,7 @@ class _Loader(yaml.SafeLoader):
     def fetch_more_tokens(self) -> None:
         if self.flow_level + len(self.indents) > _DEPTH_MAX:
             raise RecursionError  # Stop early: the scanner's time grows with the square of the depth.
-        super().fetch_more_tokens()  # type: ignore[no-untyped-call]
+        super().fetch_more_tokens()
 
 
 _Loader.yaml_implicit_resolvers = {
