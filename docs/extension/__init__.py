@@ -35,6 +35,7 @@ GENERATED: Mapping[str, Callable[[], str]] = {
     "node-keys": settings.node_keys,
     "metrics": tables.metrics,
     "run-tables": tables.run_tables,
+    "ac-tables": tables.ac_tables,
     "proof-tables": tables.proof_tables,
     "messages": messages.messages,
     "modules": modules.modules,

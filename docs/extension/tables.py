@@ -8,7 +8,7 @@ import pyarrow as pa
 
 from coordinator.node.setup.metrics import NodeMetrics
 from docs.extension.text import inline, sentence, table
-from gridaccord.results.tables import PROOFS, TABLES, Column, Table
+from gridaccord.results.tables import AC_TABLES, PROOFS, TABLES, Column, Table
 from gridaccord.sweep.columns import COMBINATION, ERROR, FIGURES, LMP, LMP_MEAN, PROFIT, SEED
 
 
@@ -20,6 +20,11 @@ def run_tables() -> str:
 def proof_tables() -> str:
     """Return the tables of a run's verification with their columns."""
     return _sections(PROOFS)
+
+
+def ac_tables() -> str:
+    """Return the tables of the AC check with their columns."""
+    return _sections(AC_TABLES)
 
 
 def sweep_columns() -> str:

@@ -70,22 +70,27 @@ def run(
     resume: bool = False,
     in_process: bool = False,
     listener: RunListener | None = None,
+    ac: bool = False,
 ) -> RunResult:
     """Run a scenario from offers to payments, verify the result, and write tables and a report.
 
     `output` is a new folder, by default one in `results/`. With `resume`, the run in that folder continues.
     `in_process` runs without Ray. A failed check raises no error: look at `verified` of the result.
+    `ac` adds the AC check to the tables and the report.
     """
     if resume and output is None:
         raise ConfigurationError("resume needs `output`, the folder of the run to continue")
     given = scenario if isinstance(scenario, Scenario) else read_scenario(scenario)
     # These imports take seconds, and an error in the scenario should not wait for them.
     from gridaccord.report.command import REPORT, create_report
+    from gridaccord.results.checks.ac import check_ac_inputs
     from gridaccord.results.production import production_totals
     from gridaccord.runner.first_release import EARLIER, begin_again, is_of_first_release
     from gridaccord.runner.prepare import prepare
     from gridaccord.runner.run_folder import COMPLETE, RunFolder
 
+    if ac:
+        check_ac_inputs(given.case)
     folder = RunFolder(new_results_folder(given.name) if output is None else Path(output))
     listener = listener or RunListener()
     with locked_folder(folder.path, create=not resume):
@@ -100,7 +105,7 @@ def run(
             listener.heading(prepared)
             _drive(prepared, _backend(given, folder, in_process), listener)
             folder.complete(prepared.scenario)
-        verification, _ = create_report(folder.path, listener.say)
+        verification, _ = create_report(folder.path, listener.say, ac)
         return RunResult(folder.path, folder.path / REPORT, production_totals(folder.path), verification)
 
 

@@ -39,6 +39,7 @@ def run(
     ] = False,
     as_json: Annotated[bool, typer.Option("--json", help="Print one JSON object at the end.")] = False,
     quiet: Annotated[bool, typer.Option("--quiet", help="Show no progress.")] = False,
+    ac: Annotated[bool, typer.Option("--ac", help="Also check the schedules with an AC power flow.")] = False,
 ) -> None:
     """Run a scenario from offers to payments, verify the result, and write a report."""
     given = read_scenario(scenario)
@@ -46,7 +47,7 @@ def run(
         raise typer.BadParameter("--resume needs --output, the folder of the run to continue")
     folder = output or new_results_folder(scenario.stem)
     try:
-        result = running.run(given, folder, resume=resume, in_process=in_process, listener=_Progress(quiet))
+        result = running.run(given, folder, resume=resume, in_process=in_process, listener=_Progress(quiet), ac=ac)
     except (KeyboardInterrupt, asyncio.CancelledError):
         again = shlex.join(["gridaccord", "run", str(scenario), "--resume", "-o", str(folder)])
         typer.echo(f"interrupted; continue with: {again}", err=True)
@@ -57,6 +58,7 @@ def run(
 
 
 def _show(result: running.RunResult, as_json: bool) -> None:
+    from gridaccord.report.ac import read_ac_summary
     from gridaccord.report.command import show, verdict
 
     if as_json:
@@ -66,6 +68,7 @@ def _show(result: running.RunResult, as_json: bool) -> None:
             "commitment": RELAXED_COMMITMENT,
             "totals": result.totals,
             **verdict(result.verification),
+            "ac": read_ac_summary(result.folder),
         }
         typer.echo(json.dumps(document, indent=2, allow_nan=False))
     else:

@@ -1,6 +1,9 @@
 """`gridaccord report`: the results of a run on one HTML page that needs no network. The browser draws the charts.
 
 figures  the data for the charts, from the tables of a run
+ac       the findings of the AC check
+layout   the positions of buses in a drawing
+network  the data for the drawing of the grid
 page     the page with its style, scripts and data
 plot     the payments of contracts as an SVG file
 command  the command `gridaccord report`

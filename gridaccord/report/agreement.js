@@ -202,4 +202,4 @@ function showColumns() {
   ])));
 }
 
-for (const show of [showHead, showTiles, showGrid, showCarriers, showPrices, showMix, showLines, showMoney, showMisfits, showSuspects, showDisputes, showScores, showAgreement, showFaults, showProof, showColumns]) show();
+for (const show of [showHead, showTiles, showGrid, showNetwork, showAc, showCarriers, showPrices, showMix, showLines, showMoney, showMisfits, showSuspects, showDisputes, showScores, showAgreement, showFaults, showProof, showColumns]) show();

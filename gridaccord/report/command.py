@@ -13,8 +13,11 @@ from typing import Annotated
 import pyarrow.parquet as pq
 import typer
 
+from gridaccord.report.ac import ac_summary, read_ac_summary
 from gridaccord.report.figures import figures
+from gridaccord.report.network import coordinates_of, network_figures
 from gridaccord.report.page import page
+from gridaccord.results.checks.ac import write_ac_check
 from gridaccord.results.checks.verdict import Verification
 from gridaccord.results.checks.verification import verify_record, write_verification
 from gridaccord.results.collect import MANIFEST, read_run, write_record
@@ -32,28 +35,31 @@ RunPath = Annotated[
 ]
 AsJson = Annotated[bool, typer.Option("--json", help="Print one JSON object.")]
 Quiet = Annotated[bool, typer.Option("--quiet", help="Show no progress.")]
+WithAc = Annotated[bool, typer.Option("--ac", help="Also check the schedules with an AC power flow.")]
 
 
-def report(run: RunPath, as_json: AsJson = False, quiet: Quiet = False) -> None:
+def report(run: RunPath, as_json: AsJson = False, quiet: Quiet = False, ac: WithAc = False) -> None:
     """Build tables from the ledgers of a run or node, verify the results independently, and write an HTML report."""
 
     def show_progress(line: str) -> None:
         if not quiet:
             typer.echo(line, err=True)
 
-    verification, counts = create_report(run, show_progress)
+    verification, counts = create_report(run, show_progress, ac)
     if as_json:
         totals = production_totals(run)
         document = {"report": str(run / REPORT), "tables": counts, "totals": totals, **verdict(verification)}
-        typer.echo(json.dumps(document, indent=2, allow_nan=False))
+        typer.echo(json.dumps(document | {"ac": read_ac_summary(run)}, indent=2, allow_nan=False))
     else:
         show(verification, run / REPORT)
     if not verification.passed:
         raise typer.Exit(1)
 
 
-def create_report(run: Path, show_progress: Callable[[str], None]) -> tuple[Verification, dict[str, int]]:
-    """Verify a run, and write its tables and its page. Raises RunError.
+def create_report(
+    run: Path, show_progress: Callable[[str], None], ac: bool = False
+) -> tuple[Verification, dict[str, int]]:
+    """Verify a run, and write its tables and its page. `ac` adds the AC check. Raises RunError.
 
     Return the verification, and the number of rows of each table.
     """
@@ -63,15 +69,21 @@ def create_report(run: Path, show_progress: Callable[[str], None]) -> tuple[Veri
     show_progress(f"verifying {len(record.outcomes)} intervals on {len(record.folder.chains)} chains")
     verification = verify_record(record)
     counts |= write_verification(run, verification)
-    write_report(run, verification.unchecked)
+    try:
+        if ac:
+            counts |= write_ac_check(record, show_progress)
+    finally:
+        write_report(run, verification.unchecked)
     return verification, counts
 
 
 def write_report(run: Path, unchecked: Sequence[str] = ()) -> Path:
     """Write RUN/report.html from the tables in the run's folder, and return its path."""
     file = run / REPORT
-    found = figures(read_tables(run / FOLDER))
+    tables = read_tables(run / FOLDER)
     manifest = json.loads((run / MANIFEST).read_text(encoding="utf-8"))
+    network = network_figures(tables, coordinates_of(run) if manifest.get("places") else {})
+    found = figures(tables) | {"network": network, "ac": ac_summary(tables)}
     title = str(manifest.get("scenario", run.resolve().name))
     facts = _facts(manifest) | ({"not checked:": "; ".join(unchecked)} if unchecked else {})
     file.write_text(page(found, title, facts, manifest.get("places")), encoding="utf-8")
@@ -158,6 +170,10 @@ def show(verification: Verification, file: Path) -> None:
     suspects = pq.read_table(file.parent / FOLDER / "suspects.parquet", columns=["bus"])["bus"].to_pylist()
     if suspects:
         typer.echo(f"{'suspects':<16} meters at {len(set(suspects))} buses show too little; the report lists them")
+    if ac := read_ac_summary(file.parent):
+        typer.echo(f"{'AC check':<16} {'within all limits' if ac['within_limits'] else 'NOT passed'}:")
+        for label, lines in (("found", ac["findings"]), ("assumed", ac["assumptions"])):
+            typer.echo("\n".join(f"  {label:<14} {line}" for line in lines))
     failures = list(verification.failures)
     for failure in failures[:_FAILURES_SHOWN]:
         typer.echo(f"error: {failure}", err=True)

@@ -232,7 +232,7 @@ function choose(at) {
   document.getElementById("slider").setAttribute("aria-valuetext", labels[at] || "");
   put("when", labels[at] || "");
   document.getElementById("graph").redraw();
-  document.getElementById("flows")?.redraw?.();
+  for (const id of ["flows", "network"]) document.getElementById(id)?.redraw?.();
   showExchange();
   showInterval();
   document.querySelectorAll("svg .chosen").forEach((mark) => mark.moveTo(at));

@@ -545,6 +545,52 @@ TABLES = (
 """The tables that follow from a run's ledgers and events."""
 PROOFS = (CHAINS, CHECKS, FAILURES)
 """The tables of the verification."""
+AC_TABLES = (
+    Table(
+        "ac_intervals",
+        "interval of the AC check",
+        (
+            _INTERVAL,
+            Column("converged", _FLAG, "", "whether the AC power flow found a solution; if not, all numbers are null"),
+            Column("problem", _TEXT, "", "why the solver stopped without a solution"),
+            Column("loss_mw", _REAL, "MW", "losses of all branches"),
+            Column("lowest_voltage_pu", _REAL, "per unit", "lowest voltage of all buses"),
+            Column("highest_voltage_pu", _REAL, "per unit", "highest voltage of all buses"),
+            Column("highest_loading", _REAL, "per unit", "highest loading of all branches with a rating"),
+            Column("violated_buses", _WHOLE, "", "number of buses with a voltage outside their limits"),
+            Column("violated_branches", _WHOLE, "", "number of branches above their rating"),
+        ),
+    ),
+    Table(
+        "ac_buses",
+        "converged interval and bus, in islands with branches and power",
+        (
+            _INTERVAL,
+            _BUS,
+            Column("voltage_pu", _REAL, "per unit", "magnitude of the voltage"),
+            Column("min_voltage_pu", _REAL, "per unit", "lower limit of the voltage"),
+            Column("max_voltage_pu", _REAL, "per unit", "upper limit of the voltage"),
+            Column("supplied_mvar", _REAL, "Mvar", "reactive power that the units at the bus supply"),
+            Column("violated", _FLAG, "", "whether the voltage is more than 0.0001 per unit outside its limits"),
+        ),
+    ),
+    Table(
+        "ac_branches",
+        "converged interval and branch in service, in islands with power",
+        (
+            _INTERVAL,
+            *_BRANCH,
+            Column("flow_mw", _REAL, "MW", "active power that enters at from_bus"),
+            Column("flow_mvar", _REAL, "Mvar", "reactive power that enters at from_bus"),
+            Column("loss_mw", _REAL, "MW", "active power that the branch loses"),
+            Column("apparent_mva", _REAL, "MVA", "apparent power at the end where it is higher"),
+            Column("loading", _REAL, "per unit", "apparent_mva over the normal rating; null if that is unlimited or 0"),
+            Column("violated", _FLAG, "", "whether apparent_mva is more than 0.01 % above the rating"),
+        ),
+    ),
+    Table("ac_assumptions", "assumption of the AC check", (Column("assumption", _TEXT, "", "what was assumed"),)),
+)
+"""The tables that a run has only after an AC check."""
 
 
 def write_tables(folder: Path, tables: Sequence[Table], rows: Mapping[str, Sequence[Row]]) -> dict[str, int]:
@@ -566,4 +612,5 @@ def _data(table: Table, rows: Sequence[Row]) -> pa.Table:
 
 def read_tables(folder: Path) -> dict[str, pa.Table]:
     """Return every table of a run by its name. Raises OSError if one is missing."""
-    return {table.name: pq.read_table(folder / f"{table.name}.parquet") for table in (*TABLES, *PROOFS)}
+    ac = AC_TABLES if all((folder / f"{table.name}.parquet").is_file() for table in AC_TABLES) else ()
+    return {table.name: pq.read_table(folder / f"{table.name}.parquet") for table in (*TABLES, *PROOFS, *ac)}

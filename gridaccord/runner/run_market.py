@@ -14,6 +14,7 @@ from gridaccord.scenario.market import Choices, ScenarioMarket, market_of
 from gridaccord.scenario.scenario import Scenario
 from gridaccord_base.stamps import Format
 from topology.case_files import read_case
+from topology.grid import Case
 from topology.pypsa.early import read_as_early_release
 from topology.pypsa.reading import is_pypsa
 from topology.region_files import read_region
@@ -29,6 +30,14 @@ def store_market(folder: RunFolder, market: ScenarioMarket) -> None:
     replace_file(folder.path / _FILE, json.dumps(_FORMAT.stamped(_CHOICES.dump_python(choices, mode="json"))).encode())
 
 
+def stored_case(folder: RunFolder, scenario: Scenario) -> Case:
+    """Read the case of a run in the same way as the release that began the run. Raises GridError."""
+    path = scenario.case
+    if (folder.path / _FILE).exists():
+        return read_case(path)
+    return read_as_early_release(path) if is_pypsa(path) else read_case(path, as_early_release=True)
+
+
 def stored_market(folder: RunFolder, scenario: Scenario) -> ScenarioMarket:
     """Return the market with which a run began. Raises the errors of `market_of`, and FormatError."""
     path = folder.path / _FILE
@@ -38,13 +47,11 @@ def stored_market(folder: RunFolder, scenario: Scenario) -> ScenarioMarket:
         choices = _CHOICES.validate_python(_FORMAT.read_json(path))
     except ValidationError:
         raise ConfigurationError(f"{path}: the file is damaged; restore it") from None
-    return market_of(scenario, read_case(scenario.case), choices=choices)
+    return market_of(scenario, stored_case(folder, scenario), choices=choices)
 
 
 def _market_of_early_release(folder: RunFolder, scenario: Scenario) -> ScenarioMarket:
     """Releases that wrote no such file used PGLib's convention, ideal DC lines, and equal steps for quadratic costs."""
     files = {path.parent.name: path for path in folder.consortium.glob(f"*/chains/*/{GRID}")}
     region_of = {site: one.name for one in map(read_region, files.values()) for site in one.network.site_ids}
-    path = scenario.case
-    case = read_as_early_release(path) if is_pypsa(path) else read_case(path, as_early_release=True)
-    return market_of(scenario, case, choices=Choices("pglib", region_of, None))
+    return market_of(scenario, stored_case(folder, scenario), choices=Choices("pglib", region_of, None))

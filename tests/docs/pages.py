@@ -40,6 +40,7 @@ LONG_WALKS = [
     ["tutorial", "guides/compare-variants", "guides/python", "guides/repeat"],
     ["guides/own-grid"],
     ["guides/carriers"],
+    ["guides/ac-check"],
     ["guides/faults"],
     ["examples/carriers/README", "examples/five_carriers/README", "examples/rts_gmlc/README"],
     ["guides/consortium", "guides/pay", "guides/operate"],

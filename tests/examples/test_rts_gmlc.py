@@ -36,8 +36,11 @@ def rows(folder: Path, table: str) -> list[dict[str, str]]:
 def test_the_converter_writes_the_example_byte_for_byte(scenario: str, tmp_path: Path) -> None:
     result = convert(tmp_path / "case", *SCENARIOS[scenario])
     assert result.returncode == 0, result.stderr
-    written = {path.name: path.read_bytes() for path in (tmp_path / "case").iterdir()}
-    assert written == {path.name: path.read_bytes() for path in (EXAMPLE / scenario).iterdir()}
+    written, stored = (
+        {path.relative_to(case): path.read_bytes() for path in case.rglob("*.*")}
+        for case in (tmp_path / "case", EXAMPLE / scenario)
+    )
+    assert written == stored
 
 
 @pytest.mark.parametrize("scenario", SCENARIOS)

@@ -24,13 +24,18 @@ _LEFT_OUT = "elements that are disconnected or switched off, and left out"
 _Row = Mapping[str, Any]
 
 
-def load_network(content: bytes, suffix: str, path: Path, remedy: str) -> Any:
-    """Return the network in the content of the file at `path`. Raises GridError with this remedy."""
+def import_powsybl() -> Any:
+    """Return pypowsybl. Raises ModuleNotFoundError."""
     # Without a handler, the library's notes about its own optional features would go to the terminal.
     if not (logger := logging.getLogger("powsybl")).handlers:
         logger.addHandler(logging.NullHandler())
+    return import_module("pypowsybl")
+
+
+def load_network(content: bytes, suffix: str, path: Path, remedy: str) -> Any:
+    """Return the network in the content of the file at `path`. Raises GridError with this remedy."""
     try:
-        pypowsybl = import_module("pypowsybl")
+        pypowsybl = import_powsybl()
     except ModuleNotFoundError:
         raise GridError(str(path), "", "this format needs pypowsybl", "run `pip install pypowsybl`") from None
     # The library would also read neighbouring files of the same name, so it gets a folder of its own.

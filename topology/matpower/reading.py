@@ -71,6 +71,12 @@ def read_matpower(path: Path, *, ideal_dc_lines: bool = False) -> Case:
     return case if ideal_dc_lines else with_losses_and_costs(case, dcline, read_costs(dclinecost, len(dcline)))
 
 
+def read_tables(path: Path, *names: str) -> list[Table]:
+    """Return these tables of a file, with the columns that a case leaves out."""
+    fields = _in_format_2(str(path), read_fields(str(path), _text(path)))
+    return [table_of(str(path), name, fields.numbers.get(name)) for name in names]
+
+
 def _text(path: Path) -> str:
     try:
         content = path.read_bytes()

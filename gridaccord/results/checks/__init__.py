@@ -14,4 +14,5 @@ energy          does the energy in bills follow from the readings?
 economy         do contracts, certificates and shipments follow from the transactions?
 money           is everything paid for, and do payments sum to zero?
 verification    all checks
+ac              voltages, loadings and losses in an AC power flow; needs the case, and is no part of the verdict
 """

@@ -1,0 +1,110 @@
+// The grid bus by bus, and the AC check.
+
+const NETWORK = DATA.network;
+const BUS_PRICES = new Map(DATA.buses.map((one) => [one.bus, one]));
+const MOST_NAMED = 150, WORST_LISTED = 8;
+const lowest = (values) => values.filter(known).reduce((one, other) => Math.min(one, other), Infinity);
+const highest = (values) => values.filter(known).reduce((one, other) => Math.max(one, other), -Infinity);
+const branchName = (line) => `${line.branch} (${line.from_bus}–${line.to_bus})`;
+const powerText = (value) => number(value, Math.abs(value) < 10 ? 3 : Math.abs(value) < 1000 ? 1 : 0);
+
+const MARKET_VIEW = {
+  name: "Market", unit: "EUR/MWh at a bus", digits: 2, worst: "at or above its limit",
+  values: (bus) => BUS_PRICES.get(bus.bus).lmp, marked: () => false,
+  power: (line) => line.flow_mw[chosen], loading: (line) => share(line, chosen), full: (line) => share(line, chosen) >= 0.9999,
+};
+const AC_VIEW = {
+  name: "AC check", unit: "pu (ring: outside limits)", digits: 3, worst: "above its rating",
+  values: (bus) => bus.ac?.voltage_pu || [], marked: (bus) => bus.ac?.violated[chosen],
+  power: (line) => line.ac?.apparent_mva[chosen], loading: (line) => line.ac?.loading[chosen], full: (line) => line.ac?.violated[chosen],
+};
+
+function withTip(element, title, rows) {
+  element.addEventListener("pointermove", (event) => showTip(event, title, rows()));
+  element.addEventListener("pointerleave", hideTip);
+  return element;
+}
+
+// The pixel of each bus. Buses at the same place, such as those of one substation, form a small spiral.
+function busPixels(width, radius) {
+  const margin = 36, [wide, high] = [0, 1].map((axis) => highest(NETWORK.buses.map((bus) => bus.spot[axis])) || 1e-9);
+  const scale = Math.min((width - 2 * margin) / wide, Math.min(640, 220 + 6 * NETWORK.buses.length) / high), crowds = new Map();
+  const at = new Map(NETWORK.buses.map(({ bus, spot }) => {
+    const [x, y] = [width / 2 + (spot[0] - wide / 2) * scale, margin + spot[1] * scale];
+    const cell = String([x, y].map((value) => Math.round(value / radius))), before = crowds.get(cell) || 0, far = 2 * radius * Math.sqrt(before);
+    crowds.set(cell, before + 1);
+    return [bus, [x + far * Math.cos(2.4 * before), y + far * Math.sin(2.4 * before)]];
+  }));
+  return { at, height: high * scale + 2 * margin };
+}
+
+// Parallel circuits bend apart.
+function drawBranches(view, at, radius) {
+  const most = Math.max(1e-9, highest(NETWORK.branches.map((line) => Math.abs(view.power(line) || 0)))), circuits = new Map();
+  return NETWORK.branches.map((line) => {
+    const ends = [line.from_bus, line.to_bus].sort(), [one, other] = ends.map((bus) => at.get(bus)), key = JSON.stringify(ends), before = circuits.get(key) || 0;
+    circuits.set(key, before + 1);
+    const [dx, dy] = [other[0] - one[0], other[1] - one[1]], bend = ((-1) ** before * Math.ceil(before / 2) * 2 * radius) / (Math.hypot(dx, dy) || 1);
+    const loading = view.loading(line), level = view.full(line) ? 3 : loading >= 0.9 ? 2 : loading >= 0.6 ? 1 : 0;
+    return withTip(svg("path", {
+      d: `M${one}Q${one[0] + dx / 2 - dy * bend} ${one[1] + dy / 2 + dx * bend} ${other}`, fill: "none", stroke: LEVELS[level][1], "data-branch": line.branch,
+      "stroke-width": radius * (0.25 + (0.6 * Math.abs(view.power(line) || 0)) / most), "stroke-dasharray": view.power(line) ? null : "4 4",
+    }), `line ${branchName(line)}`, () => [
+      ["market", `${powerText(line.flow_mw[chosen])} MW · ${percent(share(line, chosen))}`],
+      ...(line.ac ? [["AC", `${powerText(AC_VIEW.power(line))} MVA · ${percent(AC_VIEW.loading(line))}`]] : [])]);
+  });
+}
+
+function drawNetwork(view, width) {
+  const count = NETWORK.buses.length, radius = Math.min(8, Math.max(2, width / 18 / Math.sqrt(count))), { at, height } = busPixels(width, radius);
+  const now = NETWORK.buses.map((bus) => view.values(bus)[chosen]), [low, high] = [lowest(now), highest(now)];
+  const buses = NETWORK.buses.map((bus, index) => {
+    const [x, y] = at.get(bus.bus), { region, lmp } = BUS_PRICES.get(bus.bus);
+    return withTip(svg("g", { "data-bus": bus.bus }, [
+      view.marked(bus) ? svg("circle", { cx: x, cy: y, r: radius + 4, fill: "none", stroke: "var(--bad)", "stroke-width": 2 }) : [],
+      svg("circle", { cx: x, cy: y, r: radius, stroke: "var(--soft)", fill: known(now[index]) ? `rgb(${heat((now[index] - low) / (high - low || 1))})` : "var(--card)" }),
+      count <= Math.min(MOST_NAMED, width / 8) ? svg("text", { x, y: y - radius - 5, "text-anchor": "middle", class: "soft halo" }, bus.bus.length > 12 ? `${bus.bus.slice(0, 11)}…` : bus.bus) : [],
+    ]), `bus ${bus.bus}, ${area(region)}`, () => [["price", `${euros(lmp[chosen])} EUR/MWh`], ...(bus.ac ? [["voltage", `${number(bus.ac.voltage_pu[chosen], 3)} pu`]] : [])]);
+  });
+  document.getElementById("network-slider").value = chosen;
+  put("network-when", labels[chosen]);
+  return [
+    svg("svg", { viewBox: `0 0 ${width} ${height}`, role: "img", "aria-label": "the buses and lines of the grid; the table below has the values" }, [drawBranches(view, at, radius), buses]),
+    now.some(known) ? ramp(number(low, view.digits), number(high, view.digits), view.unit) : el("p", { class: "bad-text" }, "There is no solution for this interval."),
+    legend([...["below 60 %, or no limit", "60 % or more", "90 % or more", view.worst].map((name, level) => [name, LEVELS[level][1], null]), ["no flow", LEVELS[0][1], "4 4"]]),
+    values(["bus", view.unit.split(" ")[0]], () => NETWORK.buses.map((bus, index) => [bus.bus, number(now[index], view.digits)])),
+  ];
+}
+
+function dropSection(id) {
+  document.querySelectorAll(`#${id}, nav a[href="#${id}"]`).forEach((one) => one.remove());
+}
+
+function showNetwork() {
+  if (!NETWORK) return dropSection("buses");
+  const slider = document.getElementById("network-slider"), others = NETWORK.buses.length - NETWORK.located;
+  slider.max = labels.length - 1;
+  slider.addEventListener("input", () => choose(Number(slider.value)));
+  put("network-note", NETWORK.located ? `Buses are at their coordinates${others ? `, or else beside a neighbour (${number(others)})` : ""}.` : "Coordinates are not available, so the drawing is schematic.",
+    " The width of a line shows its flow, and the colour its loading. Controllable links are not drawn.");
+  choices("network-choice", [...(DATA.ac ? [AC_VIEW] : []), MARKET_VIEW].map((view) => [view.name, () => fit("network", (width) => drawNetwork(view, width))]));
+}
+
+// The elements with the highest `severity`. Those that break a limit come first.
+function worstInAc(elements, severity) {
+  const ranked = (elements || []).filter((one) => one.ac).map((one) => ({ ...one, count: sum(one.ac.violated), severity: severity(one.ac) }));
+  return ranked.filter((one) => Number.isFinite(one.severity)).sort((one, other) => Math.sign(other.count) - Math.sign(one.count) || other.severity - one.severity).slice(0, WORST_LISTED);
+}
+
+function showAc() {
+  if (!DATA.ac) return dropSection("ac");
+  const list = (lines) => el("ul", {}, lines.map((line) => el("li", {}, line)));
+  const buses = worstInAc(NETWORK?.buses, (ac) => Math.max(1 - lowest(ac.voltage_pu), highest(ac.voltage_pu) - 1))
+    .map((bus) => [bus.bus, number(lowest(bus.ac.voltage_pu), 3), number(highest(bus.ac.voltage_pu), 3), number(bus.count)]);
+  const lines = worstInAc(NETWORK?.branches, (ac) => highest(ac.loading))
+    .map((line) => [branchName(line), percent(line.severity), percent(share(line, line.ac.loading.indexOf(line.severity))), number(line.count)]);
+  put("ac-findings", el("h3", { class: DATA.ac.within_limits ? "good-text" : "bad-text" }, DATA.ac.within_limits ? "✓ Within all limits" : "✗ Not passed"), list(DATA.ac.findings));
+  put("ac-assumptions", el("h3", {}, "Assumed"), list(DATA.ac.assumptions));
+  put("ac-buses", buses.length ? grid(["bus", "lowest pu", "highest pu", "intervals outside limits"], buses, "tnnn") : []);
+  put("ac-lines", lines.length ? grid(["line", "highest loading", "market, at that time", "intervals above rating"], lines, "tnnn") : []);
+}

@@ -1,0 +1,64 @@
+"""The data for the drawing of the electric grid, bus by bus."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pyarrow as pa
+import pyarrow.compute as pc
+
+from gridaccord.report.figures import Json, Place, Tables
+from gridaccord.report.layout import Coordinates, positions
+from gridaccord.runner.run_folder import RunFolder
+from gridaccord.runner.run_market import stored_case
+from gridaccord.scenario.scenario import read_scenario
+from gridaccord_base.errors import GridAccordError
+from topology.grid import ELECTRICITY
+
+
+def coordinates_of(run: Path) -> Coordinates:
+    """Return the coordinates in the case of a run. If the case is gone, there are none, and the page says so."""
+    try:
+        buses = stored_case(RunFolder(run), read_scenario(run / "scenario.yaml")).grid.buses
+    except GridAccordError:
+        return {}
+    return {
+        bus.id: (bus.latitude_deg, bus.longitude_deg)
+        for bus in buses
+        if bus.latitude_deg is not None and bus.longitude_deg is not None
+    }
+
+
+def network_figures(tables: Tables, coordinates: Coordinates) -> Json | None:
+    """Return buses and branches with lists by interval, or None if there are no buses to draw."""
+    electric = tables["prices"].filter(pc.field("carrier") == ELECTRICITY)["bus"].unique()
+    if not (names := electric.to_pylist()):
+        return None
+    place = {start: number for number, start in enumerate(sorted(tables["intervals"]["interval"].to_pylist()))}
+    flows = tables["flows"].filter(pc.field("from_bus").isin(electric))
+    branches = flows.group_by(["branch", "from_bus", "to_bus"], use_threads=False).aggregate([]).to_pylist()
+    points, located = positions(names, [(one["from_bus"], one["to_bus"]) for one in branches], coordinates)
+    dc = _lists(flows, "branch", place, "flow_mw", "limit_mw")
+    ac = _lists(tables.get("ac_branches"), "branch", place, "apparent_mva", "loading", "violated")
+    voltages = _lists(tables.get("ac_buses"), "bus", place, "voltage_pu", "violated")
+    spots = zip(names, points.round(5).tolist(), strict=True)
+    return {
+        "located": located,
+        "buses": [{"bus": name, "spot": spot, "ac": voltages.get(name)} for name, spot in spots],
+        "branches": [{**one, **dc[one["branch"]], "ac": ac.get(one["branch"])} for one in branches],
+    }
+
+
+def _lists(table: pa.Table | None, key: str, place: Place, *columns: str) -> dict[str, dict[str, list[float | None]]]:
+    """Return these columns for each element, as lists by interval. Four digits keep the page small."""
+    if table is None:
+        return {}
+    names, starts = table[key].to_pylist(), table["interval"].to_pylist()
+    found: dict[str, dict[str, list[float | None]]] = {
+        name: {column: [None] * len(place) for column in columns} for name in set(names)
+    }
+    for column in columns:
+        for name, start, value in zip(names, starts, table[column].to_pylist(), strict=True):
+            if value is not None and start in place:
+                found[name][column][place[start]] = float(f"{value:.4g}")
+    return found
