@@ -252,9 +252,11 @@ _PHYSICS = {"pglib": _pglib_physics, "matpower": _matpower_physics}
 def _fitted(grid: Grid, branches: Sequence[Branch], physics: Sequence[tuple[float, float]]) -> Fitted:
     position, lines = grid.bus_position, []
     supply_mw = sum(max(unit.max_mw, 0.0) for unit in grid.resources) + sum(abs(bus.demand_mw) for bus in grid.buses)
+    # Series can give power to idle units. A grid without units has no market, so its angles stay the real ones.
+    supply_mw = supply_mw or (inf if grid.resources else 0.0)
     for branch, (per_unit, shift_rad) in zip(branches, physics, strict=True):
         mw_per_rad, rating_mw = per_unit * grid.base_mva, branch.ratings.normal_mw
-        span_rad = min(supply_mw or inf, rating_mw or inf, UNLIMITED_W / W_PER_MW) / abs(mw_per_rad)
+        span_rad = min(supply_mw, rating_mw or inf, UNLIMITED_W / W_PER_MW) / abs(mw_per_rad)
         if abs(mw_per_rad) > _REAL_LINE_MW_PER_RAD:
             span_rad = min(span_rad, _REAL_LINE_RAD)
         ends = position[branch.from_bus], position[branch.to_bus]

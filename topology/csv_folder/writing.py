@@ -66,11 +66,14 @@ def write_csv_folder(case: Case, path: Path) -> None:
         "series.csv": case.series,
     }
     path.mkdir(parents=True, exist_ok=True)
+    has_minimum = any(unit.min_mw for unit in at_converter.values())
     for name, rows in tables.items():
+        # Runs record a hash of these files, so a case that does not need the last column keeps its earlier bytes.
+        end = -1 if name == "converters.csv" and not has_minimum else None
         with (path / name).open("w", encoding="utf-8", newline="") as stream:
             writer = csv.writer(stream, lineterminator="\n")
-            writer.writerow(LAYOUTS[name].columns)
-            writer.writerows(map(_cell_text, row) for row in rows)
+            writer.writerow(LAYOUTS[name].columns[:end])
+            writer.writerows(map(_cell_text, row[:end]) for row in rows)
 
 
 def _cells(name: str, elements: Iterable[Element]) -> Iterable[Sequence[_Cell]]:

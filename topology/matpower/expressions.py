@@ -13,6 +13,7 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
+from gridaccord_base.errors import GridAccordError
 from topology.arrays import IntArray
 
 Matrix = NDArray[Any]
@@ -44,7 +45,7 @@ _OPERATORS: Sequence[Mapping[str, Callable[[Matrix, Matrix], Matrix]]] = (
 _RANGE, _SUM, _POWER = 3, 4, 6
 
 
-class ExpressionError(ValueError):
+class ExpressionError(GridAccordError, ValueError):
     """An expression that cannot be evaluated. The message says why."""
 
 

@@ -11,6 +11,7 @@ import unicodedata
 from collections.abc import Sequence
 from functools import cached_property
 
+from gridaccord_base.errors import GridAccordError
 from topology.tables.text import Notation
 
 _SPELLINGS = {
@@ -25,7 +26,7 @@ _SPELLINGS = {
 }
 
 
-class CellError(ValueError):
+class CellError(GridAccordError, ValueError):
     """A cell cannot be read. The table adds the file, the line and the cell to the message."""
 
     def __init__(self, problem: str, remedy: str) -> None:

@@ -106,7 +106,9 @@ class Connection(Strict):
     """The most power that a resource's connection to the grid can carry."""
 
     withdraws_mw: Annotated[float, Field(ge=0)] | None = None
+    """The most power that the resource can take from the grid."""
     injects_mw: Annotated[float, Field(ge=0)] | None = None
+    """The most power that the resource can feed into the grid."""
 
 
 class TieMeters(Strict):

@@ -99,7 +99,7 @@ def test_a_region_with_an_assumed_exchange_is_checked_with_it(tmp_path: Path) ->
 
 
 def test_a_region_that_cleared_its_own_market_for_no_reason(record: RunRecord) -> None:
-    events = [{name: value for name, value in event.items() if name != "silent"} for event in record.events]
+    events = [{**event, "silent": []} for event in record.events]
     (failure,) = failures(replace(record, events=events))["coupled"]
     assert (failure.region, failure.interval) == ("2", record.hub.ended[1].interval)
     assert "no fault of the scenario explains that" in failure.problem

@@ -11,7 +11,7 @@ import ssl
 import struct
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -133,11 +133,30 @@ def call_headers(stream: int, path: str) -> bytes:
     return frame(_HEADERS, stream, block, _END_HEADERS)
 
 
-async def open_tls(cluster: Cluster, context: ssl.SSLContext) -> asyncio.StreamWriter:
-    _, writer = await asyncio.open_connection(
+_PING, _ACK = 6, 1
+_ANSWERING = set()
+
+
+async def answer_pings(reader, writer):
+    """Keep a connection alive, as an attacker would. The node drops those that leave a ping unanswered."""
+    with suppress(asyncio.IncompleteReadError, OSError):
+        while True:
+            head = await reader.readexactly(9)
+            payload = await reader.readexactly(int.from_bytes(head[:3], "big"))
+            if head[3:5] == bytes([_PING, 0]):
+                writer.write(frame(_PING, 0, payload, _ACK))
+            elif head[3:5] == bytes([_SETTINGS, 0]):
+                writer.write(frame(_SETTINGS, 0, b"", _ACK))
+
+
+async def open_tls(cluster: Cluster, context: ssl.SSLContext, stays: bool = False) -> asyncio.StreamWriter:
+    reader, writer = await asyncio.open_connection(
         "127.0.0.1", cluster.ports[VICTIM], ssl=context, server_hostname=ANY_NODE, ssl_handshake_timeout=60
     )
     writer.write(_PREFACE + frame(_SETTINGS, 0, b""))
+    if stays:
+        _ANSWERING.add(task := asyncio.create_task(answer_pings(reader, writer)))
+        task.add_done_callback(_ANSWERING.discard)
     return writer
 
 
@@ -487,7 +506,7 @@ def test_a_thousand_connections_use_limited_memory_and_do_not_delay_others(quart
 
         async def encrypted() -> asyncio.StreamWriter:
             async with few:
-                return await open_tls(quartet, context)
+                return await open_tls(quartet, context, stays=True)
 
         writers = await asyncio.gather(*(encrypted() for _ in range(CONNECTIONS // 2)))
         writers += await asyncio.gather(*(open_tcp(quartet) for _ in range(CONNECTIONS // 2)))
