@@ -342,15 +342,8 @@ async def _signal_version(client: Client, home: Home, chains: list[str], encoded
         return registry.protocol(view_of(home, chain)).pending_version == version
 
     for chain in chains:
-        # A busy node signs statements with the same key, and may take the sequence number first.
-        for tries_left in (3, 2, 1, 0):
-            try:
-                if not is_chosen(chain):
-                    await carry_out(client, home, chain, SIGNAL, encoded)
-                break
-            except CallFailed as error:
-                if error.is_invalid or not tries_left:
-                    raise
+        if not is_chosen(chain):
+            await carry_out(client, home, chain, SIGNAL, encoded)
         state = ", which is in force" if in_force(view_of(home, chain), version) else ""
         typer.echo(f"{chain}: {'a quorum agrees on' if is_chosen(chain) else 'signalled'} version {version}{state}")
 

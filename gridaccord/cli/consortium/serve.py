@@ -11,6 +11,7 @@ import hashlib
 import json
 import shlex
 from collections.abc import Awaitable, Callable, Mapping
+from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
@@ -208,7 +209,14 @@ def show_outcome(reply: pb.SubmitReply, as_json: bool) -> None:
 
 
 async def submit_once(
-    client: Client, home: Home, genesis: Genesis, kind: str, content: bytes, key: str, purpose: bytes = b""
+    client: Client,
+    home: Home,
+    genesis: Genesis,
+    kind: str,
+    content: bytes,
+    key: str,
+    purpose: bytes = b"",
+    tries: int = 8,
 ) -> pb.SubmitReply:
     """Sign a transaction, print its digest, submit it, and return the reply once it is final.
 
@@ -218,6 +226,9 @@ async def submit_once(
 
     Reusing a `key` with different content is an error. But some content, such as a signed payment, differs on every
     attempt. In that case, pass a `purpose` that stays the same. The call then compares `purpose`, not the content.
+
+    A node signs statements with the validator's key too. If one takes the sequence number, the call signs again,
+    up to `tries` times in all.
     """
     from coordinator.ledger.formats.transaction import Transaction, sign_transaction
     from coordinator.ledger.storage.files import replace_file
@@ -256,12 +267,28 @@ async def submit_once(
     except CallFailed as error:
         if error.is_invalid and not was_sent_before:
             raise
+        if by_validator and tries > 1 and await _was_displaced(client, chain_id, signed):
+            return await submit_once(client, home, genesis, kind, content, key, purpose, tries - 1)
         until = signed.transaction.valid_until_height
         again = f"with --key {key}" if key else f"only if the transaction is still not final after height {until}"
         raise CallFailed(
             f"{error}; the transaction may still become final until height {until}: check this with"
             f" `{outcome_command(client, home, genesis.name, digest)}`. Repeat the command {again}"
         ) from None
+
+
+async def _was_displaced(client: Client, chain_id: bytes, signed: SignedTransaction) -> bool:
+    """Return whether another transaction with the same sequence number is final, or becomes final within seconds."""
+    from coordinator.node.setup.errors import CallFailed
+    from protos.gridaccord.v1 import service_pb2 as pb
+
+    request = pb.ParticipantRequest(chain_id=chain_id, participant=signed.transaction.signer)
+    with suppress(CallFailed, TimeoutError):
+        async with asyncio.timeout(FINAL_WITHIN_S / 4):
+            while (await client.call("GetParticipant", request)).next_sequence <= signed.transaction.sequence:
+                await asyncio.sleep(0.1)
+            return await client.outcome(chain_id, signed.digest(chain_id)) is None
+    return False
 
 
 async def carry_out(client: Client, home: Home, chain: str, kind: str, content: bytes, harmless: str = "") -> None:

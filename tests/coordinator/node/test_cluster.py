@@ -10,6 +10,7 @@ import shlex
 import signal
 import time
 from collections.abc import Iterator
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -17,9 +18,12 @@ import pytest
 from benchmarks.cluster import ORGANIZATIONS, Cluster
 from benchmarks.processes import gridaccord
 from coordinator.consensus.signing import Ed25519Scheme
+from coordinator.ledger.formats.transaction import decode_transaction, sign_transaction
 from coordinator.ledger.machine import accounts
+from coordinator.ledger.storage.keys import load_key
 from coordinator.ledger.verification.audit import audit
 from coordinator.node.api.proving import verify_account, verify_receipt
+from coordinator.node.network.client import Client
 from coordinator.node.setup.errors import CallFailed
 from coordinator.node.setup.home import Home
 from coordinator.node.setup.modules import MODULES
@@ -301,3 +305,25 @@ def test_init_never_overwrites_keys(running: Cluster, tmp_path: Path) -> None:
     private = list(running.folder.rglob("*.key"))
     assert len(private) == 4 * 5 + 1
     assert all(path.stat().st_mode & 0o077 == 0 for path in private)
+
+
+@pytest.mark.parametrize(("mishap", "signed"), [("number taken", 2), ("reply lost", 1)])
+def test_a_signal_is_signed_again_only_if_another_transaction_took_its_number(running, monkeypatch, mishap, signed):
+    call, mishaps = Client.call, [mishap]
+
+    async def disturbed(client, method, request, *rest):
+        if method != "Submit" or not mishaps:
+            return await call(client, method, request, *rest)
+        if mishaps.pop() == "reply lost":
+            await call(client, method, request, *rest)
+            raise CallFailed("no reply", is_transient=True)
+        body = replace(decode_transaction(request.transaction).transaction, content=b"other")
+        other = sign_transaction(load_key(Home(running.home("gamma")).validator_key), request.chain_id, body)
+        await call(client, method, pb.SubmitRequest(chain_id=request.chain_id, transaction=other.encoded, wait=True))
+        return await call(client, method, request, *rest)
+
+    monkeypatch.setattr(Client, "call", disturbed)
+    validators = json.dumps({"validators": [f"{name}-validator" for name in ORGANIZATIONS]})
+    ran = support.gridaccord("submit", running.home("gamma"), "signal_validators", validators)
+    assert len(set(re.findall(r"^transaction (\w+)", ran.err, re.MULTILINE))) == signed
+    assert ran.code == (mishap == "reply lost"), ran.err
