@@ -309,7 +309,7 @@ def test_init_never_overwrites_keys(running: Cluster, tmp_path: Path) -> None:
 
 @pytest.mark.parametrize(("mishap", "signed"), [("number taken", 2), ("reply lost", 1)])
 def test_a_signal_is_signed_again_only_if_another_transaction_took_its_number(running, monkeypatch, mishap, signed):
-    call, mishaps = Client.call, [mishap]
+    call, mishaps, takers = Client.call, [mishap], []
 
     async def disturbed(client, method, request, *rest):
         if method != "Submit" or not mishaps:
@@ -317,13 +317,17 @@ def test_a_signal_is_signed_again_only_if_another_transaction_took_its_number(ru
         if mishaps.pop() == "reply lost":
             await call(client, method, request, *rest)
             raise CallFailed("no reply", is_transient=True)
-        body = replace(decode_transaction(request.transaction).transaction, content=b"other")
+        body = decode_transaction(request.transaction).transaction
+        body = replace(body, valid_until_height=body.valid_until_height - 1)
         other = sign_transaction(load_key(Home(running.home("gamma")).validator_key), request.chain_id, body)
-        await call(client, method, pb.SubmitRequest(chain_id=request.chain_id, transaction=other.encoded, wait=True))
+        taking = pb.SubmitRequest(chain_id=request.chain_id, transaction=other.encoded, wait=True)
+        takers.append(await call(client, method, taking))
         return await call(client, method, request, *rest)
 
     monkeypatch.setattr(Client, "call", disturbed)
     validators = json.dumps({"validators": [f"{name}-validator" for name in ORGANIZATIONS]})
     ran = support.gridaccord("submit", running.home("gamma"), "signal_validators", validators)
-    assert len(set(re.findall(r"^transaction (\w+)", ran.err, re.MULTILINE))) == signed
+    digests = set(re.findall(r"^transaction (\w+)", ran.err, re.MULTILINE))
+    assert len(digests) == signed, ran.err
+    assert [(reply.height > 0, reply.digest.hex() in digests) for reply in takers] == [(True, False)] * (signed - 1)
     assert ran.code == (mishap == "reply lost"), ran.err
