@@ -30,6 +30,8 @@ from typer.main import get_command
 from gridaccord_base.errors import GridAccordError
 
 PLAN, RESEARCH, OPERATE = "Plan a grid", "Research", "Operate a consortium"
+MEMBERS, TLS, DEVICES = "Change the members", "Manage TLS certificates", "Connect meters and devices"
+ACCOUNTS, PROOFS = "Bills, payments and contracts", "Prove and audit"
 COMMANDS = {
     "example": (PLAN, "gridaccord.cli.example"),
     "validate": (PLAN, "gridaccord.study.command"),
@@ -45,33 +47,33 @@ COMMANDS = {
     "status": (OPERATE, "gridaccord.cli.consortium.serve"),
     "backup": (OPERATE, "gridaccord.backup.command"),
     "restore": (OPERATE, "gridaccord.backup.command"),
-    "submit": (OPERATE, "gridaccord.cli.consortium.serve"),
-    "outcome": (OPERATE, "gridaccord.cli.accounts.pay"),
-    "keys": (OPERATE, "gridaccord.cli.consortium.members"),
-    "admit": (OPERATE, "gridaccord.cli.consortium.members"),
-    "join": (OPERATE, "gridaccord.cli.consortium.members"),
-    "rotate": (OPERATE, "gridaccord.cli.consortium.members"),
-    "dismiss": (OPERATE, "gridaccord.cli.consortium.members"),
-    "signal": (OPERATE, "gridaccord.cli.consortium.members"),
-    "renew": (OPERATE, "gridaccord.cli.consortium.certificates"),
-    "request": (OPERATE, "gridaccord.cli.consortium.certificates"),
-    "certify": (OPERATE, "gridaccord.cli.consortium.certificates"),
-    "install": (OPERATE, "gridaccord.cli.consortium.certificates"),
-    "revoke": (OPERATE, "gridaccord.cli.consortium.certificates"),
-    "extend": (OPERATE, "gridaccord.cli.consortium.certificates"),
     "migrate": (OPERATE, "gridaccord.cli.consortium.migrate"),
-    "pay": (OPERATE, "gridaccord.cli.accounts.pay"),
-    "bills": (OPERATE, "gridaccord.cli.accounts.bills"),
-    "contract": (OPERATE, "gridaccord.cli.accounts.contract"),
-    "party": (OPERATE, "gridaccord.cli.accounts.party"),
-    "origin": (OPERATE, "gridaccord.cli.accounts.origin"),
-    "gateway": (OPERATE, "gridaccord.gateway.command"),
-    "readings": (OPERATE, "gridaccord.readings.command"),
-    "openadr": (OPERATE, "gridaccord.openadr.command"),
-    "prove": (OPERATE, "gridaccord.cli.proofs.prove"),
-    "verify": (OPERATE, "gridaccord.cli.proofs.prove"),
-    "trace": (OPERATE, "gridaccord.cli.proofs.trace"),
-    "audit": (OPERATE, "gridaccord.cli.proofs.audit"),
+    "keys": (MEMBERS, "gridaccord.cli.consortium.members"),
+    "admit": (MEMBERS, "gridaccord.cli.consortium.members"),
+    "join": (MEMBERS, "gridaccord.cli.consortium.members"),
+    "rotate": (MEMBERS, "gridaccord.cli.consortium.members"),
+    "dismiss": (MEMBERS, "gridaccord.cli.consortium.members"),
+    "signal": (MEMBERS, "gridaccord.cli.consortium.members"),
+    "renew": (TLS, "gridaccord.cli.consortium.certificates"),
+    "request": (TLS, "gridaccord.cli.consortium.certificates"),
+    "certify": (TLS, "gridaccord.cli.consortium.certificates"),
+    "install": (TLS, "gridaccord.cli.consortium.certificates"),
+    "revoke": (TLS, "gridaccord.cli.consortium.certificates"),
+    "extend": (TLS, "gridaccord.cli.consortium.certificates"),
+    "gateway": (DEVICES, "gridaccord.gateway.command"),
+    "readings": (DEVICES, "gridaccord.readings.command"),
+    "openadr": (DEVICES, "gridaccord.openadr.command"),
+    "bills": (ACCOUNTS, "gridaccord.cli.accounts.bills"),
+    "pay": (ACCOUNTS, "gridaccord.cli.accounts.pay"),
+    "contract": (ACCOUNTS, "gridaccord.cli.accounts.contract"),
+    "party": (ACCOUNTS, "gridaccord.cli.accounts.party"),
+    "origin": (ACCOUNTS, "gridaccord.cli.accounts.origin"),
+    "submit": (ACCOUNTS, "gridaccord.cli.consortium.serve"),
+    "outcome": (ACCOUNTS, "gridaccord.cli.accounts.pay"),
+    "prove": (PROOFS, "gridaccord.cli.proofs.prove"),
+    "verify": (PROOFS, "gridaccord.cli.proofs.prove"),
+    "trace": (PROOFS, "gridaccord.cli.proofs.trace"),
+    "audit": (PROOFS, "gridaccord.cli.proofs.audit"),
 }
 """Maps each command to its help group and its module. The module has a function named after the command."""
 WELCOME = """GridAccord clears one electricity market among regions that do not trust each other.
@@ -95,10 +97,21 @@ def load(name: str) -> Any:
     if hasattr(found, "commands"):
         for command in found.commands.registered_commands:
             command.callback = readable_errors()(command.callback)
-        return get_command(found.commands)
+        loaded: Any = get_command(found.commands)
+        loaded.rich_help_panel = group
+        return loaded
     alone = typer.Typer(add_completion=False, pretty_exceptions_enable=False)
     alone.command(name, rich_help_panel=group)(readable_errors()(getattr(found, name)))
     return get_command(alone)
+
+
+def _hide_types_of_flags(command: Any, context: Any) -> None:
+    """Remove `<bool>` from the help of a command and its subcommands, because a flag takes no value."""
+    for option in command.get_params(context):
+        if getattr(option, "is_flag", False):
+            option.metavar = ""
+    for subcommand in getattr(command, "commands", {}).values():
+        _hide_types_of_flags(subcommand, context)
 
 
 class _Listed(TyperCommand):
@@ -110,10 +123,16 @@ class _Listed(TyperCommand):
 
     def make_context(self, info_name: str | None, args: list[str], parent: Any = None, **extra: Any) -> Any:
         """Import the command, and read its options."""
-        return load(str(self.name)).make_context(info_name, args, parent, **extra)
+        command = load(str(self.name))
+        _hide_types_of_flags(command, parent)
+        return command.make_context(info_name, args, parent, **extra)
 
 
 class _Commands(TyperGroup):
+    def format_help(self, ctx: Any, formatter: Any) -> None:
+        _hide_types_of_flags(self, ctx)
+        super().format_help(ctx, formatter)
+
     def list_commands(self, ctx: Any) -> list[str]:
         return list(COMMANDS)
 
