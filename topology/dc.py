@@ -1,30 +1,32 @@
 """The linear (DC) power flow model of a grid, in integers. Every validator computes flows from this model.
 
-The flow from `from_bus` to `to_bus` is susceptance * (angle_from - angle_to) + shift_flow. The model ignores losses and
-assumes that all voltages are 1 per unit (Stott, Jardim, Alsac, "DC power flow revisited", IEEE Trans. Power Syst.
-24(3), 2009). There are two conventions to turn impedances into susceptances:
+The flow from `from_bus` to `to_bus` is susceptance * (angle_from - angle_to) + shift_flow. The model assumes that all
+voltages are 1 per unit (Stott, Jardim, Alsac, "DC power flow revisited", IEEE Trans. Power Syst. 24(3), 2009).
+There are two conventions to turn impedances into susceptances:
 
 * `pglib`: b = x / (r^2 + x^2). Taps and phase shifts are ignored. This gives the DC costs that PGLib-OPF publishes.
 * `matpower`: b = 1 / (x * tap). Phase shifts change the flow by -b * shift (MATPOWER manual, section 3.7).
 
 In both conventions, a branch's flow is limited by its normal rating and by its limits on the angle difference. A branch
 without reactance is a bus coupler: it keeps its two buses at the same angle.
+
+On request, the model also has outages with emergency ratings, and resistances. A branch loses resistance * flow**2.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
-from math import inf, radians
+from math import inf, ldexp, radians
 
 import numpy as np
 import scipy.sparse as sp
 import scipy.sparse.linalg as spl
 
 from topology.arrays import BoolArray, FloatArray, IntArray
-from topology.errors import GridError
-from topology.grid import ELECTRICITY, INSIDE, Branch, Grid, Measure
+from topology.errors import GridError, suggestion
+from topology.grid import ELECTRICITY, INSIDE, Branch, Grid, Measure, Ratings
 from topology.grid import Convention as Convention
 from topology.susceptances import Fitted, Line, fit_susceptances
 from topology.units import RATIO_BITS, W_PER_MW, watts
@@ -36,6 +38,9 @@ SUSCEPTANCE_LIMIT_W_PER_RAD = 1 << 46
 
 On a base of 100 MVA, the limit corresponds to a reactance of about 1e-6 per unit.
 """
+RESISTANCE_BITS = 64
+"""A resistance is in 2**-64 per W, so that resistance * flow**2 is a loss in W."""
+RESISTANCE_LIMIT = 1 << 56
 _REAL_LINE_MW_PER_RAD, _REAL_LINE_RAD = 100.0, 1.0
 """Unless a line's impedance is unrealistically high, its angle stays below 1 rad, whatever its rating says."""
 
@@ -79,6 +84,18 @@ NO_CONVERSIONS = Conversions((), _NONE, _NONE, _NONE)
 
 
 @dataclass(frozen=True)
+class Security:
+    """For each branch: whether a dispatch must survive its outage, and its flow limits after another one's outage."""
+
+    can_fail: BoolArray
+    flow_min_w: IntArray
+    flow_max_w: IntArray
+
+    def __getitem__(self, branches: IntArray) -> Security:
+        return Security(self.can_fail[branches], self.flow_min_w[branches], self.flow_max_w[branches])
+
+
+@dataclass(frozen=True)
 class DcNetwork:
     """A network as integer arrays, with one entry per bus, in-service branch, or in-service controllable link.
 
@@ -110,6 +127,10 @@ class DcNetwork:
     conversions: Conversions = NO_CONVERSIONS
     measures: tuple[Measure, ...] = ()
     angle_scales: tuple[float, ...] = ()
+    security: Security | None = None
+    """None if the market ignores outages."""
+    resistance: IntArray | None = None
+    """The resistance of each branch in 2**-64 per W, or None if the market ignores losses."""
 
     def __post_init__(self) -> None:
         if not self.carriers:
@@ -193,6 +214,8 @@ class DcNetwork:
             carriers=tuple(self.carriers[i] for i in buses),
             measures=self.measures,
             angle_scales=tuple(self.angle_scales[i] for i in buses) if self.angle_scales else (),
+            security=None if self.security is None else self.security[branches],
+            resistance=None if self.resistance is None else self.resistance[branches],
         )
 
     def without_branches(self, branches: IntArray) -> DcNetwork:
@@ -334,7 +357,37 @@ def build_dc_network(grid: Grid, convention: Convention | None = None) -> DcNetw
         carriers=tuple(bus.carrier for bus in grid.buses),
         measures=grid.measures,
         angle_scales=tuple(scales) if set(scales) != {1.0} else (),
+        security=_security(grid, branches) if grid.security else None,
+        resistance=_integers(_resistance(grid, branch) for branch in branches) if grid.losses else None,
     )
+
+
+def _security(grid: Grid, branches: Sequence[Branch]) -> Security:
+    known = dict.fromkeys(one.id for one in grid.branches if grid.carrier_of[one.from_bus] == ELECTRICITY)
+    failing = known if grid.security == "n-1" else dict.fromkeys(grid.security)
+    for name in failing:
+        if name not in known:
+            remedy = suggestion(name, ("n-1", *known)).removeprefix("; ")
+            raise GridError(grid.name, "security", f"there is no electric branch {name}", remedy)
+
+    def limits_w(ratings: Iterable[Ratings]) -> IntArray:
+        ratings_mw = (one.emergency_mw for one in ratings)
+        return _integers(UNLIMITED_W if mw is None else min(watts(mw), UNLIMITED_W) for mw in ratings_mw)
+
+    return Security(
+        can_fail=np.array([one.id in failing for one in branches], dtype=np.bool_),
+        flow_min_w=-limits_w(one.reverse or one.ratings for one in branches),
+        flow_max_w=limits_w(one.ratings for one in branches),
+    )
+
+
+def _resistance(grid: Grid, branch: Branch) -> int:
+    """Return a branch's resistance. Pipes have none, and a negative one must not produce power."""
+    per_unit = max(branch.resistance_pu, 0.0) if grid.carrier_of[branch.from_bus] == ELECTRICITY else 0.0
+    resistance = round(ldexp(per_unit / (grid.base_mva * W_PER_MW), RESISTANCE_BITS))
+    if resistance >= RESISTANCE_LIMIT:
+        raise GridError(grid.name, branch.label, "its resistance would lose all of 256 W", "give it in per unit")
+    return resistance
 
 
 def _conversions(grid: Grid) -> Conversions:

@@ -30,9 +30,17 @@ class Ratings(NamedTuple):
     long_term_mw: float | None = None
     short_term_mw: float | None = None
 
+    @property
+    def emergency_mw(self) -> float | None:
+        """The rating after an outage: the short-term one, or else the long-term one, or else the normal one."""
+        return next((rating for rating in reversed(self) if rating is not None), None)
+
 
 Convention = Literal["pglib", "matpower"]
 """How impedances, taps and phase shifts determine flows (see `topology.dc`)."""
+
+Outages = Literal["n-1"] | tuple[str, ...]
+"""The branches whose outage a dispatch must survive, one at a time: every electric branch, or those with these ids."""
 
 ELECTRICITY = "electricity"
 """The default carrier of a bus."""
@@ -55,6 +63,15 @@ def resource_name(prefix: str, element: str, longest: int = 38) -> str:
     if plain == name and len(name) <= longest:
         return name
     return f"{plain[: longest - 9]}-{hashlib.sha256(name.encode()).hexdigest()[:8]}"
+
+
+def outage_list(given: object) -> Outages:
+    """Return the outages that a user names: `n-1`, or branch ids in a list or separated by commas."""
+    if given is None or isinstance(given, bool | dict):
+        raise ValueError("give n-1 or a list of branch ids; an empty list means no outages")
+    parts = given if isinstance(given, list | tuple) else str(given).split(",")
+    names = tuple(name for part in parts if (name := str(part).strip()))
+    return "n-1" if [name.lower() for name in names] == ["n-1"] else names
 
 
 def load_name(bus: str) -> str:
@@ -199,6 +216,9 @@ class Grid:
     converters: tuple[Converter, ...] = ()
     measures: tuple[Measure, ...] = ()
     convention: Convention = "pglib"
+    security: Outages = ()
+    losses: bool = False
+    """Whether the market produces the losses of electric branches."""
 
     @cached_property
     def bus_position(self) -> Mapping[str, int]:
@@ -312,6 +332,12 @@ class Case:
     def with_convention(self, convention: Convention | None) -> Case:
         """Return the case with another convention. With None, the case keeps its own."""
         return self if convention is None else replace(self, grid=replace(self.grid, convention=convention))
+
+    def operated_with(self, security: Outages, losses: bool) -> Case:
+        """Return the case with a market that survives these outages, and that produces losses if `losses` is set."""
+        if (security, losses) == (self.grid.security, self.grid.losses):
+            return self
+        return replace(self, grid=replace(self.grid, security=security, losses=losses))
 
     @cached_property
     def table(self) -> Series:

@@ -18,7 +18,15 @@ from typing import NoReturn, TypeVar
 import numpy as np
 
 from topology.arrays import IntArray
-from topology.dc import NO_CONVERSIONS, SUSCEPTANCE_LIMIT_W_PER_RAD, UNLIMITED_W, Conversions, DcNetwork
+from topology.dc import (
+    NO_CONVERSIONS,
+    RESISTANCE_LIMIT,
+    SUSCEPTANCE_LIMIT_W_PER_RAD,
+    UNLIMITED_W,
+    Conversions,
+    DcNetwork,
+    Security,
+)
 from topology.errors import GridError
 from topology.grid import ELECTRICITY, HIGHEST_EFFICIENCY, Measure
 from topology.regions import Interconnection, LinkEnd, RegionGrid
@@ -87,8 +95,30 @@ def encode_interconnection(public: Interconnection) -> bytes:
         "link_to_region": public.link_to_region.tolist(),
         "link_min_w": public.link_min_w.tolist(),
         "link_max_w": public.link_max_w.tolist(),
+        **_optional_columns("tie_", public.tie_security, public.tie_resistance),
     }
     return _encoded(INTERCONNECTION_FORMAT, columns)
+
+
+def _optional_columns(prefix: str, security: Security | None, resistance: IntArray | None) -> dict[str, object]:
+    """Return the columns for outages and losses. A market that ignores them has none."""
+    columns = {} if resistance is None else {"resistance": resistance}
+    if security is not None:
+        limits = {"emergency_min_w": security.flow_min_w, "emergency_max_w": security.flow_max_w}
+        columns |= {"can_fail": security.can_fail.astype(np.int64), **limits}
+    return {prefix + key: column.tolist() for key, column in columns.items()}
+
+
+def _security(fields: _Fields, prefix: str, lines: int) -> Security | None:
+    if not fields.has(f"{prefix}can_fail"):
+        return None
+    low, high = (fields.powers(f"{prefix}emergency_{end}_w", lines) for end in ("min", "max"))
+    fields.expect_range(f"{prefix}emergency_max_w", low, high)
+    return Security(fields.integers(f"{prefix}can_fail", lines, 0, 1) == 1, low, high)
+
+
+def _resistance(fields: _Fields, key: str, lines: int) -> IntArray | None:
+    return fields.integers(key, lines, 0, RESISTANCE_LIMIT - 1) if fields.has(key) else None
 
 
 def decode_interconnection(document: bytes, source: str) -> Interconnection:
@@ -118,6 +148,8 @@ def decode_interconnection(document: bytes, source: str) -> Interconnection:
         link_to_region=fields.positions("link_to_region", len(links), len(names)),
         link_min_w=fields.powers("link_min_w", len(links)),
         link_max_w=fields.powers("link_max_w", len(links)),
+        tie_security=_security(fields, "tie_", len(ties)),
+        tie_resistance=_resistance(fields, "tie_resistance", len(ties)),
     )
     fields.end()
     owner = public.boundary_region
@@ -149,6 +181,7 @@ def encode_region(region: RegionGrid) -> bytes:
         "end_link": [end.link for end in region.link_ends],
         "end_bus": [end.bus for end in region.link_ends],
         "end_sign": [end.sign for end in region.link_ends],
+        **_optional_columns("", network.security, network.resistance),
     }
     conversions = network.conversions
     if set(network.carriers) != {ELECTRICITY}:
@@ -228,6 +261,8 @@ def _network(fields: _Fields) -> DcNetwork:
         carriers=fields.texts("carriers", len(buses)) if fields.has("carriers") else (ELECTRICITY,) * len(buses),
         measures=_measures(fields),
         angle_scales=_angle_scales(fields, len(buses)),
+        security=_security(fields, "", lines),
+        resistance=_resistance(fields, "resistance", lines),
     )
     fields.expect_range("flow_max_w", network.flow_min_w, network.flow_max_w)
     return network
@@ -270,6 +305,9 @@ def check_same_cut(region: RegionGrid, public: Interconnection, source: str) -> 
     boundary = tuple(region.network.bus_ids[bus] for bus in region.boundary)
     if boundary != public.boundary_ids[public.boundary_of(region.index)]:
         raise GridError(source, "boundary", "boundary buses differ from the interconnection's", remedy)
+    own = region.network
+    if (own.security is None, own.resistance is None) != (public.tie_security is None, public.tie_resistance is None):
+        raise GridError(source, "", "it differs from the interconnection about outages or losses", remedy)
     sides = zip(public.link_from_region.tolist(), public.link_to_region.tolist(), strict=True)
     wanted = sorted((link, sign) for link, pair in enumerate(sides) for sign in _signs_at(pair, region.index))
     if sorted((end.link, end.sign) for end in region.link_ends) != wanted:

@@ -20,7 +20,7 @@ from scipy.sparse.csgraph import connected_components
 
 from topology.arrays import BoolArray, IntArray
 from topology.composites import BACK
-from topology.dc import DcNetwork
+from topology.dc import DcNetwork, Security
 from topology.errors import GridError
 from topology.grid import Grid, resource_name
 from topology.tables.table import Table, header_with, read_table
@@ -65,6 +65,10 @@ class Interconnection:
     link_to_region: IntArray
     link_min_w: IntArray
     link_max_w: IntArray
+    tie_security: Security | None = None
+    """None if the market ignores outages."""
+    tie_resistance: IntArray | None = None
+    """In 2**-64 per W, or None if the market ignores losses."""
 
     @property
     def region_count(self) -> int:
@@ -108,6 +112,8 @@ class Interconnection:
             tie_flow_max_w=self.tie_flow_max_w[kept],
             link_min_w=np.where(self.links_named(names), 0, self.link_min_w),
             link_max_w=np.where(self.links_named(names), 0, self.link_max_w),
+            tie_security=None if self.tie_security is None else self.tie_security[kept],
+            tie_resistance=None if self.tie_resistance is None else self.tie_resistance[kept],
         )
 
     def boundary_of(self, region: int) -> slice:
@@ -258,6 +264,8 @@ def _interconnection(
         link_to_region=owner[network.link_to],
         link_min_w=network.link_min_w,
         link_max_w=network.link_max_w,
+        tie_security=None if network.security is None else network.security[ties],
+        tie_resistance=None if network.resistance is None else network.resistance[ties],
     )
 
 

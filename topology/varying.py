@@ -25,6 +25,7 @@ from topology.grid import (
     CostRow,
     Grid,
     Output,
+    Ratings,
     Resource,
     StoreRow,
 )
@@ -171,16 +172,24 @@ def _unit(unit: Resource, values: Values, arriving_mw: float) -> Resource:
 
 
 def _branch(branch: Branch, values: Values) -> Branch:
-    ratings = branch.ratings._replace(normal_mw=values.get(("rating", branch.id), branch.ratings.normal_mw))
+    ratings = _rated(branch.ratings, values.get(("rating", branch.id)))
     reverse_mw = values.get(("reverse_rating", branch.id))
     return replace(
         branch,
         ratings=ratings,
-        reverse=branch.reverse if reverse_mw is None else (branch.reverse or ratings)._replace(normal_mw=reverse_mw),
+        reverse=branch.reverse if reverse_mw is None else _rated(branch.reverse or ratings, reverse_mw),
         reactance_pu=values.get(("reactance", branch.id), branch.reactance_pu),
         shift_deg=values.get(("shift", branch.id), branch.shift_deg),
         in_service=bool(values.get(("branch_in_service", branch.id), branch.in_service)),
     )
+
+
+def _rated(ratings: Ratings, normal_mw: float | None) -> Ratings:
+    """Return the ratings with another normal one. The emergency ratings keep their ratio to it."""
+    usual_mw = ratings.normal_mw
+    if normal_mw is None or normal_mw == usual_mw:
+        return ratings
+    return Ratings(normal_mw, *(mw * normal_mw / usual_mw if mw and usual_mw else None for mw in ratings[1:]))
 
 
 def _link(link: ControllableLink, values: Values, *, has_losses: bool) -> ControllableLink:

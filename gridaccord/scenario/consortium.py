@@ -75,6 +75,8 @@ def _interval_settings(
     return IntervalSettings(
         grid=scenario.case,
         convention=scenario.convention,
+        security=scenario.security,
+        losses=scenario.losses,
         regions=scenario.regions,
         asset=market.asset,
         opens=datetime.datetime.fromtimestamp(first.start_s, datetime.UTC),

@@ -103,6 +103,7 @@ def market_of(
     Raises ConfigurationError, GridError, OfferError, FleetError.
     """
     case = without_series(case, scenario.ignore_series).with_convention((choices or scenario).convention)
+    case = case.operated_with(scenario.security, scenario.losses)
     check_devices(case, scenario.shown_case)
     network = build_dc_network(case.grid)
     chosen = zip(network.bus_ids, choose_regions(case.grid, network, scenario.regions), strict=True)

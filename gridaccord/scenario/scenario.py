@@ -31,7 +31,7 @@ from actors.cluster.settings import Cluster
 from coordinator.node.setup.contract_file import ContractTerms
 from coordinator.node.setup.errors import ConfigurationError
 from coordinator.node.setup.home import File, Name, Pace, Strict, read_settings
-from coordinator.node.setup.interval_genesis import Seconds, SuspectSettings
+from coordinator.node.setup.interval_genesis import OutageList, Seconds, SuspectSettings
 from coordinator.node.setup.roles import Blocks, Micro
 from gridaccord.scenario.parties import Community, Event, HouseholdGroup
 from gridaccord.scenario.stores import (
@@ -304,6 +304,10 @@ class Scenario(Strict):
     events: tuple[Event, ...] = ()
     convention: Convention | None = None
     """The DC model, `pglib` or `matpower`. Without this key, the case has its own."""
+    security: OutageList = ()
+    """The outages that every dispatch survives: `n-1` for each electric branch, or a list of branch ids."""
+    losses: bool = False
+    """Whether the market produces the losses of lines, and includes them in prices."""
 
     @model_validator(mode="after")
     def _every_organization_has_a_host(self) -> Scenario:

@@ -22,6 +22,7 @@ from gridaccord.study.study import Settings, Study, check_case, relaxes_minimum
 from gridaccord.study.summary import summarize
 from topology.case_files import BY_AREA, input_files, read_case, scenario_folders
 from topology.csv_folder import write_csv_folder
+from topology.grid import outage_list
 from topology.plausibility import convention_warnings
 from topology.pypsa.reading import NETCDF
 from topology.pypsa.writing import write_pypsa
@@ -75,6 +76,15 @@ Window = Annotated[
         help="In the first round, regions publish only the offers within this distance of the last price (per MWh).",
     ),
 ]
+Security = Annotated[
+    str,
+    typer.Option(
+        metavar="n-1|ID,ID",
+        show_default=False,
+        help="Keep emergency ratings after the outage of any one electric branch, or of any one of these.",
+    ),
+]
+Losses = Annotated[bool, typer.Option("--losses", help="Produce the losses of lines, and include them in prices.")]
 RoundLimit = Annotated[int, typer.Option(min=1, help="Give up after this number of rounds.")]
 Seed = Annotated[int, typer.Option(help="Breaks ties between equally good prices.")]
 Asset = Annotated[str, typer.Option(help="The currency.")]
@@ -124,10 +134,21 @@ def clear(
     as_json: AsJson = False,
     quiet: Quiet = False,
     plan: Planning = None,
+    security: Security = "",
+    losses: Losses = False,
 ) -> None:
     """Clear one interval of a case: prices, flows and dispatch."""
     settings = Settings(
-        regions, convention.value if convention else None, segments, relax_minimum, window, round_limit, seed, asset
+        regions,
+        convention.value if convention else None,
+        segments,
+        relax_minimum,
+        window,
+        round_limit,
+        seed,
+        asset,
+        security=outage_list(security),
+        losses=losses,
     )
     _progress(f"reading {case}", quiet)
     content = read_case(case, plan=_plans(plan, relax_minimum))
@@ -165,6 +186,8 @@ def couple(
     as_json: AsJson = False,
     quiet: Quiet = False,
     plan: Planning = None,
+    security: Security = "",
+    losses: Losses = False,
 ) -> None:
     """Clear all intervals of a case, without ledgers or devices."""
     settings = Settings(
@@ -175,6 +198,8 @@ def couple(
         round_limit=round_limit,
         seed=seed,
         asset=asset,
+        security=outage_list(security),
+        losses=losses,
     )
     scenarios = scenario_folders(case)
     if output is not None:

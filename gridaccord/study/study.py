@@ -18,7 +18,7 @@ from gridaccord.study.reading import CoupledInterval, read_outcome
 from gridaccord.study.true_costs import at_true_costs, lost_centrally, lost_decimals
 from topology.case_files import BY_AREA, choose_regions
 from topology.dc import Convention, DcNetwork, build_dc_network
-from topology.grid import Case, Grid
+from topology.grid import Case, Grid, Outages
 from topology.plausibility import convention_warnings
 from topology.regions import cut_network
 from topology.validation import counted
@@ -43,6 +43,8 @@ class Settings:
     round_limit: int = DEFAULT_ROUND_LIMIT
     seed: int = 0
     asset: str = "EUR"
+    security: Outages = ()
+    losses: bool = False
 
 
 def check_case(case: Case, intervals: Sequence[MarketInterval]) -> None:
@@ -60,7 +62,7 @@ class Study:
     """A case divided into regions, and the market that couples its intervals."""
 
     def __init__(self, case: Case, settings: Settings) -> None:
-        self.case = case = case.with_convention(settings.convention)
+        self.case = case = case.with_convention(settings.convention).operated_with(settings.security, settings.losses)
         self.settings = replace(settings, convention=case.grid.convention)
         network = build_dc_network(case.grid)
         regions, self._rules = choose_regions(case.grid, network, settings.regions), rules_for(case)

@@ -33,6 +33,8 @@ _MARKET = (
     "case",
     "load_profile",
     "regions",
+    "security",
+    "losses",
     "intervals",
     *STORE_KEYS,
     "strategies",

@@ -103,6 +103,21 @@ class RoundResult:
 
 
 @dataclass(frozen=True)
+class RegionLimits:
+    """The limits that the hub enforces, with one region's part in their flows. All regions list the same limits.
+
+    The flow that must lie from `min_w` to `max_w` is the sum of all regions' `factors @ site_w + fixed_w`. Here
+    `site_w` is the net injection at each site of a region, including links. `factors` has the shape (limits, sites).
+    """
+
+    names: tuple[str, ...]
+    min_w: IntArray
+    max_w: IntArray
+    factors: FloatArray
+    fixed_w: FloatArray
+
+
+@dataclass(frozen=True)
 class BoundaryValues:
     """Agreed integers at every boundary bus: angles in 2**-40 rad, LMPs in 2**-20 micro-units per MWh."""
 

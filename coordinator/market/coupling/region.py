@@ -21,7 +21,13 @@ from coordinator.ledger.formats.merkle import MerkleTree, SaltTree, leaf_hash
 from coordinator.market.certificate import Certificate, certify_region, largest
 from coordinator.market.clearing import Clearing, Problem
 from coordinator.market.component_balance import ComponentBalance
-from coordinator.market.coupling.interval_state import BoundaryValues, IntervalState, PublicationWindow, RoundResult
+from coordinator.market.coupling.interval_state import (
+    BoundaryValues,
+    IntervalState,
+    PublicationWindow,
+    RegionLimits,
+    RoundResult,
+)
 from coordinator.market.coupling.public import (
     TIE,
     WATCH_MARGIN,
@@ -37,6 +43,7 @@ from coordinator.market.coupling.wire import (
     expect,
     expect_scope,
     from_bitmap,
+    from_fine,
     integers,
     only,
     overwritten,
@@ -321,6 +328,22 @@ class RegionAgent:
         self._factors = np.vstack([self._factors, factors])
         self._sent = np.vstack([self._sent, np.zeros(factors.shape, dtype=np.bool_)])
 
+    def limits(self) -> RegionLimits:
+        """Return the limits that the hub enforces now. The first region counts the phase shifters of tie-lines."""
+        gates, network = self._gates, self._region.network
+        fixed_w = self._loading_w(np.zeros(network.bus_count, dtype=np.int64))
+        if self.index == 0:
+            fixed_w += from_fine(integers(gate.base_fine for gate in gates))
+        low, high = integers(gate.flow_min_w for gate in gates), integers(gate.flow_max_w for gate in gates)
+        return RegionLimits(tuple(gate.name for gate in gates), low, high, self._factors, fixed_w)
+
+    def _loading_w(self, injection_w: IntArray) -> FloatArray:
+        """Return the flow on each flowgate that these bus injections and the region's phase shifters cause."""
+        network, own = self._region.network, self._gate_line >= 0
+        loading = self._factors[:, : network.bus_count] @ (injection_w + network.shift_injection_w)
+        loading[own] += network.shift_flow_w[self._gate_line[own]]
+        return np.asarray(loading)
+
     def _own_line(self, gate: ActiveFlowgate) -> int:
         return self._line_position[gate.branch] if gate.owner == self.index else -1
 
@@ -340,9 +363,6 @@ class RegionAgent:
         state.order = np.concatenate([state.order, new])
         site_w = steps.injection_w(np.where(self._inframarginal(state), steps.width_w, 0))
         base = injection_at_buses(network, site_w)
-        loading = self._factors[:, : network.bus_count] @ (base + network.shift_injection_w)
-        own = self._gate_line >= 0
-        loading[own] += network.shift_flow_w[self._gate_line[own]]
         per_component = np.zeros(self._public.component_count, dtype=np.int64)
         np.add.at(per_component, self._component, base)
         more, less = self._unpublished_room_w(state)
@@ -353,7 +373,7 @@ class RegionAgent:
             interval=state.interval,
             round=state.round,
             base_w=per_component.tolist(),
-            flowgate_loading_fine=to_fine(loading).tolist(),
+            flowgate_loading_fine=to_fine(self._loading_w(base)).tolist(),
             leaf=runs(leaves),
             bus=self._pseudonym[steps.bus[new]].tolist(),
             price_micro_per_mwh=steps.price_micro_per_mwh[new].tolist(),

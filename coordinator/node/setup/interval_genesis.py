@@ -51,7 +51,7 @@ from pathlib import Path
 from typing import Annotated, Any, Literal
 
 import numpy as np
-from pydantic import AliasChoices, AwareDatetime, Field
+from pydantic import AliasChoices, AwareDatetime, BeforeValidator, Field
 
 from coordinator.economy import contracts, origin
 from coordinator.economy.sites import sites_section
@@ -72,7 +72,7 @@ from coordinator.node.setup.roles import Blocks, Micro, Sections
 from topology.case_files import choose_regions, read_case, regions_file
 from topology.dc import Convention, build_dc_network
 from topology.errors import GridError, suggestion
-from topology.grid import Case, load_name
+from topology.grid import Case, Outages, load_name, outage_list
 from topology.region_files import write_interconnection, write_region
 from topology.regions import RegionCut, cut_network
 from topology.units import W_PER_MW
@@ -87,6 +87,7 @@ _BELIEVED = 2
 """The hub ignores meter readings above this multiple of a tie-line's limit."""
 
 Seconds = Annotated[int, Field(ge=1, le=WAIT_MAX_S)]
+OutageList = Annotated[Outages, BeforeValidator(outage_list)]
 
 
 class ExtraResource(Strict):
@@ -192,6 +193,10 @@ class IntervalSettings(Strict):
     """Limits by resource. By default, a unit of the grid has its rating in both directions; others have no limit."""
     convention: Convention | None = None
     """The DC model, `pglib` or `matpower`. Without this key, the case has its own."""
+    security: OutageList = ()
+    """The outages that every dispatch survives: `n-1` for each electric branch, or a list of branch ids."""
+    losses: bool = False
+    """Whether the market produces the losses of lines, and includes them in prices."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -324,7 +329,7 @@ def cut_grid(settings: IntervalSettings, base: Path, regions: Sequence[str], fir
     Raises ConfigurationError.
     """
     try:
-        case = read_case(base / settings.grid)
+        case = read_case(base / settings.grid).operated_with(settings.security, settings.losses)
         network = build_dc_network(case.grid, settings.convention)
         file = regions_file(settings.regions)
         choice = settings.regions if file is None else str(base / file)
