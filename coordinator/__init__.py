@@ -5,6 +5,7 @@ Each package imports only the packages listed above it.
 consensus/   agreement on the order of blocks, even if some validators are Byzantine
 ledger/      blocks, the state that follows from them, storage, proofs and audits
 market/      offers, clearing, and the coupling of regions
+commitment/  the day-ahead stage: which units run, and what they may offer
 escrow/      payments between chains: either all parts of a payment happen, or none
 interval/    one market interval, from offers to bills
 economy/     contracts between participants, with payments computed from bills

@@ -1,0 +1,104 @@
+"""The power that a unit may offer in each interval: a band around its plan.
+
+Any power in one band can be followed by any power in the next without breaking a limit. So the market of an interval
+needs no result of another, and the planned dispatch is always among its choices.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import NamedTuple
+
+from coordinator.commitment.costs import cost_micro_per_h, switches
+from coordinator.commitment.model import Assets, Output, Plan, State, Unit, UnitPlan
+from coordinator.commitment.storage import energies_wh
+
+_LONGEST = 2**32 - 1
+
+
+class Band(NamedTuple):
+    low_w: int
+    high_w: int
+
+
+def own_limits(unit: Unit, on: tuple[bool, ...], number: int) -> Band:
+    """Return the least power, and the most power with reserve, without the ramps between intervals of the day."""
+    output = unit.output(number)
+    if output is None or not on[number]:
+        return Band(0, 0)
+    low_w, high_w = output.min_w, output.max_w
+    if not (on[number - 1] if number else unit.before.on):
+        high_w = min(high_w, unit.start_w)
+    elif not number and unit.before.power_w:
+        low_w = max(low_w, unit.before.power_w[1] - unit.ramp_down_w)
+        high_w = min(high_w, unit.before.power_w[0] + unit.ramp_up_w)
+    if number + 1 < len(on) and not on[number + 1]:
+        high_w = min(high_w, unit.stop_w)
+    return Band(low_w, high_w)
+
+
+def bands(unit: Unit, plan: UnitPlan) -> list[Band]:
+    """Return the band of each interval. The plan must have passed `check_plan`.
+
+    Two neighbouring intervals share the part of a ramp that the plan leaves unused. Each gets half, and then whatever
+    the other cannot use. The last interval leaves half of each ramp to the next day.
+    """
+    count = len(plan.on)
+    limits = [own_limits(unit, plan.on, number) for number in range(count)]
+    lowest = [low_w for low_w, _ in limits]
+    highest = [high_w - reserve_w for (_, high_w), reserve_w in zip(limits, plan.reserve_w, strict=True)]
+    lowest[-1] = max(lowest[-1], plan.power_w[-1] - unit.ramp_up_w // 2)
+    highest[-1] = min(highest[-1], plan.power_w[-1] + unit.ramp_down_w // 2)
+    # Each entry (a, b, most) says that the top of band a is at most `most` above the bottom of band b.
+    ramps = []
+    for number in range(1, count):
+        if plan.on[number - 1] and plan.on[number]:
+            ramps.append((number, number - 1, unit.ramp_up_w - plan.reserve_w[number]))
+            ramps.append((number - 1, number, unit.ramp_down_w))
+    low, high = list(lowest), list(highest)
+    for top, bottom, most_w in ramps:
+        high[top] = min(high[top], plan.power_w[top] + (most_w - plan.power_w[top] + plan.power_w[bottom]) // 2)
+    for top, bottom, most_w in ramps:
+        low[bottom] = max(low[bottom], high[top] - most_w)
+    for top, bottom, most_w in ramps:
+        highest[top] = min(highest[top], low[bottom] + most_w)
+    return [Band(*ends) for ends in zip(low, highest, strict=True)]
+
+
+def offers(unit: Unit, plan: UnitPlan) -> list[Output]:
+    """Return the unit's offer in each interval: its costs within its band, or nothing while it is off."""
+    return [
+        within(output, band) if plan.on[number] and (output := unit.output(number)) else Output(0)
+        for number, band in enumerate(bands(unit, plan))
+    ]
+
+
+def within(output: Output, band: Band) -> Output:
+    """Return the part of an output that lies in a band."""
+    steps, left_w = [], output.min_w
+    for width_w, price in output.steps:
+        if (inside_w := min(left_w + width_w, band.high_w) - max(left_w, band.low_w)) > 0:
+            steps.append((inside_w, price))
+        left_w += width_w
+    return Output(band.low_w, tuple(steps), cost_micro_per_h(output, band.low_w))
+
+
+def state_after(unit: Unit, plan: UnitPlan) -> State:
+    """Return the state in which a unit begins the next day."""
+    since = max((number for number, _ in switches(unit, plan.on)), default=-unit.before.intervals)
+    low_w, high_w = bands(unit, plan)[-1]
+    return State(plan.on[-1], min(len(plan.on) - since, _LONGEST), (low_w, high_w) if plan.on[-1] else None)
+
+
+def continued(assets: Assets, earlier: Assets, plan: Plan) -> Assets:
+    """Return the assets of a day, beginning in the state in which the plan of the day before leaves them."""
+    units = zip(assets.units, earlier.units, plan.units, strict=True)
+    stores = zip(assets.stores, earlier.stores, plan.stores, strict=True)
+    return replace(
+        assets,
+        units=tuple(replace(unit, before=state_after(old, planned)) for unit, old, planned in units),
+        stores=tuple(
+            replace(store, initial_wh=min(max(energies_wh(old, power_w, earlier.duration_s)[-1], 0), store.max_wh))
+            for store, old, power_w in stores
+        ),
+    )

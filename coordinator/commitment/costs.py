@@ -1,0 +1,67 @@
+"""What a unit's day costs, and the side payment that keeps it from a loss.
+
+Market prices follow marginal costs, so they may not cover a start or the cost of running at minimum power. The
+consumers of the unit's region pay the rest, because that region decided to run the unit.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from coordinator.commitment.model import MILLION, SECONDS_PER_HOUR, Output, Unit
+from coordinator.market.fixed_point import divide_half_even
+
+
+def cost_micro_per_h(output: Output, power_w: int) -> int:
+    """Return the cost of a running unit at a power. Below its minimum, it costs as much as at its minimum."""
+    exact, left_w = 0, max(power_w - output.min_w, 0)
+    for width_w, price_micro_per_mwh in output.steps:
+        exact += min(width_w, left_w) * price_micro_per_mwh
+        left_w -= min(width_w, left_w)
+    return output.min_cost_micro_per_h + divide_half_even(exact, MILLION)
+
+
+def switches(unit: Unit, on: Sequence[bool]) -> Iterator[tuple[int, int]]:
+    """Yield each interval in which a unit starts or stops, and for how many intervals it was in the other state."""
+    was_on, since = unit.before.on, -unit.before.intervals
+    for number, is_on in enumerate(on):
+        if is_on != was_on:
+            yield number, number - since
+            was_on, since = is_on, number
+
+
+def start_cost_micro(unit: Unit, intervals_off: int) -> int:
+    """Return the cost of a start after this many intervals off."""
+    costs = [cost for place, (least, cost) in enumerate(unit.start_costs) if not place or least <= intervals_off]
+    return costs[-1] if costs else 0
+
+
+def switching_costs_micro(unit: Unit, on: Sequence[bool]) -> list[int]:
+    """Return the cost of starting or stopping in each interval."""
+    costs = [0] * len(on)
+    for number, lasted in switches(unit, on):
+        costs[number] = start_cost_micro(unit, lasted) if on[number] else unit.stop_cost_micro
+    return costs
+
+
+def day_cost_micro(unit: Unit, on: Sequence[bool], power_w: Sequence[int], duration_s: int) -> int:
+    """Return the cost of a unit's starts, stops and production, given its power in each interval."""
+    running = ((unit.output(number), power_w[number]) for number, is_on in enumerate(on) if is_on)
+    per_h = sum(cost_micro_per_h(output, power) for output, power in running if output is not None)
+    return sum(switching_costs_micro(unit, on)) + divide_half_even(per_h * duration_s, SECONDS_PER_HOUR)
+
+
+def side_payment_micro(
+    unit: Unit, on: Sequence[bool], power_w: Sequence[int], duration_s: int, revenue_micro: int
+) -> int:
+    """Return the part of a unit's cost that the day's revenue leaves uncovered. `power_w` is the market's dispatch."""
+    return max(0, day_cost_micro(unit, on, power_w, duration_s) - revenue_micro)
+
+
+def shares_micro(total_micro: int, withdrawn: Sequence[int]) -> list[int]:
+    """Divide a sum in proportion to the energy that each consumer withdrew. Without any energy, all shares are 0."""
+    whole, so_far, ends = sum(withdrawn), 0, [0]
+    for energy in withdrawn:
+        so_far += energy
+        ends.append(total_micro * so_far // whole if whole else 0)
+    return [ends[place + 1] - ends[place] for place in range(len(withdrawn))]

@@ -1,0 +1,143 @@
+"""Units, stores and their plan for one day, in integers. All of them are records, so they have one encoding.
+
+Power is in W, energy in Wh, and money in micro-units. Times are counted in intervals, and ramps are per interval.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Annotated
+
+from coordinator.ledger.formats.codec import Int64, Record, Size, Uint32
+from coordinator.market.offers import Offer, Step
+from gridaccord_base.errors import GridAccordError
+
+INTERVALS_MAX = 288
+"""A day of five-minute intervals."""
+NO_LIMIT_W = 1 << 40
+MILLION = 1_000_000
+SECONDS_PER_HOUR = 3600
+
+Powers = Annotated[tuple[Int64, ...], Size(1, INTERVALS_MAX)]
+"""One power for each interval of the day."""
+
+
+class CommitmentError(GridAccordError, ValueError):
+    """A unit, a plan or a message of the day-ahead stage breaks a rule."""
+
+
+@dataclass(frozen=True, slots=True)
+class Output(Record):
+    """What a running unit can produce: `min_w` at `min_cost_micro_per_h`, and steps (width in W, price) above it."""
+
+    min_w: Int64
+    steps: Annotated[tuple[tuple[Int64, Int64], ...], Size(0, 256)] = ()
+    min_cost_micro_per_h: Int64 = 0
+
+    @property
+    def max_w(self) -> int:
+        return self.min_w + sum(width_w for width_w, _ in self.steps)
+
+    @staticmethod
+    def of(offer: Offer) -> Output:
+        return Output(
+            offer.fixed_w, tuple((width, price) for width, price in offer.steps), offer.fixed_cost_micro_per_h
+        )
+
+    def offer(self, name: str, bus: str, asset: str = "EUR") -> Offer:
+        return Offer(name, bus, self.min_w, tuple(Step(*step) for step in self.steps), self.min_cost_micro_per_h, asset)
+
+
+@dataclass(frozen=True, slots=True)
+class State(Record):
+    """A unit as the day begins: it has been on, or off, for `intervals`.
+
+    `power_w` has the lowest and the highest power that a running unit may have then. With None, no ramp limits the
+    first interval.
+    """
+
+    on: bool
+    intervals: Uint32
+    power_w: tuple[Int64, Int64] | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class Unit(Record):
+    """A unit that is switched on and off, or whose ramps are limited.
+
+    * outputs      one for each interval, or a single one for all. With None, the unit cannot run in that interval
+    * start_costs  pairs of (intervals off, cost), both ascending. The first cost also holds after a shorter time
+    * start_w      the most power, with reserve, in the interval of a start
+    * stop_w       the most power, with reserve, in the last interval before a stop
+    * must_run     the unit is on in each interval in which it can run
+
+    Reserve is power that the unit could add within the interval, so it counts towards `ramp_up_w`.
+    """
+
+    name: str
+    outputs: Annotated[tuple[Output | None, ...], Size(1, INTERVALS_MAX)]
+    before: State
+    min_up: Uint32 = 1
+    min_down: Uint32 = 1
+    ramp_up_w: Int64 = NO_LIMIT_W
+    ramp_down_w: Int64 = NO_LIMIT_W
+    start_w: Int64 = NO_LIMIT_W
+    stop_w: Int64 = NO_LIMIT_W
+    start_costs: Annotated[tuple[tuple[Uint32, Int64], ...], Size(0, 16)] = ()
+    stop_cost_micro: Int64 = 0
+    must_run: bool = False
+
+    def output(self, number: int) -> Output | None:
+        """Return what the unit can produce in the interval with this number."""
+        return self.outputs[number if len(self.outputs) > 1 else 0]
+
+
+@dataclass(frozen=True, slots=True)
+class Store(Record):
+    """A store. It must end the day with at least `final_wh`. Inflow that does not fit is spilled.
+
+    Efficiencies are in parts per million. `kept_ppm` is the share of the energy that is left after one interval.
+    """
+
+    name: str
+    min_wh: Int64
+    max_wh: Int64
+    initial_wh: Int64
+    final_wh: Int64
+    charge_w: Powers
+    discharge_w: Powers
+    inflow_w: Powers
+    charge_ppm: Uint32 = MILLION
+    discharge_ppm: Uint32 = MILLION
+    kept_ppm: Uint32 = MILLION
+
+
+@dataclass(frozen=True, slots=True)
+class Assets(Record):
+    """The units and stores of one region, for a day of `count` intervals."""
+
+    count: Uint32
+    duration_s: Uint32
+    units: tuple[Unit, ...]
+    stores: tuple[Store, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class UnitPlan(Record):
+    """For each interval: whether a unit runs, its expected power, and the reserve that it holds."""
+
+    on: Annotated[tuple[bool, ...], Size(1, INTERVALS_MAX)]
+    power_w: Powers
+    reserve_w: Powers
+
+
+@dataclass(frozen=True, slots=True)
+class Plan(Record):
+    """A region's plan, in the order of its `Assets`. The power of a store is positive if it discharges."""
+
+    units: tuple[UnitPlan, ...]
+    stores: tuple[Powers, ...] = ()
+
+    def reserve_w(self, number: int) -> int:
+        """Return the reserve that the region holds in the interval with this number."""
+        return sum(unit.reserve_w[number] for unit in self.units)
