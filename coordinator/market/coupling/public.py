@@ -91,7 +91,7 @@ class PublicNetwork:
 
     def __init__(self, interconnection: Interconnection, equivalents: Sequence[bytes]) -> None:
         self.interconnection = interconnection
-        self._equivalents = tuple(equivalents)
+        self.equivalents = tuple(equivalents)
         parsed = [parse(pb.BoundaryEquivalent, data, region) for region, data in enumerate(equivalents)]
         _check_equivalents(interconnection, parsed)
         self.topology_id = hashlib.sha256(b"".join(hashlib.sha256(data).digest() for data in equivalents)).digest()
@@ -115,7 +115,7 @@ class PublicNetwork:
         """
         if not names:
             return self
-        public = PublicNetwork(self.interconnection.without_ties(names), self._equivalents)
+        public = PublicNetwork(self.interconnection.without_ties(names), self.equivalents)
         public.topology_id = topology_without(self.topology_id, names)
         return public
 
