@@ -150,10 +150,13 @@ class Strategic(Bidder):
         cost = self._honest.offer(number)
         return max(cost.fixed_w, min(0, cost.fixed_w + sum(step.width_w for step in cost.steps)))
 
-    def operate(self, number: int, power_w: int, price: int) -> None:
-        """Run the interval, and tell the strategy the resulting price, power and profit. Raises FleetError."""
+    def operate(self, number: int, power_w: int, price: int, extra_per_h: float = 0.0) -> None:
+        """Run the interval, and tell the strategy the resulting price, power and profit. Raises FleetError.
+
+        `extra_per_h` is the money that a study's pricing rule pays in addition to the price.
+        """
         self.offer(number)
-        earned = profit(self._honest.offer(number), power_w, per_mwh(price)) * self._hours
+        earned = (profit(self._honest.offer(number), power_w, per_mwh(price)) + extra_per_h) * self._hours
         result = Result(self._start(number), per_mwh(price), power_w / W_PER_MW, earned)
         self._strategy.operate(result)
         self._honest.operate(number, power_w, price)

@@ -99,6 +99,12 @@ class LinearProgram:
         columns = np.arange(first, first + len(upper), dtype=np.int32)
         self._highs.changeColsBounds(len(upper), columns, np.zeros_like(upper), upper)
 
+    def change_columns(self, columns: IntArray, cost: FloatArray, upper: FloatArray) -> None:
+        """Replace the costs and upper bounds of some columns. Their lower bounds become zero."""
+        places = columns.astype(np.int32)
+        self._highs.changeColsCost(len(places), places, cost)
+        self._highs.changeColsBounds(len(places), places, np.zeros_like(upper), upper)
+
     def add_elastic_rows(
         self, matrix: FloatArray, row_lower: FloatArray, row_upper: FloatArray, penalty: FloatArray
     ) -> None:

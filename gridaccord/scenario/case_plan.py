@@ -120,7 +120,7 @@ def plans_of_case(
     single = sum(one.meters for one, _ in (*units.values(), *homes.values())) + sum(one.meters for one in stores)
     found = {**units, **_loads(case, markets, parameters, parameters.meters - single), **homes}
     prices = prices_of_stores(case, parameters, [entry for entry, _ in found.values()])
-    forecasts = {one: _forecast(one, markets, parameters) for one in set(prices.values())}
+    forecasts = {one: forecast_of(one, markets, parameters) for one in set(prices.values())}
     plans = {}
     for region in dict.fromkeys(region_of_site.values()):
         own = tuple(site.store for site in parameters.stores if region_of_site[site.bus] == region)
@@ -226,7 +226,10 @@ def load_curve(demand_w: int, flexible_per_mille: int, prices: Sequence[int]) ->
     return Curve(-demand_w, tuple(steps))
 
 
-def _forecast(prices: Sequence[int], markets: Sequence[MarketInterval], parameters: FleetParameters) -> tuple[int, ...]:
+def forecast_of(
+    prices: Sequence[int], markets: Sequence[MarketInterval], parameters: FleetParameters
+) -> tuple[int, ...]:
+    """Return the forecast of a store: the price that it can expect in each interval, with a random error."""
     return tuple(
         _forecast_price(price, market.start_s, parameters) for price, market in zip(prices, markets, strict=True)
     )

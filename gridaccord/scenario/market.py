@@ -96,11 +96,11 @@ class ScenarioMarket:
 
 
 def market_of(
-    scenario: Scenario, case: Case, *, on_chains: bool = True, choices: Choices | None = None
+    scenario: Scenario, case: Case, *, on_chains: bool = True, choices: Choices | None = None, with_plans: bool = True
 ) -> ScenarioMarket:
     """Return the market of a scenario and its case. A sweep is not `on_chains`, so it is free of their limits.
 
-    Raises ConfigurationError, GridError, OfferError, FleetError.
+    Unless it is `with_plans`, its `plans` are empty. Raises ConfigurationError, GridError, OfferError, FleetError.
     """
     case = without_series(case, scenario.ignore_series).with_convention((choices or scenario).convention)
     case = case.operated_with(scenario.security, scenario.losses)
@@ -130,7 +130,7 @@ def market_of(
         check_store(site.store, len(intervals), intervals[0].duration_s)
     focus_w = choices.focus_w if choices else expected_dispatch(case, intervals, parameters)
     parameters = replace(parameters, focus_w=focus_w)
-    plans = plans_of_case(case, intervals, region_of_site, owners, parameters)
+    plans = plans_of_case(case, intervals, region_of_site, owners, parameters) if with_plans else {}
     return ScenarioMarket(case, region_of_site, intervals, owners, parameters, plans, outages)
 
 
