@@ -1,6 +1,7 @@
 """Reads the files in which utilities keep meter data. Nothing here knows about ledgers or keys.
 
 series        the options of a reader, and its result
+units         finds the unit in the name of a column
 columns       finds the columns with times, meters and values in a table
 tabular       tables of registers or interval values
 nem12         the Australian format NEM12

@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Sequence
+from collections.abc import Callable, Collection, Sequence
+from contextlib import suppress
+from dataclasses import replace
 from itertools import pairwise
 from typing import NamedTuple
 
 from gridaccord.meter_files.series import W_PER_UNIT, WH_PER_UNIT, Direction, Kind, MeterFormat
-from topology.tables.numbers import meanings
+from topology.tables.numbers import CellError, meanings
 from topology.tables.table import Cells, Header, Table, is_notes, is_row_of_units
 from topology.tables.text import keyword
-from topology.tables.times import is_time
+from topology.tables.times import is_time, time_zone
 
 
 def _set(names: str) -> frozenset[str]:
@@ -23,10 +25,16 @@ _END = _set("end ending to until bis ende endtime enddate")
 _TIME = _START | _END | _set("time timestamp ts date datetime zeit zeitstempel zeitpunkt uhrzeit datum")
 _METER = re.compile(
     r"(meter|metering_?point|device|resource|serial|zähler|zaehler)_?(id|no|nr|number|nummer|name|serial)?"
-    r"|nmi|mpan|ean|zählpunkt|messlokation"
+    r"|(meter|device)_?serial_?(no|nr|number)|(entity|sensor)_?id|nmi|mpan|mprn|esiid|ean|cups|zählpunkt|messlokation"
 )
 _CHANNEL = _set("direction channel register obis obis_code type richtung")
-_QUALITY = _set("quality status estimated")
+_QUALITY = _set("quality status estimated qualität")
+_BESIDE_QUALITY = _set("flag code method is actual data read reading")
+_ESTIMATES = _set("estimated estimate substituted geschätzt ersatzwert")
+_ZONE = _set("timezone time_zone tz zeitzone")
+_NAMED_ZONE = re.compile(r"(?i)(?<![^\W_])(?:UTC|GMT)(?: ?([-+]\d\d?(?::?\d\d)?))?(?![^\W_])")
+_MOST_LABELS = 16
+"""A column with more different texts does not name directions or qualities."""
 _UNIT = _set("unit units uom einheit")
 _NO_ENERGY = _set("cost price duration voltage current temperature kvarh kvar kvah kva")
 _KINDS: dict[Kind, frozenset[str]] = {
@@ -37,11 +45,11 @@ _DIRECTIONS: dict[Direction, frozenset[str]] = {
     "withdrawn": _set("withdrawn import imported usage consumption bezug verbrauch"),
     "injected": _set("injected export exported generation einspeisung"),
 }
+_BESIDE_DIRECTION = _set("surplus electric electricity grid")
 _OBIS = re.compile(r"(?<![\d.])([12])\.(8|29)\.\d")
 _VALUE = _set("value energy power active meter wert").union(
     *_KINDS.values(), *_DIRECTIONS.values(), WH_PER_UNIT, W_PER_UNIT
 )
-_NAMED_UNIT = re.compile(r"(?i) *[(\[]+([km]?wh?)[)\]]+|(?:^|[ _,/]+)([km]wh?|wh|(?<=power_)w)(?![^\W_])")
 _CLOCK = re.compile(r"(?i)\d\d?:\d\d(:\d\d)?( ?[AP]M)?")
 _SAMPLE_ROWS = 5
 
@@ -112,16 +120,44 @@ def columns_of(table: Table, form: MeterFormat) -> Columns:
     def is_text(place: int) -> bool:
         return not any(map(meanings, samples[place]))
 
+    def says(place: int, has_meaning: Callable[[str], object]) -> bool:
+        labels = table.labels(place).texts if is_text(place) and not is_notes(table.names[place]) else ()
+        return len(labels) <= _MOST_LABELS and any(map(has_meaning, labels))
+
+    meters = [place for place in free if _METER.fullmatch(table.keys[place]) and len(free) + (value is not None) > 1]
     if meter is None:
-        meters = [
-            place for place in free if _METER.fullmatch(table.keys[place]) and len(free) + (value is not None) > 1
-        ]
         meter = next(iter(meters or filter(is_text, called({"id", "name"}))), None)
-    channels = tuple(place for place in called(_CHANNEL) if table.keys[place] != "register" or is_text(place))
-    unit, quality = (next(iter(called(names)), None) for names in (_UNIT, _QUALITY))
-    others = [place for place in free if place not in (meter, unit, quality, *channels)]
+    # Further names of the meter, such as its serial number, are no values. But `meter` alone may be a register.
+    free = [place for place in free if place != meter and (place not in meters or table.keys[place] in _VALUE)]
+    unit = next(iter(called(_UNIT)), None)
+    qualities = [place for place in free if words[place] & _QUALITY and words[place] <= _QUALITY | _BESIDE_QUALITY]
+    quality = next(
+        iter(qualities or (one for one in free if says(one, lambda cell: keyword(cell) in _ESTIMATES))), None
+    )
+    free = [place for place in free if place not in (unit, quality)]
+    labelled = [place for place in called(_CHANNEL) if table.keys[place] != "register" or is_text(place)]
+    channels = tuple(place for place in free if place in labelled or says(place, _is_direction))
+    others = [place for place in free if place not in channels]
     others = [place for place in others if not is_notes(table.names[place]) and not words[place] & _NO_ENERGY]
     return Columns(time, end, meter, channels, unit, quality, tuple(others), (*dates[1:], *clocks[1:], *end_dates[1:]))
+
+
+def _is_direction(label: str) -> bool:
+    """Return whether a cell names a direction and nothing else, unlike the name of a site such as `Export Road`."""
+    return direction_in(label) is not None and (is_quantity(label) or _words(label) <= _VALUE | _BESIDE_DIRECTION)
+
+
+def in_stated_zone(table: Table, columns: Columns) -> Table:
+    """Return the table with the zone that it states itself, in a column `timezone` or as in `time (UTC)`."""
+    names = " ".join(table.names[place] for place in (*columns.time, *columns.end))
+    zones = {offset or "UTC" for offset in _NAMED_ZONE.findall(names)}
+    zones |= {text for place in columns.others if table.keys[place] in _ZONE for text in table.labels(place).texts}
+    if len(zones) != 1:
+        return table
+    with suppress(CellError):
+        time_zone(zone := zones.pop())
+        return replace(table, notation=table.notation._replace(time_zone=zone))
+    return table
 
 
 def end_cells(table: Table, columns: Columns) -> Cells:
@@ -144,16 +180,6 @@ def is_time_of_day(name: str) -> bool:
 def is_quantity(name: str) -> bool:
     """Return whether a column's name says what was measured, as opposed to which meter measured it."""
     return _words(name) <= _VALUE or bool(_OBIS.search(name))
-
-
-def unit_in(name: str) -> str | None:
-    """Return the unit in a column's name, in lower case."""
-    match = _NAMED_UNIT.search(name)
-    return (match[1] or match[2]).lower() if match else None
-
-
-def without_unit(name: str) -> str:
-    return _NAMED_UNIT.sub("", name)
 
 
 def kind_in(name: str) -> Kind | None:

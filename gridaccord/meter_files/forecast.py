@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from gridaccord.meter_files.columns import find_header, unit_in
+from gridaccord.meter_files.columns import find_header
 from gridaccord.meter_files.series import W_PER_UNIT
+from gridaccord.meter_files.units import unit_in
 from topology.tables.numbers import CellError
 from topology.tables.table import is_notes, read_table
 from topology.tables.times import TimeReader
@@ -20,7 +21,7 @@ def read_forecast_w(path: Path) -> dict[int, int]:
     time, power = columns[::-1] if unit_in(table.names[columns[0]]) else columns
     unit = unit_in(table.names[power]) or "w"
     if unit not in W_PER_UNIT:
-        raise table.error(None, f"{table.names[power]} is an energy", "give a power in W, kW or MW")
+        raise table.error(None, f"{table.names[power]!r} has the unit {unit}", "give a power in W, kW or MW")
     cells = table.labels(time)
     read = TimeReader(cells.texts, table.notation)
 

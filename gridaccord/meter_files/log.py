@@ -15,10 +15,11 @@ from typing import get_args
 
 import numpy as np
 
-from gridaccord.meter_files.columns import columns_of, end_cells, find_header, kind_in, unit_in
+from gridaccord.meter_files.columns import columns_of, end_cells, find_header, in_stated_zone, kind_in
 from gridaccord.meter_files.nem12 import is_nem
-from gridaccord.meter_files.series import HIGHEST_WH, W_PER_UNIT, WH_PER_UNIT, MeterFormat, whole_wh
+from gridaccord.meter_files.series import HIGHEST_WH, WH_PER_UNIT, MeterFormat, whole_wh
 from gridaccord.meter_files.tabular import read_tabular, unlike_a_register
+from gridaccord.meter_files.units import unit_in
 from topology.arrays import FloatArray
 from topology.errors import GridError
 from topology.series import SECONDS_PER_HOUR
@@ -95,7 +96,7 @@ class Log:
         self._form = replace(form, column=form.column or table.names[-1])
         self._column = table.position(form.column) if form.column else len(table.names) - 1
         self._columns = columns_of(table, self._form)
-        self._table = self._of_meter(table, meter)
+        self._table = self._of_meter(in_stated_zone(table, self._columns), meter)
         self._times_s, self._ages_s = self._times()
         rows = np.flatnonzero(~np.isnan(self._times_s))
         signs = np.sign(np.diff(self._times_s[rows]))
@@ -198,8 +199,8 @@ class Log:
 
     def _check_register(self, row: int, values_wh: FloatArray) -> None:
         name, columns = self._table.names[self._column], self._columns
-        stated = unit_in(name) or ("" if columns.unit is None else self._table.row(row)[columns.unit].lower())
-        if stated in WH_PER_UNIT | W_PER_UNIT and stated != (self._form.unit or "Wh").lower():
+        cell = "" if columns.unit is None else self._table.row(row)[columns.unit]
+        if {unit_in(name), unit_in(f"({cell})")} - {None, (self._form.unit or "Wh").lower()}:
             raise self._ask(f"the file says that {name!r} is not in {self._form.unit}", "unit", "Wh, kWh or MWh")
         if self._form.kind is None:
             is_usage = columns.time and columns.end and kind_in(name) == "interval"

@@ -17,12 +17,11 @@ from gridaccord.meter_files.columns import (
     columns_of,
     direction_in,
     end_cells,
+    in_stated_zone,
     is_quantity,
     is_start,
     is_time_of_day,
     kind_in,
-    unit_in,
-    without_unit,
 )
 from gridaccord.meter_files.series import (
     W_PER_UNIT,
@@ -36,6 +35,7 @@ from gridaccord.meter_files.series import (
     Values,
     series_of,
 )
+from gridaccord.meter_files.units import unit_in, without_unit
 from topology.arrays import FloatArray
 from topology.errors import GridError
 from topology.series import SECONDS_PER_HOUR
@@ -81,9 +81,10 @@ def _rises_like_a_register(values: NDArray[np.int64]) -> bool:
 
 class _Reader:
     def __init__(self, table: Table, form: MeterFormat) -> None:
-        self._table = table
         self._form = form
         self._columns = columns_of(table, form)
+        self._table = in_stated_zone(table, self._columns)
+        self._ignored: list[int] = []
         self.warnings: list[str] = []
 
     def _ask(self, problem: str, key: str, value: str, row: int | None = None) -> GridError:
@@ -105,13 +106,27 @@ class _Reader:
                     continue
                 column = table.names[place]
                 name = label if is_wide else f"{label} {column}".strip()
-                factors, is_power = self._units(column, rows)
+                factors, is_power = self._units(column, label, rows)
                 kind = self._kind(name, bool(is_power.any()))
                 channel = Channel(without_unit(column) if is_wide else meter, name, self._direction(label, name), kind)
                 start_s, end_s = self._intervals(rows) if kind == "interval" else (self._times.of(rows, values),) * 2
+                self._check_twins(rows, start_s)
                 energy_wh = values * factors * np.where(is_power, (end_s - start_s) / SECONDS_PER_HOUR, 1)
                 given = Values(start_s, end_s, energy_wh, self._estimated[rows], rows).only(~np.isnan(values))
                 yield self._plausible(series_of(channel, given, table.error), is_certain=bool(is_power.any()))
+
+    def _check_twins(self, rows: _Rows, times_s: Seconds) -> None:
+        """Refuse rows of one time that differ in an ignored column. They may be of several meters."""
+        if not self._ignored:
+            return
+        order = np.argsort(times_s, kind="stable")
+        same = np.flatnonzero(np.diff(times_s[order]) == 0)
+        for first, second in zip(rows[order[same]], rows[order[same + 1]], strict=True):
+            for place in self._ignored:
+                if self._table.row(first)[place] != self._table.row(second)[place]:
+                    name = self._table.names[place]
+                    problem = f"several rows have the same time, and differ in {name!r}"
+                    raise self._ask(problem, "meter_column", f"{name!r} if it names the meter, or keep one row", second)
 
     def _direction(self, label: str, name: str) -> Direction | None:
         """Return the direction of a channel. If the rows have several labels, the column's name does not tell it."""
@@ -135,13 +150,16 @@ class _Reader:
     def _value_columns(self) -> tuple[list[int], bool]:
         """Return the columns to read, and whether each of them is a meter."""
         table, others = self._table, self._columns.others
-        places = [place for place in others if any(meanings(table.texts[code]) for code in table.codes[:, place])]
+        places = [place for place in others if self._has_values(place)]
         chosen = [table.position(self._form.column)] if self._form.column else []
         names = [table.names[place] for place in (*chosen, *places)]
         is_wide = self._columns.meter is None and len(chosen) + len(others) > 1 and not any(map(is_quantity, names))
         is_wide &= len(names) > 1 or not any(table.cells(*set(others) - set(places)).texts)
-        if ignored := sorted(set(others) - set(places)):
-            self.warnings.append(counted("ignored columns without numbers", [table.names[one] for one in ignored]))
+        self._ignored = sorted(set(others) - set(places))
+        if self._ignored:
+            self.warnings.append(
+                counted("ignored columns without numbers", [table.names[one] for one in self._ignored])
+            )
         if not names and not others:
             raise self._ask("there is no column of values", "column", "NAME")
         if len(names) > 1 and not (chosen or is_wide or all(map(direction_in, names))):
@@ -151,6 +169,13 @@ class _Reader:
         if len(set(names)) < len(names):
             raise table.error(None, "two columns have the same name", "keep one of the two")
         return chosen or places or [others[-1]], is_wide
+
+    def _has_values(self, place: int) -> bool:
+        """Return whether a column has a number. If its name has a unit, any other text counts too, and is refused."""
+        cells = (self._table.texts[code] for code in self._table.codes[:, place])
+        if unit_in(self._table.names[place]):
+            return any(cell.lower() not in _MISSING for cell in cells)
+        return any(map(meanings, cells))
 
     def _numbers(self, places: list[int]) -> FloatArray:
         cells = self._table.cells(*places)
@@ -169,29 +194,35 @@ class _Reader:
                 groups = groups * len(cells.texts) + cells.codes[:, 0]
         return rows_by_group(groups)
 
-    def _units(self, column: str, rows: _Rows) -> tuple[FloatArray, NDArray[np.bool_]]:
+    def _units(self, column: str, label: str, rows: _Rows) -> tuple[FloatArray, NDArray[np.bool_]]:
         """Return for each row the Wh or W of one unit, and whether it is a unit of power."""
-        if self._columns.unit is not None:
-            found = self._units_by_row[rows]
-        else:
-            try:
-                found = np.array([self._unit(unit_in(column) or "")])
-            except CellError as error:
-                raise self._table.error(None, f"the unit of column {column!r} {error.problem}", error.remedy) from None
+        stated = [unit for unit in (unit_in(column), unit_in(label)) if unit]
+        if not stated and self._columns.unit is None:
+            stated = [""]
+        try:
+            named = [self._unit(unit) for unit in stated]
+        except CellError as error:
+            raise self._table.error(None, f"the unit of column {column!r} {error.problem}", error.remedy) from None
+        found = np.array(named[:1]) if self._columns.unit is None else self._units_by_row[rows]
+        if any((found != one).any() for one in named):
+            raise self._table.error(rows[0], f"the file gives several units for {column!r}", "keep the right one")
         return found[:, 0], found[:, 1].astype(bool)
 
     @cached_property
     def _units_by_row(self) -> FloatArray:
         assert self._columns.unit is not None
         cells = self._table.labels(self._columns.unit)
-        return np.array(self._table.converted(cells, self._unit))[cells.codes[:, 0]]
+        units = self._table.converted(cells, lambda cell: self._unit(unit_in(f"({cell})") or cell))
+        return np.array(units)[cells.codes[:, 0]]
 
     def _unit(self, stated: str) -> tuple[int, bool]:
         unit = (stated or self._form.unit or "").lower()
         if not unit:
             raise CellError("is not given", self._table.notation.setting("unit", "Wh, kWh, MWh, W, kW or MW"))
         if unit not in _UNITS:
-            raise CellError("is not a unit of active energy or power", "keep rows in Wh, kWh, MWh, W, kW or MW only")
+            raise CellError(
+                "is not a unit that can be read", "give active energy or power in Wh, kWh, MWh, W, kW or MW"
+            )
         if self._form.unit and unit != self._form.unit.lower():
             raise CellError(f"is not {self._form.unit}", "use the unit that the file states")
         return _UNITS[unit], unit in W_PER_UNIT
@@ -266,7 +297,9 @@ class _Reader:
         for place, name in enumerate(table.names):
             if place == self._columns.quality:
                 texts, codes, _ = table.labels(place)
-                marks = [keyword(text) not in (_NO if keyword(name) == "estimated" else _MEASURED) for text in texts]
+                marks = [
+                    keyword(text) not in _MEASURED | (_NO if "estimated" in keyword(name) else set()) for text in texts
+                ]
                 if any(marks):
                     self.warnings.append(counted(f"cells of {name} that mark estimates", [*compress(texts, marks)]))
             elif name and is_notes(name):
