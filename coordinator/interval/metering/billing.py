@@ -4,14 +4,15 @@ A bill is due whenever the energy that follows from today's readings and logs di
 An interval whose gate closed under protocol version 1 has no period. Its measured bills are final, unless a meter's log
 corrects them.
 
-The result is cached. An interval is examined again only if something has changed on which its bill depends.
+The result is cached. An interval is examined again only if something has changed on which its bill depends. After new
+readings, only their devices are counted again.
 """
 
 from __future__ import annotations
 
 from collections import deque
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from itertools import takewhile
 
 from coordinator.interval.chain.region import BILLING_PREFIXES, RESOURCES_PREFIX, RegionIntervals
@@ -63,6 +64,15 @@ class DueBill:
     rows: tuple[Metered, ...]
 
 
+@dataclass(slots=True)
+class _Count:
+    """The energy of some devices in an interval. The devices in `outdated` have newer readings."""
+
+    devices: Sequence[str]
+    counted: Counted
+    outdated: set[str] = field(default_factory=set)
+
+
 class Billing:
     """The billing of one region on a node. Without `around_wh`, gaps between readings are not filled."""
 
@@ -84,7 +94,7 @@ class Billing:
         self._by_owner: Mapping[tuple[str, str], Sequence[Point]] = {}
         self._feeders: frozenset[str] = frozenset()
         self._ties: Meters = {}
-        self._counted: dict[Interval, Counted] = {}
+        self._counted: dict[Interval, _Count] = {}
         self._counted_ties: dict[Interval, Counted] = {}
         self._bulk_ms = 0, 0
         """The time at which the last series of large batches began, and the time at which it counts as over."""
@@ -117,36 +127,44 @@ class Billing:
             self._follow_meters(books)
         if differs(*BILLING_PREFIXES):
             self._follow_intervals(books)
-        for from_s, until_s in {self.counting.affected_s(names, *times) for times, names in self._new_marks.items()}:
-            self._examine_between(from_s, until_s)
+        affected: dict[tuple[int, int], list[str]] = {}
+        for times, names in self._new_marks.items():
+            affected.setdefault(self.counting.add_marks(names, *times), []).extend(names)
+        for (from_s, until_s), names in affected.items():
+            self._examine(self._between(from_s, until_s), names)
         self._new_marks.clear()
         if time_ms >= self._again_ms:
             self._due = self._find(books, time_ms)
         return self._due
 
-    def _examine(self, intervals: Iterable[Interval]) -> None:
-        """Drop the cached energy of intervals, so that the next search checks whether a new bill is due."""
+    def _examine(self, intervals: Iterable[Interval], only: Sequence[str] = ()) -> None:
+        """Drop the cached energy of all devices or of `only` some, so that the next search checks for a new bill."""
         for interval in intervals:
-            self._counted.pop(interval, None)
+            if only and interval in self._counted:
+                self._counted[interval].outdated.update(only)
+            else:
+                self._counted.pop(interval, None)
             self._counted_ties.pop(interval, None)
             self._changed.add(interval)
             self._again_ms = 0
 
-    def _examine_between(self, from_s: int, until_s: int) -> None:
-        self._examine(
+    def _between(self, from_s: int, until_s: int) -> Iterable[Interval]:
+        return (
             interval
             for interval, period in self._periods.items()
             if from_s <= interval.end_s and (interval.start_s if period is None else period.from_s) <= until_s
         )
 
     def _follow_logs(self, view: View) -> None:
-        known, self.counting = self.counting.logs, Counting(view, self._registers_wh, self._around_wh)
+        earlier, self.counting = self.counting, Counting(view, self._registers_wh, self._around_wh)
+        known, self.counting.newest_s = earlier.logs, earlier.newest_s
+        self._counted.clear()
         from_s = _NEVER
         for name, log in self.counting.logs.items():
             for event in (entry.event for entry in log.entries[len(known.get(name, MeterLog()).entries) :]):
                 changes_past = event.kind in (Happened.INSTALLED, Happened.CANCELLED)
                 from_s = min(from_s, 0 if changes_past else self.counting.affected_s([name], event.at_s, event.at_s)[0])
-        self._examine_between(from_s, _NEVER)
+        self._examine(self._between(from_s, _NEVER))
         self._examine(self._held)
 
     def _follow_meters(self, books: RegionIntervals) -> None:
@@ -237,10 +255,8 @@ class Billing:
         """Return whether readings are missing, and the energy to bill, with estimates for meters suspected of theft."""
         areas = behind(self._feeders, own)
         found = suspicion(view, interval, areas)
-        if interval not in self._counted:
-            checks = () if found is None else (name + CHECK for name in found.checked)
-            self._counted[interval] = self.counting.count([*devices(own), *areas, *checks], interval, period)
-        counted = self._counted[interval]
+        checks = () if found is None else (name + CHECK for name in found.checked)
+        counted = self._count([*devices(own), *areas, *checks], interval, period)
         if counted.held:
             self._held.add(interval)
         if period is not None:
@@ -251,6 +267,16 @@ class Billing:
             rows = estimated(counted.energy_wh, own, interval, positions, behind(self._feeders, own), found)
         spread = resources_with(counted.spread, own)
         return lacks_readings, [replace(row, substituted=True) if row.resource in spread else row for row in rows]
+
+    def _count(self, names: Sequence[str], interval: Interval, period: Period | None) -> Counted:
+        known = self._counted.get(interval)
+        if known is None or known.devices != names:
+            known = self._counted[interval] = _Count(names, self.counting.count(names, interval, period))
+        elif known.outdated:
+            again = [name for name in names if name in known.outdated]
+            known.counted.renew(again, self.counting.count(again, interval, period))
+            known.outdated.clear()
+        return known.counted
 
     def _waits(self, interval: Interval, books: RegionIntervals, time_ms: int, lacks_readings: bool) -> bool:
         """Return True if it is too early for the first bill: the interval is not over, or readings may still come.
@@ -295,7 +321,8 @@ class Billing:
 
         The result also includes all registers that are cached for this interval, even those not in `names`.
         """
-        known = self._counted.get(interval, Counted()).measured_wh
+        cached = self._counted.get(interval)
+        known = {} if cached is None or cached.outdated else cached.counted.measured_wh
         others = [name for name in names if name not in known]
         return known | self.counting.count(others, interval).energy_wh if others else known
 

@@ -34,6 +34,14 @@ class Counted:
     spread: set[str] = field(default_factory=set)
     held: set[str] = field(default_factory=set)
 
+    def renew(self, devices: Collection[str], again: Counted) -> None:
+        """Replace the results of some devices with those of a new count."""
+        for name in devices:
+            self.energy_wh.pop(name, None)
+        self.energy_wh |= again.energy_wh
+        self.spread = self.spread.difference(devices) | again.spread
+        self.held = self.held.difference(devices) | again.held
+
     @property
     def measured_wh(self) -> dict[str, int]:
         """The energy of the meters that have marks at both ends of the interval."""
@@ -41,9 +49,14 @@ class Counted:
 
 
 class Counting:
-    """Counts energy by the logs and ceilings in one state of a region's chain."""
+    """Counts energy by the logs and ceilings in one state of a region's chain.
+
+    `newest_s` has the time of each device's last reading, as far as `add_marks` has learned it. It saves most searches
+    in the ledger. Whoever calls `add_marks` must therefore call it for all new readings.
+    """
 
     def __init__(self, view: View, registers_wh: RegistersWh, around_wh: AroundWh | None = None) -> None:
+        self.newest_s: dict[str, int] = {}
         self._registers_wh = registers_wh
         self._around_wh = around_wh or (lambda devices, at_s: {})
         self._ceilings, self._no_ceilings = MarketMeters(view), MeterFacts(view)
@@ -54,6 +67,7 @@ class Counting:
         """Return the energy in an interval's period. Without a period, nothing is spread and no ceiling applies."""
         from_s, until_s = interval.start_s if period is None else period.from_s, interval.end_s
         facts, reach_s = (self._no_ceilings, 0) if period is None else (self._ceilings, period.reach_s)
+        devices = [name for name in devices if self.newest_s.get(name, until_s) >= until_s or name in self._lives]
         first, last = self._registers_wh(devices, from_s), self._registers_wh(devices, until_s)
         counted, others = Counted(), []
         for name in devices:
@@ -129,9 +143,33 @@ class Counting:
         names = {name for name in self._lives if any(one.event.at_s in within_s for one in self.logs[name].entries)}
         return resources_with(names, meters)
 
+    def add_marks(self, devices: Sequence[str], from_s: int, until_s: int) -> tuple[int, int]:
+        """Note that devices have new readings that end from `from_s` to `until_s`. Return `affected_s`."""
+        newest_s, first_s, others = self.newest_s, from_s, []
+        for name in devices:
+            if newest_s.get(name, from_s) < from_s and name not in self._lives:
+                first_s, newest_s[name] = min(first_s, newest_s[name]), until_s
+            else:
+                others.append(name)
+        if not others:
+            return first_s, until_s
+        near = (self._around_wh(others, from_s - 1), self._around_wh(others, until_s + 1))
+        for name in others:
+            if max(near[1].get(name, ()), default=None) == until_s:
+                newest_s[name] = until_s
+            else:
+                newest_s.pop(name, None)
+        before_s, last_s = self._reach_s(others, from_s, until_s, near)
+        return min(first_s, before_s), last_s
+
     def affected_s(self, devices: Sequence[str], from_s: int, until_s: int) -> tuple[int, int]:
         """Return the time whose energy can change if these devices get new marks from `from_s` to `until_s`."""
         near = (self._around_wh(devices, from_s - 1), self._around_wh(devices, until_s + 1))
+        return self._reach_s(devices, from_s, until_s, near)
+
+    def _reach_s(
+        self, devices: Sequence[str], from_s: int, until_s: int, near: Sequence[Mapping[str, Mapping[int, int]]]
+    ) -> tuple[int, int]:
         first_s, last_s = from_s, until_s
         for name in devices:
             times = [*near[0].get(name, ()), *near[1].get(name, ()), *self._life(name).by_time]

@@ -44,10 +44,11 @@ class Household:
         self.chain.state = replace(self.chain.state, tree=view.tree)
 
     def read(self, **energy_wh: int) -> None:
-        """Add a block with readings of the load's metering points."""
+        """Add a block with readings of the load's metering points, or else of all meters."""
         self.energy_wh |= {f"load.withdrawn.{point}": energy // FIRST.duration_s for point, energy in energy_wh.items()}
-        column = Column("load.withdrawn", FIRST.start_s, FIRST.duration_s, 0, (0,), (0,))
-        batch = MeterBatch(bytes(16), (SignedColumn(column, b""),))
+        names = [f"load.withdrawn.{point}" for point in energy_wh] or self.energy_wh
+        columns = (Column(name, FIRST.start_s, FIRST.duration_s, 0, (0,), (0,)) for name in names)
+        batch = MeterBatch(bytes(16), tuple(SignedColumn(column, b"") for column in columns))
         self.billing.on_block(replace(self.chain.make(), batches={0: batch}))
 
     def due(self, at_s: int = 0) -> DueBill | None:
@@ -181,3 +182,20 @@ def test_tie_line_readings_are_stated_once_they_are_complete_or_urgent() -> None
     household.due()
     rows = (Metered("tie-1", -7200), Metered("tie-2", 18_000))
     assert household.billing.tie_rows(FIRST, is_urgent=False) == rows
+
+
+def test_new_readings_make_the_billing_look_up_only_their_own_meters() -> None:
+    household, asked = metered_household("h1", "h2", "h3"), set[str]()
+
+    def registers_wh(devices: Sequence[str], at_s: int) -> Mapping[str, int]:
+        asked.update(devices)
+        return household.registers_wh(devices, at_s)
+
+    household.billing = Billing(registers_wh)
+    household.read(h1=3600, h2=7200)
+    assert household.due() is None
+    asked.clear()
+    household.read(h3=36000)
+    due = household.due()
+    assert due is not None
+    assert (due.rows[0], asked) == (Metered("load", -3600 - 7200 - 36000), {"load.withdrawn.h3"})

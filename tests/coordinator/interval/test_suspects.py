@@ -74,11 +74,11 @@ class Street:
 
     def read(self, **hourly_wh: int) -> DueBill | None:
         """Add readings, and return the bill that is due then."""
-        self.hourly_wh |= {f"load.{name.replace('h', 'withdrawn.')}": energy for name, energy in hourly_wh.items()}
-        column = Column("any", THIRD.start_s, THIRD.duration_s, 0, (0,), (0,))
-        self.billing.on_block(
-            replace(self.chain.make(), batches={0: MeterBatch(bytes(16), (SignedColumn(column, b""),))})
-        )
+        new = {f"load.{name.replace('h', 'withdrawn.')}": energy for name, energy in hourly_wh.items()}
+        self.hourly_wh |= new
+        names = new or self.hourly_wh
+        columns = (SignedColumn(Column(name, THIRD.start_s, THIRD.duration_s, 0, (0,), (0,)), b"") for name in names)
+        self.billing.on_block(replace(self.chain.make(), batches={0: MeterBatch(bytes(16), tuple(columns))}))
         return self.billing.due(self.chain.state.view, 0)
 
 
