@@ -39,7 +39,7 @@ class MerkleTree:
         self._levels = [list(leaf_hashes)]
         while len(self._levels[-1]) > 1:
             below = self._levels[-1]
-            above = [node_hash(below[i], below[i + 1]) for i in range(0, len(below) - 1, 2)]
+            above = list(map(node_hash, below[::2], below[1::2]))
             self._levels.append(above + below[len(above) * 2 :])
 
     @property
@@ -107,7 +107,7 @@ class SaltTree:
         self._depth = _depth(size)
         self._levels = [[seed[:SALT_SIZE]]]
         for level in range(self._depth):
-            below = [_derived(parent, bit) for parent in self._levels[-1] for bit in (0, 1)]
+            below = _children(self._levels[-1])
             self._levels.append(below[: _width(size, self._depth - level - 1)])
 
     @property
@@ -133,14 +133,14 @@ def revealed_salts(leaves: Iterable[int], size: int, seeds: Sequence[bytes]) -> 
     for (level, index), seed in zip(cover, seeds, strict=True):
         block = [seed]
         for _ in range(depth - level):
-            block = [_derived(parent, bit) for parent in block for bit in (0, 1)]
+            block = _children(block)
         first = index << (depth - level)
         salts.update((first + offset, salt) for offset, salt in enumerate(block) if first + offset < size)
     return salts
 
 
-def _derived(seed: bytes, bit: int) -> bytes:
-    return hashlib.sha256(b"\x02" + seed + bytes([bit])).digest()[:SALT_SIZE]
+def _children(seeds: Iterable[bytes]) -> list[bytes]:
+    return [hashlib.sha256(b"\x02" + seed + bit).digest()[:SALT_SIZE] for seed in seeds for bit in (b"\x00", b"\x01")]
 
 
 def _depth(size: int) -> int:

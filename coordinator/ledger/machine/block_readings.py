@@ -13,10 +13,10 @@ from coordinator.ledger.errors import InvalidReadings
 from coordinator.ledger.formats.block import Block, decode_payload
 from coordinator.ledger.formats.messages import parse
 from coordinator.ledger.formats.receipt import DONE
+from coordinator.ledger.formats.records import DEVICE, Device
 from coordinator.ledger.machine.handlers import READINGS
 from coordinator.ledger.machine.meter_log import MeterFacts
 from coordinator.ledger.machine.readings import MeterBatch, PendingReadings, check_batch, reading_rules
-from coordinator.ledger.machine.registry import device_of
 from coordinator.ledger.machine.state import Applied, LedgerState
 from protos.gridaccord.v1 import ledger_pb2 as pb
 
@@ -32,15 +32,35 @@ def committed_batches(block: Block, applied: Applied) -> list[tuple[int, pb.Read
     return found
 
 
-def device_keys(state: LedgerState) -> Callable[[str], bytes | None]:
-    """Return a function that looks up a device's public key. The lookup gives None for an unregistered device."""
-    view = state.view
+class Devices:
+    """The registered devices of a state. Each is looked up once, and remembered for as long as no device changes."""
 
-    def key(name: str) -> bytes | None:
-        device = device_of(view, name)
+    def __init__(self, state: LedgerState) -> None:
+        self._tree = state.tree
+        self._found: dict[str, Device] = {}
+
+    def follow(self, state: LedgerState) -> None:
+        """Answer for another state from now on."""
+        if not state.tree.shares(self._tree, DEVICE):
+            self._found = {}
+        self._tree = state.tree
+
+    def find(self, name: str) -> Device | None:
+        """Return a device, or None if it is not registered."""
+        device = self._found.get(name)
+        if device is None and (entry := self._tree.get(Device.key(name))) is not None:
+            device = self._found[name] = Device.decode(entry)
+        return device
+
+    def key(self, name: str) -> bytes | None:
+        """Return a device's public key, or None if it is not registered."""
+        device = self.find(name)
         return None if device is None else device.public_key
 
-    return key
+
+def device_keys(state: LedgerState) -> Callable[[str], bytes | None]:
+    """Return a function that looks up a device's public key. The lookup gives None for an unregistered device."""
+    return Devices(state).key
 
 
 def check_block_readings(

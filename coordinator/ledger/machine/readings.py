@@ -19,16 +19,18 @@ from __future__ import annotations
 
 import struct
 from bisect import bisect_left
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, fields
+from functools import lru_cache
 from itertools import pairwise
-from typing import Annotated, Protocol
+from typing import Annotated, Protocol, Self, runtime_checkable
 
 from coordinator.consensus.errors import DecodeError
 from coordinator.consensus.signing import Scheme, Signer
 from coordinator.ledger.errors import Flaw, GenesisError, InvalidReadings, Refusal
 from coordinator.ledger.formats.codec import INT64_MAX, Int64, Record, Size, Uint32
-from coordinator.ledger.formats.envelope import Envelope, SignedType, checked_envelope, seal
+from coordinator.ledger.formats.envelope import Envelope, SignedType, checked_envelope, signed_bytes
 from coordinator.ledger.formats.merkle import SALT_SIZE, MerkleTree, SaltTree, leaf_hash
 from coordinator.ledger.formats.messages import parse, refuse_unknown
 from coordinator.ledger.machine.meter_log import UNEVENTFUL, MeterFacts
@@ -44,6 +46,12 @@ SENTINELS_WH = (2**31 - 1, 2**32 - 1, 2**63 - 1)
 """Values that broken meters send for "no value", such as 4294967.295 kWh."""
 _DURATION_MAX_S = 86_400
 _LEAF = struct.Struct(">qIIqq")
+
+
+@lru_cache(256)
+def _column_layout(name_bytes: int, count: int) -> struct.Struct:
+    """Return the encoding of a `Column` as one struct, which is several times as fast as going field by field."""
+    return struct.Struct(f">H{name_bytes}sqIII{count}qI{count}q")
 
 
 @dataclass(frozen=True, slots=True)
@@ -102,6 +110,31 @@ class Column(Record):
             yield Reading(self.device, start, step, self.version, clock, register)
             start += step
 
+    def encode(self) -> bytes:
+        """Return the column's only valid encoding. Raises DecodeError for a value that its field cannot hold."""
+        name, count = self.device.encode(), len(self.clocks_ms)
+        head = len(name), name, self.start_s, self.duration_s, self.version
+        try:
+            return _column_layout(len(name), count).pack(*head, count, *self.clocks_ms, count, *self.registers_wh)
+        except struct.error:
+            return Record.encode(self)
+
+    @classmethod
+    def decode(cls, data: bytes) -> Self:
+        """Return the column that these bytes encode. Raises DecodeError."""
+        name_bytes = int.from_bytes(data[:2], "big")
+        count = (len(data) - name_bytes - _column_layout(0, 0).size) // 16
+        if 0 < count <= COLUMN_READINGS_MAX:
+            # If anything is wrong, the general decoder finds and names it.
+            with suppress(struct.error, UnicodeDecodeError, DecodeError):
+                found = _column_layout(name_bytes, count).unpack(data)
+                if found[5] == count == found[6 + count]:
+                    clocks_ms, registers_wh = found[6 : 6 + count], found[7 + count :]
+                    column = cls(found[1].decode(), found[2], found[3], found[4], clocks_ms, registers_wh)
+                    column.check()
+                    return column
+        return super(Column, cls).decode(data)
+
     def check(self) -> None:
         """Raise DecodeError if the column has no readings or impossible times."""
         count = len(self.clocks_ms)
@@ -143,8 +176,15 @@ class MeterBatch:
 
     def leaves(self) -> Iterator[bytes]:
         """Yield the leaves of the batch's Merkle tree: each reading with its salt."""
-        salts = SaltTree(self.salt_seed, self.size).salts
-        return (reading.leaf(salt) for reading, salt in zip(self.readings(), salts, strict=True))
+        salts = iter(SaltTree(self.salt_seed, self.size).salts)
+        # The same bytes as `Reading.leaf`, without an object for each reading.
+        for signed in self.columns:
+            column = signed.column
+            name, start_s, duration_s = column.device.encode(), column.start_s, column.duration_s
+            named = len(name).to_bytes(2, "big") + name
+            for clock_ms, register_wh in zip(column.clocks_ms, column.registers_wh, strict=True):
+                yield next(salts) + named + _LEAF.pack(start_s, duration_s, column.version, clock_ms, register_wh)
+                start_s += duration_s
 
     @property
     def commitment(self) -> pb.ReadingsCommitment:
@@ -161,8 +201,11 @@ class MeterBatch:
 
     def encode(self) -> bytes:
         """Encode as protobuf."""
-        columns = [signed.envelope.message() for signed in self.columns]
-        return pb.MeterBatch(salt_seed=self.salt_seed, columns=columns).SerializeToString()
+        message = pb.MeterBatch(salt_seed=self.salt_seed)
+        add, kind = message.columns.add, int(SignedType.READINGS)
+        for signed in self.columns:
+            add(type=kind, payload=signed.column.encode(), signature=signed.signature)
+        return message.SerializeToString()
 
 
 @dataclass(frozen=True, slots=True)
@@ -206,9 +249,18 @@ class ReadingIndex(Protocol):
         ...
 
 
+@runtime_checkable
+class BulkIndex(Protocol):
+    """A `ReadingIndex` that also answers for many devices at once."""
+
+    def newest(self, devices: Collection[str]) -> dict[str, Reading]:
+        """Return the last reading of each device that has one."""
+        ...
+
+
 def sign_column(signer: Signer, chain_id: bytes, column: Column) -> SignedColumn:
     """Sign a column with the device's key."""
-    return SignedColumn(column, seal(signer, chain_id, SignedType.READINGS, column.encode()).signature)
+    return SignedColumn(column, signer.sign(signed_bytes(chain_id, SignedType.READINGS, column.encode())))
 
 
 def decode_batch(data: bytes) -> MeterBatch:
@@ -240,7 +292,8 @@ def check_signature(signed: SignedColumn, public_key: bytes | None, chain_id: by
     device = signed.column.device[:60]
     if public_key is None:
         raise InvalidReadings(f"{device!r}: not a registered device", Refusal(Flaw.UNKNOWN_DEVICE, device))
-    if not signed.envelope.is_signed_by(public_key, chain_id, scheme):
+    message = signed_bytes(chain_id, SignedType.READINGS, signed.column.encode())
+    if not scheme.verify(public_key, message, signed.signature):
         problem = f"{device}: the signature was not made by this device for this chain"
         raise InvalidReadings(problem, Refusal(Flaw.BAD_SIGNATURE, device, signed.column.start_s))
 
@@ -271,6 +324,33 @@ def check_column(
     for earlier, later in pairwise(reading for reading in (before, *readings, after) if reading):
         check_succession(earlier, later, earlier if later is after else later)
     _check_registers(readings, [reading for reading in (before, after) if reading], facts)
+
+
+def is_plain_sequel(
+    column: Column, newest: Reading | None, rules: ReadingRules, now_s: int, facts: MeterFacts | None = None
+) -> bool:
+    """Return True if a column continues its device's `newest` reading, and `check_column` would accept it.
+
+    Nearly all columns do. False means only that `check_column` must decide. Raises InvalidReadings like `check_times`.
+    """
+    check_times(column, rules, now_s)
+    device, end_s = column.device, column.start_s
+    if column.version or (newest and newest.end_s > end_s) or (facts and facts.life(device).events):
+        return False
+    last = None
+    if newest and newest.end_s >= now_s - rules.late_limit_s:
+        last = newest.end_s, newest.clock_ms, newest.register_wh
+    for clock_ms, register_wh in zip(column.clocks_ms, column.registers_wh, strict=True):
+        end_s += column.duration_s
+        if register_wh < 0 or register_wh in SENTINELS_WH or abs(clock_ms - end_s * 1000) > rules.clock_limit_ms:
+            return False
+        if last:
+            last_s, last_ms, last_wh = last
+            most_wh = INT64_MAX if facts is None else facts.most_wh(device, last_s, end_s)
+            if clock_ms <= last_ms or not 0 <= register_wh - last_wh <= most_wh:
+                return False
+        last = end_s, clock_ms, register_wh
+    return True
 
 
 def _check_versions(column: Column, known: Sequence[Reading]) -> None:
@@ -348,18 +428,36 @@ class PendingReadings:
         self._added: dict[str, dict[int, Reading]] = {}
         self._starts: dict[str, list[int]] = {}
         """The sorted keys of `_added` for each device, for binary search."""
+        self._unsorted: dict[str, list[Column]] = {}
+        """Added columns. They move to `_added` only if somebody asks about their device."""
 
     def add(self, column: Column) -> None:
         """Add a checked column. Its readings replace earlier versions."""
-        added = {reading.start_s: reading for reading in column.readings()}
-        self._added.setdefault(column.device, {}).update(added)
-        starts = self._starts.setdefault(column.device, [])
-        within = slice(bisect_left(starts, column.start_s), bisect_left(starts, column.end_s))
-        starts[within] = sorted(added | dict.fromkeys(starts[within]))
+        self._unsorted.setdefault(column.device, []).append(column)
+
+    def _starts_of(self, device: str) -> Sequence[int]:
+        for column in self._unsorted.pop(device, ()):
+            added = {reading.start_s: reading for reading in column.readings()}
+            self._added.setdefault(device, {}).update(added)
+            starts = self._starts.setdefault(device, [])
+            within = slice(bisect_left(starts, column.start_s), bisect_left(starts, column.end_s))
+            starts[within] = sorted(added | dict.fromkeys(starts[within]))
+        return self._starts.get(device, ())
+
+    def newest(self, devices: Collection[str]) -> dict[str, Reading]:
+        """Return the last reading of each device that has one."""
+        if not isinstance(self._stored, BulkIndex):
+            return {device: last for device in devices if (last := self.before(device, INT64_MAX))}
+        found = self._stored.newest(devices)
+        for device in devices if self._unsorted or self._starts else ():
+            starts = self._starts_of(device)
+            if starts and (device not in found or found[device].start_s <= starts[-1]):
+                found[device] = self._added[device][starts[-1]]
+        return found
 
     def before(self, device: str, start_s: int) -> Reading | None:
         """Return a device's last reading whose interval starts before `start_s`, or None."""
-        starts = self._starts.get(device, [])
+        starts = self._starts_of(device)
         place = bisect_left(starts, start_s)
         stored = self._stored.before(device, start_s)
         if place == 0 or (stored is not None and stored.start_s > starts[place - 1]):
@@ -369,14 +467,14 @@ class PendingReadings:
     def between(self, device: str, start_s: int, end_s: int) -> Sequence[Reading]:
         """Return a device's readings whose intervals start in [start_s, end_s), in order."""
         merged = {reading.start_s: reading for reading in self._stored.between(device, start_s, end_s)}
-        starts = self._starts.get(device, [])
+        starts = self._starts_of(device)
         for start in starts[bisect_left(starts, start_s) : bisect_left(starts, end_s)]:
             merged[start] = self._added[device][start]
         return [merged[start] for start in sorted(merged)]
 
     def after(self, device: str, start_s: int) -> Reading | None:
         """Return a device's first reading whose interval starts at `start_s` or later, or None."""
-        starts = self._starts.get(device, [])
+        starts = self._starts_of(device)
         place = bisect_left(starts, start_s)
         stored = self._stored.after(device, start_s)
         if place == len(starts) or (stored is not None and stored.start_s < starts[place]):
@@ -427,6 +525,12 @@ def check_places(
     batch: MeterBatch, pending: PendingReadings, rules: ReadingRules, now_s: int, facts: MeterFacts | None = None
 ) -> None:
     """Check a batch like `check_columns`, but skip the signatures."""
-    for signed in batch.columns:
-        check_column(signed.column, pending, rules, now_s, facts)
-        pending.add(signed.column)
+    untouched = {signed.column.device for signed in batch.columns}
+    newest = pending.newest(untouched)
+    for column in (signed.column for signed in batch.columns):
+        if column.device not in untouched or not is_plain_sequel(
+            column, newest.get(column.device), rules, now_s, facts
+        ):
+            check_column(column, pending, rules, now_s, facts)
+        untouched.discard(column.device)
+        pending.add(column)

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import json
 import sqlite3
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from itertools import islice
+from typing import Any
 
 from coordinator.ledger.errors import InvalidReadings, StoreCorrupt
 from coordinator.ledger.formats.codec import INT64_MAX
@@ -21,22 +22,26 @@ _BETWEEN = (
     f"SELECT {_READING} FROM readings WHERE device = ? AND start_s >= ? AND start_s < ? ORDER BY start_s, version"
 )
 _FIRST_AFTER = "SELECT start_s FROM readings WHERE device = ? AND start_s >= ? ORDER BY start_s LIMIT 1"
-_NEAREST = (
-    "SELECT r.device, {columns} FROM json_each(?1) AS asked CROSS JOIN readings AS r ON r.device = asked.value"
-    " AND r.start_s = (SELECT start_s FROM readings WHERE device = asked.value AND +height <= ?3 AND {choice} LIMIT 1)"
-    " WHERE +r.height <= ?3 {condition} ORDER BY r.version"
+_EACH_DEVICE = (
+    "SELECT '[' || coalesce(group_concat((SELECT json_array({columns}) FROM readings"
+    " WHERE device = asked.value AND +height <= :height AND {choice} LIMIT 1)), '') || ']'"
+    " FROM json_each(:devices) AS asked"
 )
-_ENDING = _NEAREST.format(
-    columns="r.register_wh", choice="start_s < ?2 ORDER BY start_s DESC", condition="AND r.start_s + r.duration_s = ?2"
+"""Finds one reading of each device, and returns them all as one JSON text.
+
+Python's interpreter lock is released and taken again for every row of a result. That is slow if other threads are busy.
+"""
+_LAST = "ORDER BY start_s DESC, version DESC"
+_MARK = "device, start_s + duration_s, register_wh"
+_NEWEST = _EACH_DEVICE.format(columns=_READING, choice=f"TRUE {_LAST}")
+_UP_TO = _EACH_DEVICE.format(columns=_MARK, choice=f"start_s < :at_s AND start_s + duration_s <= :at_s {_LAST}")
+_FROM = _EACH_DEVICE.format(
+    columns=_MARK,
+    choice="start_s >= coalesce((SELECT max(start_s) FROM readings WHERE device = asked.value AND start_s < :at_s), 0)"
+    " AND start_s + duration_s >= :at_s ORDER BY start_s, version DESC",
 )
-_AROUND = [
-    _NEAREST.format(columns="r.start_s + r.duration_s, r.register_wh", choice=choice, condition="")
-    for choice in (
-        "start_s < ?2 AND start_s + duration_s <= ?2 ORDER BY start_s DESC",
-        "start_s >= coalesce((SELECT max(start_s) FROM readings WHERE device = asked.value AND start_s < ?2), 0)"
-        " AND start_s + duration_s >= ?2 ORDER BY start_s",
-    )
-]
+_ROWS_AT_ONCE = (256, 16, 1)
+"""The numbers of rows in one INSERT. There are few, because SQLite keeps a compiled statement for each."""
 _LATEST = f"SELECT {_READING} FROM readings WHERE device = ? AND start_s = ? ORDER BY version DESC LIMIT 1"
 
 
@@ -63,18 +68,27 @@ class StoredReadings:
             return None
         return Reading(*self._connection.execute(_LATEST, (device, found[0])).fetchone())
 
+    def newest(self, devices: Collection[str]) -> dict[str, Reading]:
+        """Return the last reading of each device that has one."""
+        return {row[0]: Reading(*row) for row in self._of_each(_NEWEST, devices, INT64_MAX, INT64_MAX)}
+
     def registers_wh(self, devices: Iterable[str], at_s: int, height: int = INT64_MAX) -> dict[str, int]:
         """Return the register of each device that has a reading at `at_s` in the blocks up to `height`."""
-        return dict(self._connection.execute(_ENDING, (json.dumps(list(devices)), at_s, height)))
+        return {device: wh for device, end_s, wh in self._of_each(_UP_TO, devices, at_s, height) if end_s == at_s}
 
     def around_wh(self, devices: Iterable[str], at_s: int, height: int = INT64_MAX) -> dict[str, dict[int, int]]:
         """Return each device's last register up to `at_s` and its first one from `at_s` on, keyed by their times."""
-        found: dict[str, dict[int, int]] = {}
-        asked = (json.dumps(list(devices)), at_s, height)
-        for query in _AROUND:
-            for device, end_s, register_wh in self._connection.execute(query, asked):
-                found.setdefault(device, {})[end_s] = register_wh
+        asked = list(devices)
+        found = {device: {end_s: wh} for device, end_s, wh in self._of_each(_UP_TO, asked, at_s, height)}
+        others = [device for device in asked if at_s not in found.get(device, ())]
+        for device, end_s, register_wh in self._of_each(_FROM, others, at_s, height):
+            found.setdefault(device, {})[end_s] = register_wh
         return found
+
+    def _of_each(self, query: str, devices: Iterable[str], at_s: int, height: int) -> list[list[Any]]:
+        asked = {"devices": json.dumps(list(devices)), "at_s": at_s, "height": height}
+        rows: list[list[Any]] = json.loads(self._connection.execute(query, asked).fetchone()[0])
+        return rows
 
     def versions(self, device: str, start_s: int, end_s: int) -> list[tuple[int, Reading]]:
         """Return all versions of the readings that start in [start_s, end_s), each with the height of its block."""
@@ -86,21 +100,32 @@ class StoredReadings:
 
         Raises InvalidReadings if a reading is stored already.
         """
-        execute, many = self._connection.execute, self._connection.executemany
-        execute("INSERT INTO reading_batches VALUES (?, ?, ?)", (height, place, batch.salt_seed))
-        columns = (
-            (height, place, number, len(signed.column.clocks_ms), signed.signature)
-            for number, signed in enumerate(batch.columns)
-        )
-        many("INSERT INTO reading_columns VALUES (?, ?, ?, ?, ?)", columns)
-        rows = (
-            (r.device, r.start_s, r.version, r.duration_s, r.clock_ms, r.register_wh, height, place, leaf)
-            for leaf, r in enumerate(batch.readings())
-        )
+        columns: list[object] = []
+        readings: list[object] = []
+        leaf = 0
+        for number, signed in enumerate(batch.columns):
+            column, start_s = signed.column, signed.column.start_s
+            columns += height, place, number, len(column.clocks_ms), signed.signature
+            for clock_ms, register_wh in zip(column.clocks_ms, column.registers_wh, strict=True):
+                readings += column.device, start_s, column.version, column.duration_s, clock_ms, register_wh
+                readings += height, place, leaf
+                start_s, leaf = start_s + column.duration_s, leaf + 1
+        self._insert("reading_batches", 3, (height, place, batch.salt_seed))
+        self._insert("reading_columns", 5, columns)
         try:
-            many("INSERT INTO readings VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?)", rows)
+            self._insert("readings", 9, readings)
         except sqlite3.IntegrityError:
             raise InvalidReadings(f"height {height}: a reading of transaction {place} is stored already") from None
+
+    def _insert(self, table: str, width: int, values: Sequence[object]) -> None:
+        """Insert rows of `width` values each, which follow each other in `values`."""
+        done, row = 0, f"({', '.join('?' * width)})"
+        for count in _ROWS_AT_ONCE:
+            # With FAIL, SQLite need not prepare to undo a single statement. The caller undoes the whole transaction.
+            statement, size = f"INSERT OR FAIL INTO {table} VALUES {', '.join([row] * count)}", count * width
+            while len(values) - done >= size:
+                self._connection.execute(statement, values[done : done + size])
+                done += size
 
     def place_of(self, reading: Reading) -> tuple[int, int, int]:
         """Locate a stored reading: return the block's height, the transaction's index, and the leaf's index."""
@@ -139,51 +164,40 @@ class StoredReadings:
     def by_device(self) -> Iterator[tuple[int, Reading]]:
         """Yield all readings with the heights of their blocks, sorted by device, interval and version."""
         query = f"SELECT height, {_READING} FROM readings ORDER BY device, start_s, version"
-        for row in self._connection.execute(query):
-            yield row[0], _reading(row[1:], row[0])
+        for height, device, start_s, duration_s, version, clock_ms, register_wh in self._connection.execute(query):
+            _check_range(device, duration_s, version, height)
+            yield height, Reading(device, start_s, duration_s, version, clock_ms, register_wh)
 
 
-def _columns(
-    columns: Iterator[tuple[int, int, bytes]],
-    rows: Iterator[tuple[int, str, int, int, int, int, int]],
-    height: int,
-) -> Iterator[SignedColumn]:
+_Row = tuple[int, str, int, int, int, int, int]
+"""The index of a reading's leaf, and the fields of the `Reading`."""
+
+
+def _columns(columns: Iterator[tuple[int, int, bytes]], rows: Iterator[_Row], height: int) -> Iterator[SignedColumn]:
     leaf = 0
     for number, (stored, size, signature) in enumerate(columns):
         if not 1 <= size <= COLUMN_READINGS_MAX:
             raise StoreCorrupt(f"table reading_columns, height {height}: column {number} has {size} readings")
-        readings = [(row[0], _reading(row[1:], height)) for row in islice(rows, size)]
-        if stored != number or not readings or len(readings) != size:
+        own = list(islice(rows, size))
+        if stored != number or len(own) != size:
             raise StoreCorrupt(f"table reading_columns, height {height}: column {number} or its readings are missing")
-        if [place for place, _ in readings] != list(range(leaf, leaf + size)):
-            raise StoreCorrupt(f"table readings, height {height}: leaf {leaf} or one after it is missing")
+        yield SignedColumn(_column(own, leaf, height), signature)
         leaf += size
-        yield SignedColumn(_column([reading for _, reading in readings], height), signature)
 
 
-def _reading(row: tuple[str, int, int, int, int, int], height: int) -> Reading:
-    """Return a stored reading. Raises StoreCorrupt if its numbers are out of range."""
-    reading = Reading(*row)
-    numbers = (reading.duration_s, reading.version)
-    if len(reading.device) > NAME_MAX or not all(0 <= number < 1 << 32 for number in numbers):
-        raise StoreCorrupt(f"table readings, height {height}: {reading.device[:60]!r} has numbers out of range")
-    return reading
+def _check_range(device: str, duration_s: int, version: int, height: int) -> None:
+    if len(device) > NAME_MAX or not (0 <= duration_s < 1 << 32 and 0 <= version < 1 << 32):
+        raise StoreCorrupt(f"table readings, height {height}: {device[:60]!r} has numbers out of range")
 
 
-def _column(readings: Sequence[Reading], height: int) -> Column:
-    """Rebuild the column of these readings. Raises StoreCorrupt if they do not form a single column."""
-    first = readings[0]
-    column = Column(
-        first.device,
-        first.start_s,
-        first.duration_s,
-        first.version,
-        tuple(reading.clock_ms for reading in readings),
-        tuple(reading.register_wh for reading in readings),
-    )
-    for expected, reading in zip(column.readings(), readings, strict=True):
-        if expected != reading:
-            raise StoreCorrupt(
-                f"table readings, height {height}: {reading.device} at {reading.start_s} s does not fit its column"
-            )
-    return column
+def _column(rows: Sequence[_Row], leaf: int, height: int) -> Column:
+    """Rebuild the column that begins at a leaf. Raises StoreCorrupt if the rows do not form a single column."""
+    _, device, start_s, duration_s, version, _, _ = rows[0]
+    _check_range(device, duration_s, version, height)
+    for number, row in enumerate(rows):
+        if row[0] != leaf + number:
+            raise StoreCorrupt(f"table readings, height {height}: leaf {leaf} or one after it is missing")
+        if row[1:5] != (device, start_s + number * duration_s, duration_s, version):
+            raise StoreCorrupt(f"table readings, height {height}: {row[1][:60]} at {row[2]} s does not fit its column")
+    *_, clocks_ms, registers_wh = zip(*rows, strict=True)
+    return Column(device, start_s, duration_s, version, clocks_ms, registers_wh)

@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from coordinator.consensus.signing import Scheme
 from coordinator.ledger.errors import InvalidReadings
 from coordinator.ledger.formats.block import Block
-from coordinator.ledger.machine.block_readings import committed_batches, device_keys
+from coordinator.ledger.machine.block_readings import Devices, committed_batches
 from coordinator.ledger.machine.meter_log import MeterLog
 from coordinator.ledger.machine.readings import (
     MeterBatch,
@@ -31,6 +31,7 @@ class BatchAuditor:
         self._connection = connection
         self._stored = StoredReadings(connection)
         self._scheme = scheme
+        self._devices: Devices | None = None
         self._batches = self._columns = self._readings = 0
         self._last_pruned: tuple[int, int] | None = None
         self.oldest_s: dict[int, int] = {}
@@ -63,7 +64,9 @@ class BatchAuditor:
         return verified, pruned
 
     def _check_columns(self, batch: MeterBatch, before: LedgerState, now_s: int) -> None:
-        key_of, rules = device_keys(before), reading_rules(before.view)
+        self._devices = self._devices or Devices(before)
+        self._devices.follow(before)
+        key_of, rules = self._devices.key, reading_rules(before.view)
         for signed in batch.columns:
             check_times(signed.column, rules, now_s)
             check_signature(signed, key_of(signed.column.device), before.header.chain_id, self._scheme)

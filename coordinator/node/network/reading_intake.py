@@ -14,12 +14,14 @@ from dataclasses import dataclass
 
 from coordinator.consensus.signing import Ed25519Scheme
 from coordinator.ledger.errors import InvalidReadings
+from coordinator.ledger.formats.codec import INT64_MAX
 from coordinator.ledger.machine.readings import (
     Reading,
     ReadingRules,
     SignedColumn,
     check_column,
     check_signature,
+    is_plain_sequel,
 )
 from coordinator.node.setup.errors import CallFailed
 
@@ -81,7 +83,9 @@ class ReadingIntake:
             try:
                 if device in self._suspects:
                     self._check_signature(signed)
-                check_column(signed.column, self._latest, self._rules, now_s=signed.column.end_s)
+                column, now_s = signed.column, signed.column.end_s
+                if not is_plain_sequel(column, self._latest.before(device, INT64_MAX), self._rules, now_s):
+                    check_column(column, self._latest, self._rules, now_s)
                 passed.append(signed)
             except InvalidReadings as error:
                 refused.append(RefusedReading(device, str(error)))

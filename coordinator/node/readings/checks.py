@@ -7,13 +7,13 @@ copy and fetches a new one from another validator.
 
 from __future__ import annotations
 
+import hashlib
 from collections import deque
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from operator import is_
 from pathlib import Path
 
-from cachetools import LRUCache
+from cachetools import FIFOCache, LRUCache
 
 from coordinator.consensus.signing import Ed25519Scheme
 from coordinator.interval.chain.region.books import RESOURCES_PREFIX
@@ -22,13 +22,15 @@ from coordinator.ledger.errors import Flaw, InvalidReadings, Refusal
 from coordinator.ledger.formats.block import Block
 from coordinator.ledger.formats.records import DEVICE, PROTOCOL
 from coordinator.ledger.formats.transaction import SignedTransaction
-from coordinator.ledger.machine.block_readings import committed_batches, device_keys
+from coordinator.ledger.machine.block_readings import Devices, committed_batches
 from coordinator.ledger.machine.handlers import READINGS
-from coordinator.ledger.machine.meter_log import METER_LOG
+from coordinator.ledger.machine.meter_log import METER_LOG, Life
 from coordinator.ledger.machine.readings import (
+    BATCH_COLUMNS_MAX,
     BATCH_READINGS_MAX,
     MeterBatch,
     PendingReadings,
+    SignedColumn,
     check_places,
     check_signature,
     check_times,
@@ -40,7 +42,6 @@ from coordinator.ledger.storage.database import open_database, snapshot
 from coordinator.ledger.storage.store import Store
 from coordinator.node.readings.exchange import Wanted, commitment_of
 from coordinator.node.readings.file import BatchFile
-from coordinator.node.transactions.signatures import RememberedSignatures
 
 _ANOTHER = "the batch does not match the commitment in the transaction"
 _PROPOSED_READINGS = 2**17
@@ -70,6 +71,27 @@ class Above:
     roots: tuple[bytes, ...]
 
 
+class _KnownMeters(MarketMeters):
+    """Remembers the facts about each meter, which hold for all states with the same `_FACTS`."""
+
+    def __init__(self, state: LedgerState) -> None:
+        super().__init__(state.view)
+        self._lives: dict[str, Life] = {}
+
+    def life(self, device: str) -> Life:
+        found = self._lives.get(device)
+        if found is None:
+            found = self._lives[device] = super().life(device)
+        return found
+
+    def following(self, state: LedgerState) -> _KnownMeters:
+        """Return the facts in a state: this object if they are the same, or else a new one."""
+        if not all(state.tree.shares(self.view.tree, prefix) for prefix in _FACTS):
+            return _KnownMeters(state)
+        self.view = state.view
+        return self
+
+
 class _Copy:
     """A decoded batch, with the results of slow computations and checks.
 
@@ -82,23 +104,32 @@ class _Copy:
         self.commitment = batch.commitment
         self.devices = frozenset(signed.column.device for signed in batch.columns)
         self.holds_after: deque[_Below] = deque(maxlen=_REMEMBERED_CHECKS)
-        self.holds_under: Sequence[object] = (_UNCHECKED,)
-        """The `_FACTS` at the time of the checks in `holds_after`."""
+        self.holds_under: _KnownMeters | None = None
+        """The facts about meters at the time of the checks in `holds_after`."""
+        self.signed_by: dict[int, bytes | None] = {}
+        """The key with which each column was verified, by the column's index."""
         self.signed_under: object = _UNCHECKED
         """The registered devices at the time of the last signature check. If they change, the check is repeated."""
+
+
+def _digest(signed: SignedColumn) -> bytes:
+    return hashlib.sha256(signed.signature + signed.column.encode()).digest()
 
 
 class BatchChecks:
     """Stores and checks batches. All methods except the constructor must be called from the same thread."""
 
     def __init__(self) -> None:
-        self._scheme = RememberedSignatures(Ed25519Scheme(), kept=2**18)
+        self._scheme = Ed25519Scheme()
+        self._refused: FIFOCache[bytes, bytes | None] = FIFOCache(BATCH_COLUMNS_MAX)
+        """The keys of verified columns in refused batches, by `_digest`. Gateways send these columns again."""
         self._decoded: LRUCache[bytes, _Copy] = LRUCache(BATCH_READINGS_MAX, lambda copy: copy.commitment.size)
 
     def open(self, source: Store, batches: Path) -> Mapping[bytes, int]:
         """Open the files. Return the sizes of the stored batches in bytes, by root. Raises StoreError."""
         self._connection = open_database(source.path, read_only=True)
         self._store = Store(source.path, self._connection, source.genesis, source.state)
+        self._devices, self._meters = Devices(source.state), _KnownMeters(source.state)
         self._file = BatchFile(batches)
         return self._file.sizes()
 
@@ -154,9 +185,13 @@ class BatchChecks:
         known = state.tree.part(DEVICE)
         if copy.signed_under is known:
             return
-        key = device_keys(state)
-        for signed in copy.batch.columns:
-            check_signature(signed, key(signed.column.device), state.header.chain_id, self._scheme)
+        self._devices.follow(state)
+        refused = self._refused or None
+        for number, signed in enumerate(copy.batch.columns):
+            key = self._devices.key(signed.column.device)
+            if key is None or key != (copy.signed_by.get(number) or (refused and refused.pop(_digest(signed), None))):
+                check_signature(signed, key, state.header.chain_id, self._scheme)
+            copy.signed_by[number] = key
         copy.signed_under = known
 
     def _load(self, root: bytes) -> _Copy | None:
@@ -176,8 +211,12 @@ class BatchChecks:
         Raises DecodeError, InvalidReadings.
         """
         copy = _Copy(decode_batch(encoded))
-        with snapshot(self._connection):
-            self._check(copy, self._roots(above), state, now_s)
+        try:
+            with snapshot(self._connection):
+                self._check(copy, self._roots(above), state, now_s)
+        except InvalidReadings:
+            self._refused.update((_digest(copy.batch.columns[number]), key) for number, key in copy.signed_by.items())
+            raise
         self._file.put(copy.commitment.root, encoded, state.header.height)
         self._decoded[copy.commitment.root] = copy
         return Wanted(copy.commitment)
@@ -251,8 +290,8 @@ class BatchChecks:
         related = tuple(root for root in below if not copy.devices.isdisjoint(self._needed(root).devices))
         rules, place = reading_rules(state.view), (committed, related)
         self._check_signatures(copy, state)
-        facts = [state.tree.part(prefix) for prefix in _FACTS]
-        if not all(map(is_, facts, copy.holds_under)):
+        facts = self._meters = self._meters.following(state)
+        if copy.holds_under is not facts:
             copy.holds_after.clear()
             copy.holds_under = facts
         if place in copy.holds_after:
@@ -263,7 +302,7 @@ class BatchChecks:
         for root in related:
             for signed in self._needed(root).batch.columns:
                 pending.add(signed.column)
-        check_places(copy.batch, pending, rules, now_s, MarketMeters(state.view))
+        check_places(copy.batch, pending, rules, now_s, facts)
         copy.holds_after.append(place)
 
     def _roots(self, above: Sequence[Above]) -> list[bytes]:
