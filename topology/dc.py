@@ -94,6 +94,14 @@ class Security:
     def __getitem__(self, branches: IntArray) -> Security:
         return Security(self.can_fail[branches], self.flow_min_w[branches], self.flow_max_w[branches])
 
+    def without_outages(self, is_left_out: BoolArray) -> Security:
+        """Return the same limits, without the outages of these branches."""
+        return replace(self, can_fail=self.can_fail & ~is_left_out)
+
+    def is_tighter_than(self, flow_min_w: IntArray, flow_max_w: IntArray) -> BoolArray:
+        """Return True for each branch whose emergency limits allow less than these limits."""
+        return np.asarray((self.flow_min_w > flow_min_w) | (self.flow_max_w < flow_max_w))
+
 
 @dataclass(frozen=True)
 class DcNetwork:

@@ -16,6 +16,8 @@ The only dense matrices are X (interior x boundary) and those between boundary b
 
 from __future__ import annotations
 
+from functools import cached_property
+
 import numpy as np
 import scipy.sparse as sp
 
@@ -71,18 +73,41 @@ class KronReduction:
 
     def boundary_rows(self, branches: IntArray) -> FloatArray:
         """Return how these lines' flows change with each boundary angle, in W/rad; shape (branches, boundary)."""
-        ends = self._weighted_ends(branches)
-        return np.asarray(ends[:, self.boundary].toarray() - ends[:, self._interior] @ self._transfer)
+        return self._boundary_rows(self._weighted_ends(branches))
 
     def private_rows(self, branches: IntArray) -> FloatArray:
         """Return the flow on these lines per injection at each bus of the region, at fixed boundary angles.
 
         The shape is (branches, buses).
         """
-        ends = self._weighted_ends(branches)
+        return self._private_rows(self._weighted_ends(branches))
+
+    def combined_boundary_rows(self, weights: FloatArray) -> FloatArray:
+        """Like `boundary_rows`, for weighted sums of all lines' flows. `weights` has the shape (sums, branches)."""
+        return self._boundary_rows(sp.csc_matrix(weights @ self._all_ends))
+
+    def combined_private_rows(self, weights: FloatArray) -> FloatArray:
+        """Like `private_rows`, for weighted sums of all lines' flows."""
+        return self._private_rows(sp.csc_matrix(weights @ self._all_ends))
+
+    def interior_response(self, branches: IntArray) -> FloatArray:
+        """Return the flow on every line if each of these lines' susceptance is sent between its ends, as a power.
+
+        The boundary angles stay fixed. The shape is (all branches, `branches`).
+        """
+        return np.asarray(self._all_ends @ self.private_rows(branches).T)
+
+    def _boundary_rows(self, ends: sp.csc_matrix) -> FloatArray:
+        return np.asarray(ends[:, self.boundary].toarray() - ends[:, self._interior] @ self._transfer)
+
+    def _private_rows(self, ends: sp.csc_matrix) -> FloatArray:
         rows = np.zeros(ends.shape)
         rows[:, self._interior] = self._solve(ends[:, self._interior].T.toarray()).T
         return rows
+
+    @cached_property
+    def _all_ends(self) -> sp.csc_matrix:
+        return self._weighted_ends(np.arange(self._network.branch_count))
 
     def _weighted_ends(self, branches: IntArray) -> sp.csc_matrix:
         network = self._network

@@ -6,6 +6,8 @@ quadratic          the true curve of a quadratic cost, and where to cut it into 
 offers             offers, and the order book of an interval
 sites              where offers are placed: buses, and converters between buses of different carriers
 costs              converts the cost curves of units into offers
+outages            limits that hold after the outage of a line
+losses             the losses of lines, as one more row for each zone
 clearing           the clearing problem, and its outcome in integers
 linear_program     calls the solver HiGHS and checks its answer
 component_balance  the constraints that balance supply and demand in each AC component

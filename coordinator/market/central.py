@@ -9,7 +9,7 @@ its speed with the coupling's to see how much time regions and messages add. Bot
 from __future__ import annotations
 
 import time
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 import numpy as np
 import scipy.sparse as sp
@@ -17,10 +17,12 @@ import scipy.sparse as sp
 from coordinator.market.clearing import Clearing, Problem, rounded_balanced
 from coordinator.market.component_balance import ComponentBalance
 from coordinator.market.errors import InfeasibleError, SolverError
-from coordinator.market.fixed_point import ANGLE_BITS, PRICE_BITS, to_fixed
+from coordinator.market.fixed_point import ANGLE_BITS, PRICE_BITS, from_fixed, to_fixed
 from coordinator.market.flowgate_program import POWER_UNIT_W, FlowgateProgram, Optimum, solve_flowgates
 from coordinator.market.linear_program import Algorithm, LinearProgram, ProgramArrays, Solution
+from coordinator.market.losses import LineEnds, Losses
 from coordinator.market.offers import MICRO
+from coordinator.market.outages import NO_OUTAGE_LIMITS, OutageFactors, OutageLimits
 from coordinator.market.sites import (
     component_at_sites,
     converted_steps,
@@ -33,6 +35,7 @@ from topology.arrays import BoolArray, FloatArray, IntArray
 from topology.dc import UNLIMITED_W, DcNetwork, PowerTransferFactors
 
 MAXIMUM_ROUNDS = 60
+_NEAR_OUTAGE_LIMIT = 0.05
 
 
 @dataclass(frozen=True)
@@ -50,6 +53,8 @@ class CentralSolution:
     objective_micro_per_h: float
     seconds: float
     rounds: int = 1
+    outages: OutageLimits = NO_OUTAGE_LIMITS
+    losses: Losses | None = None
 
 
 def solve_central(problem: Problem, algorithm: Algorithm = "simplex") -> CentralSolution:
@@ -58,28 +63,55 @@ def solve_central(problem: Problem, algorithm: Algorithm = "simplex") -> Central
     The first attempt enforces all line limits. It fails if there is no feasible dispatch, or if a shadow price exceeds
     the line violation price of the market rules. A second attempt then makes the limits elastic: a flow may exceed its
     limit, and the excess costs the line violation price. Raises SolverError if no optimum is proven.
+
+    With outages or losses, the program is solved again until it has all limits that matter, and produces its losses.
     """
-    started = time.perf_counter()
-    hard = _AngleProgram(problem, elastic=False, algorithm=algorithm)
+    started, network, rules = time.perf_counter(), problem.network, problem.rules
+    factors, outages = None if network.security is None else OutageFactors.of(network), NO_OUTAGE_LIMITS
+    finds_losses = network.resistance is not None and problem.losses is None
+    if finds_losses:
+        problem = replace(problem, losses=Losses.none_yet(LineEnds.of(network), network.components))
+    for number in range(1, MAXIMUM_ROUNDS + 1):
+        solution, flow_w = _solve_angles(problem, outages, algorithm)
+        if factors is not None:
+            found = factors.screened(flow_w, outages, rules.tolerance_w // 2, _NEAR_OUTAGE_LIMIT)
+            if found.overloaded.any():
+                outages += found.limits
+                continue
+        if finds_losses and solution.losses is not None:
+            # Rounding to whole watts changes the flows a little, which must not push the losses out of their tolerance.
+            missed = solution.losses.missed(_whole(flow_w), replace(rules, tolerance_w=rules.tolerance_w // 2))
+            if missed.any():
+                problem = replace(problem, losses=solution.losses.refined(_whole(flow_w), missed))
+                continue
+        return replace(solution, seconds=time.perf_counter() - started, rounds=number)
+    raise SolverError(f"outages and losses have not settled after {MAXIMUM_ROUNDS} rounds; check the lines' data")
+
+
+def _solve_angles(problem: Problem, outages: OutageLimits, algorithm: Algorithm) -> tuple[CentralSolution, FloatArray]:
+    """Return the optimum within these limits after outages, and its flows."""
+    hard = _AngleProgram(problem, outages, elastic=False, algorithm=algorithm)
     try:
         solution = hard.program.solve()
         if hard.largest_shadow_price(solution) <= problem.rules.line_violation_micro_per_mwh:
-            return hard.result(solution, time.perf_counter() - started)
+            return hard.result(solution)
     except InfeasibleError:
         pass
-    elastic = _AngleProgram(problem, elastic=True, algorithm=algorithm)
-    return elastic.result(elastic.program.solve(), time.perf_counter() - started)
+    elastic = _AngleProgram(problem, outages, elastic=True, algorithm=algorithm)
+    return elastic.result(elastic.program.solve())
 
 
-def angle_program(problem: Problem, *, elastic: bool) -> ProgramArrays:
+def angle_program(problem: Problem, *, elastic: bool, outages: OutageLimits = NO_OUTAGE_LIMITS) -> ProgramArrays:
     """Return the B-theta program of an interval: a balance row for each bus, then a row for each limited branch.
 
     Columns are bus angles, offer steps and links. With `elastic`, each limited branch gets two more columns for its
-    overload, one per direction. Power is in `POWER_UNIT_W`.
+    overload, one per direction. Power is in `POWER_UNIT_W`. Limits after `outages` count as further branches. Each zone
+    with losses adds a row and a column at the end.
     """
     network, steps = problem.network, problem.steps
-    limited = np.flatnonzero(_is_limited(network))
-    buses, links, stretched = network.bus_count, len(network.link_ids), len(limited) if elastic else 0
+    limited, low_w, high_w = _limited_flows(network, outages)
+    count = limited.shape[0]
+    buses, links, stretched = network.bus_count, len(network.link_ids), count if elastic else 0
     injection = site_matrix(network, steps.bus)
     ends = sp.csr_matrix(
         (
@@ -88,27 +120,59 @@ def angle_program(problem: Problem, *, elastic: bool) -> ProgramArrays:
         ),
         (buses, links),
     )
-    flows = sp.diags(network.susceptance_w_per_rad[limited] / POWER_UNIT_W) @ network.incidence[limited]
+    flows = limited @ _flow_per_angle(network)
     stretch = sp.identity(stretched, format="csr")
     balance = [-network.laplacian / POWER_UNIT_W, injection, ends, sp.csr_matrix((buses, 2 * stretched))]
-    bounds = [flows, sp.csr_matrix((len(limited), steps.count + links))]
-    bounds.append(sp.hstack([stretch, -stretch]) if elastic else sp.csr_matrix((len(limited), 0)))
+    bounds = [flows, sp.csr_matrix((count, steps.count + links))]
+    bounds.append(sp.hstack([stretch, -stretch]) if elastic else sp.csr_matrix((count, 0)))
     demand = (-_fixed_w(problem) - network.shift_injection_w) / POWER_UNIT_W
-    shift = network.shift_flow_w[limited]
-    low = _unbounded((network.flow_min_w[limited] - shift) / POWER_UNIT_W)
-    high = _unbounded((network.flow_max_w[limited] - shift) / POWER_UNIT_W)
+    shift = limited @ network.shift_flow_w
+    low = _unbounded((low_w - shift) / POWER_UNIT_W)
+    high = _unbounded((high_w - shift) / POWER_UNIT_W)
     angle_bound = np.full(buses, np.inf)
     _, references = np.unique(network.components, return_index=True)
     angle_bound[references] = 0.0
     penalty = np.full(2 * stretched, problem.rules.line_violation_micro_per_mwh / MICRO)
     width, slack, free = steps.width_w / POWER_UNIT_W, np.zeros(2 * stretched), np.full(2 * stretched, np.inf)
-    return ProgramArrays(
+    arrays = ProgramArrays(
         cost=np.concatenate([np.zeros(buses), steps.price_micro_per_mwh / MICRO, np.zeros(links), penalty]),
         matrix=sp.vstack([sp.hstack(balance), sp.hstack(bounds)], format="csc"),
         row_lower=np.concatenate([demand, low]),
         row_upper=np.concatenate([demand, high]),
         column_lower=np.concatenate([-angle_bound, np.zeros(steps.count), network.link_min_w / POWER_UNIT_W, slack]),
         column_upper=np.concatenate([angle_bound, width, network.link_max_w / POWER_UNIT_W, free]),
+    )
+    return arrays if problem.losses is None else _with_losses(arrays, network, problem.losses)
+
+
+def _flow_per_angle(network: DcNetwork) -> sp.csr_matrix:
+    return sp.csr_matrix(sp.diags(network.susceptance_w_per_rad / POWER_UNIT_W) @ network.incidence)
+
+
+def _limited_flows(network: DcNetwork, outages: OutageLimits) -> tuple[sp.csr_matrix, IntArray, IntArray]:
+    """Return the matrix that turns the flows of all branches into the limited flows, and the limits of these."""
+    limited, count = np.flatnonzero(_is_limited(network)), network.branch_count
+    rows = sp.csr_matrix((np.ones(len(limited)), (np.arange(len(limited)), limited)), (len(limited), count))
+    low_w, high_w = network.flow_min_w[limited], network.flow_max_w[limited]
+    if network.security is None:
+        return rows, low_w, high_w
+    after, rows = network.security[outages.line], sp.csr_matrix(sp.vstack([rows, outages.matrix(count)]))
+    return rows, np.append(low_w, after.flow_min_w), np.append(high_w, after.flow_max_w)
+
+
+def _with_losses(arrays: ProgramArrays, network: DcNetwork, losses: Losses) -> ProgramArrays:
+    (rows, columns), zones, buses = arrays.matrix.shape, len(losses.loss_w), network.bus_count
+    slopes, most = losses.slopes(network.branch_count), losses.range_w / POWER_UNIT_W
+    withdrawn = sp.vstack([-losses.shares(), sp.csr_matrix((rows - buses, zones))])
+    marginal = sp.hstack([slopes @ _flow_per_angle(network), sp.csr_matrix((zones, columns - buses)), -sp.eye(zones)])
+    limit = (losses.limit_w - slopes @ network.shift_flow_w) / POWER_UNIT_W
+    return ProgramArrays(
+        cost=np.append(arrays.cost, np.zeros(zones)),
+        matrix=sp.csc_matrix(sp.vstack([sp.hstack([arrays.matrix, withdrawn]), marginal])),
+        row_lower=np.append(arrays.row_lower, limit),
+        row_upper=np.append(arrays.row_upper, limit),
+        column_lower=np.append(arrays.column_lower, -most),
+        column_upper=np.append(arrays.column_upper, most),
     )
 
 
@@ -124,36 +188,44 @@ def _fixed_w(problem: Problem) -> IntArray:
 class _AngleProgram:
     """The linear program of `angle_program`, loaded into the solver."""
 
-    def __init__(self, problem: Problem, *, elastic: bool, algorithm: Algorithm) -> None:
-        self._problem = problem
-        self._limited = _is_limited(problem.network)
-        self._elastic = elastic
-        self.program = LinearProgram(*angle_program(problem, elastic=elastic), algorithm=algorithm)
+    def __init__(self, problem: Problem, outages: OutageLimits, *, elastic: bool, algorithm: Algorithm) -> None:
+        self._problem, self._outages, self._elastic = problem, outages, elastic
+        self._limited = np.flatnonzero(_is_limited(problem.network))
+        buses = problem.network.bus_count
+        self._limit_rows = slice(buses, buses + len(self._limited) + len(outages))
+        self.program = LinearProgram(*angle_program(problem, elastic=elastic, outages=outages), algorithm=algorithm)
 
     def largest_shadow_price(self, solution: Solution) -> float:
         """Return the largest magnitude of a shadow price, in micro-units per MWh."""
-        return float(np.abs(solution.duals[self._problem.network.bus_count :]).max(initial=0.0)) * MICRO
+        return float(np.abs(solution.duals[self._limit_rows]).max(initial=0.0)) * MICRO
 
-    def result(self, solution: Solution, seconds: float) -> CentralSolution:
-        network, steps = self._problem.network, self._problem.steps
-        buses, links = network.bus_count, len(network.link_ids)
-        limited = np.flatnonzero(self._limited)
+    def result(self, solution: Solution) -> tuple[CentralSolution, FloatArray]:
+        """Return the solution, and the flow on each branch."""
+        network, steps, losses = self._problem.network, self._problem.steps, self._problem.losses
+        buses, links, limited = network.bus_count, len(network.link_ids), self._limited
+        ceiling, power_w = self._problem.rules.line_violation_micro_per_mwh, solution.columns * POWER_UNIT_W
+        mu = np.clip(solution.duals[self._limit_rows] * MICRO, -ceiling, ceiling)
+        stretch_w = power_w[buses + steps.count + links :][: 2 * len(mu)]
+        excess_w = stretch_w.reshape(2, -1).sum(axis=0) if self._elastic else np.zeros_like(mu)
         shadow, violation = np.zeros(network.branch_count), np.zeros(network.branch_count)
-        ceiling = self._problem.rules.line_violation_micro_per_mwh
-        shadow[limited] = np.clip(solution.duals[buses:] * MICRO, -ceiling, ceiling)
-        if self._elastic:
-            stretch = solution.columns[buses + steps.count + links :].reshape(2, -1) * POWER_UNIT_W
-            violation[limited] = stretch[0] + stretch[1]
+        shadow[limited], violation[limited] = mu[: len(limited)], excess_w[: len(limited)]
+        after = to_fixed(mu[len(limited) :], PRICE_BITS), _whole(excess_w[len(limited) :])
+        if losses is not None:
+            loss_price = to_fixed(solution.duals[self._limit_rows.stop :] * MICRO, PRICE_BITS)
+            losses = replace(losses, loss_w=_whole(power_w[-len(loss_price) :]), shadow_price=loss_price)
         _, references = np.unique(network.components, return_index=True)
-        return CentralSolution(
-            accepted_w=solution.columns[buses : buses + steps.count] * POWER_UNIT_W,
-            link_w=solution.columns[buses + steps.count : buses + steps.count + links] * POWER_UNIT_W,
+        central = CentralSolution(
+            accepted_w=power_w[buses : buses + steps.count],
+            link_w=power_w[buses + steps.count : buses + steps.count + links],
             energy_price=solution.duals[references] * MICRO,
             shadow_price=shadow,
             violation_w=violation,
             objective_micro_per_h=solution.objective * POWER_UNIT_W + steps.offset_micro_per_h,
-            seconds=seconds,
+            seconds=0.0,
+            outages=replace(self._outages, shadow_price=after[0], violation_w=after[1]),
+            losses=losses,
         )
+        return central, np.asarray(_flow_per_angle(network) @ power_w[:buses] + network.shift_flow_w)
 
 
 def _unbounded(limits: FloatArray) -> FloatArray:
@@ -164,10 +236,13 @@ def _unbounded(limits: FloatArray) -> FloatArray:
 def solve_central_flowgates(problem: Problem, seed: bytes = b"") -> CentralSolution:
     """Solve the flowgate program of the whole network, adding the limits of overloaded lines until all limits hold.
 
-    Every round adds at least one line, so the loop terminates. Raises SolverError after `MAXIMUM_ROUNDS`.
+    Every round adds at least one line, so the loop terminates. Raises SolverError after `MAXIMUM_ROUNDS`. A network
+    with outages or losses is passed on to `solve_central`.
     """
     started = time.perf_counter()
     network, steps = problem.network, problem.steps
+    if network.security is not None or network.resistance is not None:
+        return solve_central(problem)
     transfer = PowerTransferFactors(network)
     step_count, link_count = steps.count, len(network.link_ids)
     balance = _component_balance(problem)
@@ -265,32 +340,30 @@ def rounded_clearing(problem: Problem, solution: CentralSolution) -> Clearing:
     drawn_w = np.where(group == components, np.rint(solution.accepted_w).astype(np.int64), 0)
     target = np.zeros(components, dtype=np.int64)
     np.subtract.at(target, component, injection_at_buses(network, steps.injection_w(drawn_w)))
+    np.add.at(target, component, 0 if solution.losses is None else solution.losses.bus_w)
     np.add.at(target, component[network.link_from], link_w)
     np.subtract.at(target, component[network.link_to], link_w)
     slack = rounding_w(components, converted_steps(network, steps.bus, component))
     accepted = rounded_balanced(solution.accepted_w, np.zeros_like(steps.width_w), steps.width_w, group, target, slack)
     transfer = PowerTransferFactors(network)
-    partial = Clearing(accepted, target, target, target, link_w, _whole(solution.violation_w))
+    shadow_price, violation_w = to_fixed(solution.shadow_price, PRICE_BITS), _whole(solution.violation_w)
+    partial = Clearing(accepted, target, target, shadow_price, link_w, violation_w, solution.outages, solution.losses)
     angles = transfer.angles_rad(partial.injection_w(problem).astype(np.float64))
-    return Clearing(
-        accepted_w=accepted,
-        angle=to_fixed(angles, ANGLE_BITS),
-        price=to_fixed(_consistent_prices(problem, transfer, solution), PRICE_BITS),
-        shadow_price=to_fixed(solution.shadow_price, PRICE_BITS),
-        link_w=link_w,
-        violation_w=partial.violation_w,
-    )
+    prices = _consistent_prices(problem, transfer, solution, from_fixed(partial.added_price(), PRICE_BITS))
+    return replace(partial, angle=to_fixed(angles, ANGLE_BITS), price=to_fixed(prices, PRICE_BITS))
 
 
-def _whole(violation_w: FloatArray) -> IntArray:
-    return np.rint(violation_w).astype(np.int64)
+def _whole(power_w: FloatArray) -> IntArray:
+    return np.rint(power_w).astype(np.int64)
 
 
-def _consistent_prices(problem: Problem, transfer: PowerTransferFactors, solution: CentralSolution) -> FloatArray:
+def _consistent_prices(
+    problem: Problem, transfer: PowerTransferFactors, solution: CentralSolution, added_price: FloatArray
+) -> FloatArray:
     """Return the LMPs that follow from energy and shadow prices.
 
     The LMPs solve laplacian @ price = incidence^T (susceptance * shadow price) in each component.
     """
     network = problem.network
-    pull = np.asarray(network.incidence.T @ (network.susceptance_w_per_rad * solution.shadow_price))
+    pull = np.asarray(network.incidence.T @ (network.susceptance_w_per_rad * (solution.shadow_price + added_price)))
     return transfer.solve(pull) + solution.energy_price[network.components]

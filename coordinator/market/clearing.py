@@ -7,7 +7,10 @@ from dataclasses import dataclass
 import numpy as np
 
 from coordinator.market.errors import RoundingError
+from coordinator.market.fixed_point import multiply
+from coordinator.market.losses import Losses
 from coordinator.market.offers import MarketRules, StepTable
+from coordinator.market.outages import NO_OUTAGE_LIMITS, OutageLimits
 from coordinator.market.sites import injection_at_buses
 from topology.arrays import FloatArray, IntArray
 from topology.dc import DcNetwork
@@ -15,11 +18,15 @@ from topology.dc import DcNetwork
 
 @dataclass(frozen=True)
 class Problem:
-    """The clearing problem of one interval: a network, the offer steps at its buses, and the market rules."""
+    """The clearing problem of one interval: a network, the offer steps at its buses, and the market rules.
+
+    If the network has resistances, `losses` may fix the rows for losses. Otherwise the solver finds its own.
+    """
 
     network: DcNetwork
     steps: StepTable
     rules: MarketRules
+    losses: Losses | None = None
 
 
 @dataclass(frozen=True)
@@ -33,9 +40,11 @@ class Clearing:
                      binds, negative if the upper one does
     * link_w         per controllable link, positive from its from-end to its to-end
     * violation_w    per branch: how far the flow exceeds its limit (`MarketRules` says when this is allowed)
+    * outages        the limits after outages that the clearing needed, with their shadow prices
+    * losses         the rows for losses, and the losses of each zone
 
     LMP = energy price of the bus's AC component + sum over branches of shadow price * sensitivity. The sensitivity is
-    the flow on the branch per W injected at the bus.
+    the flow on the branch per W injected at the bus. The shadow price includes the branch's `added_price`.
     """
 
     accepted_w: IntArray
@@ -44,13 +53,30 @@ class Clearing:
     shadow_price: IntArray
     link_w: IntArray
     violation_w: IntArray
+    outages: OutageLimits = NO_OUTAGE_LIMITS
+    losses: Losses | None = None
+
+    @property
+    def loss_w(self) -> IntArray:
+        """The losses that each bus withdraws."""
+        return np.zeros_like(self.price) if self.losses is None else self.losses.bus_w
+
+    def added_price(self) -> IntArray:
+        """Return the shadow price that outages and losses put on the flow of each branch of a whole network."""
+        count = len(self.shadow_price)
+        return self.outages.line_price(count) + (0 if self.losses is None else self.losses.line_price(count))
+
+    def flow_w(self, network: DcNetwork) -> IntArray:
+        """Return the flow on each branch."""
+        drop = self.angle[network.from_bus] - self.angle[network.to_bus]
+        return multiply(network.susceptance_w_per_rad, drop).rounded() + network.shift_flow_w
 
     def injection_w(self, problem: Problem) -> IntArray:
-        """Return the net injection per bus, including links and converters."""
+        """Return the net injection per bus, including links, converters and losses."""
         injection = injection_at_buses(problem.network, problem.steps.injection_w(self.accepted_w))
         np.subtract.at(injection, problem.network.link_from, self.link_w)
         np.add.at(injection, problem.network.link_to, self.link_w)
-        return injection
+        return injection if self.losses is None else injection - self.losses.bus_w
 
 
 def rounded_balanced(

@@ -148,6 +148,11 @@ def row_dots(factors: IntArray, values: IntArray) -> IntArray:
     return _normalized(product.high.sum(axis=1), product.low.sum(axis=1)).rounded()
 
 
+def rounded_price_allowance(price: IntArray) -> int:
+    """Return how much rounding can change the sum of price * flow, if both are rounded and flows are below 1 TW."""
+    return exact_sum((np.abs(price) + 1) >> 1) + (int(np.count_nonzero(price)) << 40)
+
+
 def exact_sum(values: IntArray) -> int:
     """Return the exact sum of up to 2**31 64-bit integers as a Python integer."""
     return (int((values >> 32).sum()) << 32) + int((values & 0xFFFFFFFF).sum())

@@ -55,6 +55,8 @@ ROOM_W = 1_000
 DISPLACEMENT_MIN_W = 16
 DISPLACEMENT_MAX_W = 63
 GATE_EXTRA_W = 48
+LOSS_ROW = "losses/"
+"""The beginning of the names of rows for losses."""
 
 
 def imbalance_price_factor(balance: ComponentBalance) -> float:
@@ -72,10 +74,13 @@ def displacements_w(seed: bytes, row_names: Sequence[str], balances: int) -> Int
     """Return each row's displacement. A balance moves up or down by 16 to 63 W; a limit widens by 64 to 111 W.
 
     Displacing a balance can send up to 63 W more over a line that is already full. Limits widen by more than that, to
-    make room for this flow.
+    make room for this flow. A row for losses is an equation, and stays as it is.
     """
     balance = [_displacement_w(seed, name) for name in row_names[:balances]]
-    gates = [abs(_displacement_w(seed, name)) + GATE_EXTRA_W for name in row_names[balances:]]
+    gates = [
+        0 if name.startswith(LOSS_ROW) else abs(_displacement_w(seed, name)) + GATE_EXTRA_W
+        for name in row_names[balances:]
+    ]
     return np.array(balance + gates, dtype=np.int64)
 
 

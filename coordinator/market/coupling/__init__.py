@@ -17,6 +17,7 @@ or offer.
 
 wire             conversions between arrays and messages
 public           the boundary impedance and the active flowgates, which everybody knows
+rows/            the table of active constraints, the screening of outages, and the rows for losses
 interval_state   the state of a region while an interval is coupled
 region           a region's side: publishes offers and votes on each result
 published        the hub's record of the offers and factors that regions have published

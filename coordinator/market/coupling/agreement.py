@@ -23,6 +23,7 @@ from coordinator.market.coupling.wire import expect
 from coordinator.market.errors import CertificateError
 from coordinator.market.fixed_point import dot
 from coordinator.market.offers import MarketRules, Objective
+from coordinator.market.outages import NO_OUTAGE_LIMITS, OutageLimits
 from protos.gridaccord.v1 import coupling_pb2 as pb
 from topology.arrays import IntArray
 
@@ -37,7 +38,8 @@ class PublicOutcome:
     * tie_shadow_price, tie_violation_w  per tie-line
     * link_w                             per controllable link
     * link_end_price                     LMP at each end of each controllable link
-    * flowgates, shadow_price            the active flowgates and their shadow prices
+    * flowgates, shadow_price            the active flowgates and the shadow prices of their own limits
+    * outages                            the active limits after outages, between positions in `flowgates`
     """
 
     boundary_angle: IntArray
@@ -48,6 +50,16 @@ class PublicOutcome:
     link_end_price: IntArray
     flowgates: tuple[ActiveFlowgate, ...]
     shadow_price: IntArray
+    outages: OutageLimits = NO_OUTAGE_LIMITS
+
+    @property
+    def gate_price(self) -> IntArray:
+        """The whole shadow price on each flowgate's flow: that of its own limit, and those after outages."""
+        return self.shadow_price + self.outages.line_price(len(self.flowgates))
+
+    def tie_outage_price(self) -> IntArray:
+        """Return the shadow price that the limits after outages put on each tie-line."""
+        return _by_tie(len(self.tie_shadow_price), self.flowgates, self.outages.line_price(len(self.flowgates)))
 
 
 @dataclass(frozen=True)
@@ -67,6 +79,11 @@ class Agreement:
         return self.objective.micro_per_h
 
 
+def adds_constraints(vote: pb.IntervalVote) -> bool:
+    """Return whether a vote asks the hub to change its table of constraints."""
+    return bool(vote.flowgates or vote.outage_limits or vote.outage_reach_w or vote.loss_rows)
+
+
 def check_vote(public: PublicNetwork, region: int, vote: pb.IntervalVote, certified: bool) -> None:
     """Raise ProtocolError unless a vote is complete: it must either accept or give a reason for objecting.
 
@@ -75,7 +92,7 @@ def check_vote(public: PublicNetwork, region: int, vote: pb.IntervalVote, certif
     ends = sum(end.region == region for end in public.link_ends)
     foreign = [gate.branch for gate in vote.flowgates if gate.region != region]
     expect(not foreign, region, f"publishes flowgate {''.join(foreign[:1])} of another region")
-    is_complete = vote.accept or vote.flowgates or vote.misplaced_steps
+    is_complete = vote.accept or adds_constraints(vote) or vote.misplaced_steps
     expect(bool(is_complete), region, "its objection reports no overloaded line and no misplaced step")
     if vote.accept and certified:
         expect(len(vote.link_end_price) == ends, region, f"{len(vote.link_end_price)} link prices for {ends} ends")
@@ -93,23 +110,26 @@ def public_outcome(
     announced: Announcement,
     boundary: BoundaryState,
     link_end_price: IntArray,
+    outages: OutageLimits = NO_OUTAGE_LIMITS,
 ) -> PublicOutcome:
     """Return the public outcome of a round, which takes effect only if all regions accept the round."""
+    ties, count = len(public.interconnection.tie_ids), len(gates)
     return PublicOutcome(
         boundary_angle=boundary.angle,
         boundary_price=announced.energy_price[public.impedance.component] + boundary.price_difference,
-        tie_shadow_price=_by_tie(public, gates, announced.shadow_price),
-        tie_violation_w=_by_tie(public, gates, announced.violation_w),
+        tie_shadow_price=_by_tie(ties, gates, announced.shadow_price[:count]),
+        tie_violation_w=_by_tie(ties, gates, announced.violation_w[:count]),
         link_w=announced.link_w,
         link_end_price=link_end_price,
         flowgates=tuple(gates),
-        shadow_price=announced.shadow_price,
+        shadow_price=announced.shadow_price[:count],
+        outages=outages,
     )
 
 
-def _by_tie(public: PublicNetwork, gates: Sequence[ActiveFlowgate], by_gate: IntArray) -> IntArray:
+def _by_tie(ties: int, gates: Sequence[ActiveFlowgate], by_gate: IntArray) -> IntArray:
     """Map values per flowgate to values per tie-line. A tie-line that is not an active flowgate gets 0."""
-    values = np.zeros(len(public.interconnection.tie_ids), dtype=np.int64)
+    values = np.zeros(ties, dtype=np.int64)
     for gate, value in zip(gates, by_gate, strict=True):
         if gate.owner == TIE:
             values[gate.line] = value
@@ -125,15 +145,18 @@ class PublicCertificate:
     problem: RoundProblem
     announced: Announcement
     outcome: PublicOutcome
+    outage_gap: int = 0
+    """The part of the gap that belongs to the limits after outages."""
 
     def agreement(self, votes: Sequence[pb.IntervalVote]) -> Agreement:
         """Check the round with all votes and return the agreement. Raises CertificateError, which names what fails."""
         outcome, rules = self.outcome, self.rules
         ties = outcome.tie_shadow_price, outcome.tie_violation_w
-        public_gap = self.public.tie_gap(outcome.boundary_angle, *ties, rules) + self._link_gap()
+        public_gap = self.public.tie_gap(outcome.boundary_angle, *ties, rules) + self._link_gap() + self.outage_gap
         gaps = [int(vote.gap_exact) for vote in votes]
         exact = sum(int(vote.objective_exact) for vote in votes)
-        objective = Objective(exact + int(outcome.tie_violation_w.sum()) * rules.line_violation_micro_per_mwh)
+        violation_w = int(outcome.tie_violation_w.sum()) + int(outcome.outages.violation_w.sum())
+        objective = Objective(exact + violation_w * rules.line_violation_micro_per_mwh)
         check_price_rule(self.problem.displaced, self.announced.message)
         bound = gap_micro_per_h(public_gap + sum(gaps))
         tolerance = rules.gap_tolerance_micro_per_h(objective.micro_per_h, self._dearest_micro_per_mwh())

@@ -6,7 +6,7 @@ Every other node repeats the computation. If its result differs only by rounding
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 import numpy as np
 
@@ -30,11 +30,13 @@ must also pass the checks of the certificates."""
 class BoundaryState:
     """Per boundary bus: the angle in 2**-40 rad, and the LMP minus the energy price of its component.
 
-    Prices are in 2**-20 micro-units per MWh.
+    Prices are in 2**-20 micro-units per MWh. If the market survives outages, `gate_flow_w` has the flow of each
+    flowgate.
     """
 
     angle: IntArray
     price_difference: IntArray
+    gate_flow_w: IntArray = field(default_factory=lambda: np.zeros(0, dtype=np.int64))
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,6 +56,9 @@ class ComputedBoundary:
         """Raise ProtocolError if an announced angle or price differs from the computed one by more than rounding."""
         _check_near(announced.angle, self.state.angle, self.angle_magnitude, "angle")
         _check_near(announced.price_difference, self.state.price_difference, self.price_magnitude, "price difference")
+        own_w, stated_w = self.state.gate_flow_w.tolist(), announced.gate_flow_w.tolist()
+        is_near = len(own_w) == len(stated_w) and all(abs(a - b) <= 1 for a, b in zip(own_w, stated_w, strict=True))
+        expect(is_near, HUB, "the flows of the flowgates do not follow from the result")
 
 
 def computed_boundary(

@@ -27,6 +27,10 @@ A phase shifter adds a fixed flow, shift_flow, to its line. Let lambda_from and 
 ends, and mu its shadow price. The added flow is then worth -shift_flow * (lambda_from - lambda_to - mu). This value
 belongs to the interface fund if the shifter is in a tie-line, and otherwise to the shifter's region.
 
+Limits after outages and rows for losses put further shadow prices on lines, which count like mu. A region's row for
+losses is one of its flowgates. The rent that this row earns on a tie-line is not shared, because each region bears the
+losses of its own end.
+
 Every amount is rounded once to micro-units, half to even. The rounding account receives the remainder.
 """
 
@@ -38,6 +42,7 @@ import numpy as np
 
 from coordinator.market.coupling.agreement import PublicOutcome
 from coordinator.market.coupling.public import PublicNetwork
+from coordinator.market.coupling.rows.table import tie_loss_price
 from coordinator.market.coupling.wire import FINE_BITS
 from coordinator.market.fixed_point import ANGLE_BITS, PRICE_BITS, divide_half_even, dot, multiply
 from coordinator.market.offers import MICRO
@@ -103,6 +108,12 @@ def settle(public: PublicNetwork, outcome: PublicOutcome, duration_s: int) -> In
         rents[interconnection.tie_ids[tie]] = amount
         shares[int(owner[head])] += amount - amount // 2
         shares[int(owner[tail])] += amount // 2
+    flow_w = public.tie_flow_w(outcome.boundary_angle)
+    for gate, shadow in zip(outcome.flowgates, outcome.shadow_price.tolist(), strict=True):
+        if gate.is_for_losses:
+            shares[gate.owner] += money.micro(
+                dot(tie_loss_price(gate, shadow), interconnection.tie_shift_flow_w - flow_w)
+            )
     paid, receipts = _link_payments(public, outcome, money)
     transfers = tuple(RegionalTransfer(*row) for row in zip(names, energy, loop, shares, paid, strict=True))
     fund = -sum(energy) - sum(loop)
@@ -141,14 +152,14 @@ def _loop_flow_exact(public: PublicNetwork, outcome: PublicOutcome) -> list[int]
     The values are scaled up by 2**(FINE_BITS + ANGLE_BITS).
     """
     interconnection = public.interconnection
-    values = []
+    values, gate_price = [], outcome.gate_price
     for region, laplacian in enumerate(public.laplacians_fine):
         block = interconnection.boundary_of(region)
         price, angle = outcome.boundary_price[block], outcome.boundary_angle[block]
         size = len(price)
         rows = np.repeat(np.arange(size), size)
         beta = multiply(laplacian.ravel(), np.tile(price, size)).scattered(rows, size)
-        for gate, shadow in zip(outcome.flowgates, outcome.shadow_price, strict=True):
+        for gate, shadow in zip(outcome.flowgates, gate_price, strict=True):
             if gate.owner == region and shadow:
                 beta = beta - multiply(gate.published_row_fine, np.full(size, shadow, dtype=np.int64))
         values.append(sum(beta.at(bus) * int(angle[bus]) for bus in range(size)))
@@ -159,7 +170,7 @@ def _tie_value_exact(public: PublicNetwork, outcome: PublicOutcome) -> list[int]
     """Return the rent of each tie-line, including the value of its phase shifter."""
     interconnection = public.interconnection
     flow, shift = public.tie_flow_w(outcome.boundary_angle), interconnection.tie_shift_flow_w
-    mu = outcome.tie_shadow_price
+    mu = outcome.tie_shadow_price + outcome.tie_outage_price()
     drop = outcome.boundary_price[interconnection.tie_from] - outcome.boundary_price[interconnection.tie_to]
     value = -multiply(mu, flow) - multiply(shift, drop - mu)
     return [value.at(tie) for tie in range(len(flow))]

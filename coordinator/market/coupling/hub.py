@@ -14,7 +14,7 @@ from __future__ import annotations
 import hashlib
 from collections.abc import Collection, Sequence
 from copy import copy
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any
 
 import numpy as np
@@ -25,6 +25,7 @@ from coordinator.market.coupling.agreement import (
     Agreement,
     PublicCertificate,
     PublicOutcome,
+    adds_constraints,
     check_vote,
     public_outcome,
 )
@@ -34,11 +35,13 @@ from coordinator.market.coupling.price_rule import DisplacedProblem, check_price
 from coordinator.market.coupling.public import TIE, WATCH_MARGIN, ActiveFlowgate, PublicNetwork, objection_margin
 from coordinator.market.coupling.published import POWER_LIMIT_W, FactorCache, Published
 from coordinator.market.coupling.round_problem import PublishedMarket, RoundProblem
+from coordinator.market.coupling.rows.table import ActiveRows, proposed_rows
 from coordinator.market.coupling.wire import FINE_BITS, HUB, expect, expect_scope, from_fine, integers, only, parse
 from coordinator.market.errors import CertificateError, ProtocolError
-from coordinator.market.fixed_point import FACTOR_BITS, exact_sum, from_fixed, multiply
+from coordinator.market.fixed_point import FACTOR_BITS, exact_sum, from_fixed, multiply, row_dots
 from coordinator.market.flowgate_program import solve_flowgates
 from coordinator.market.offers import MarketRules
+from coordinator.market.outages import OutageLimits
 from protos.gridaccord.v1 import coupling_pb2 as pb
 from topology.arrays import BoolArray, FloatArray, IntArray
 
@@ -61,21 +64,26 @@ class Hub:
         self._public = public
         self._rules = rules
         self._scope = pb.Scope(carrier="electricity", asset=asset, topology_id=public.topology_id)
-        self.gates: list[ActiveFlowgate] = []
-        self._priced = np.zeros(0, dtype=np.int64)
+        self._rows = ActiveRows.none(public)
+        self._priced: frozenset[str] = frozenset()
         self._cache = [FactorCache() for _ in range(public.interconnection.region_count)]
         self._published: list[Published] = []
         self._silent: frozenset[int] = frozenset()
         self._boundary: BoundaryState | None = None
         self._outcome: PublicOutcome | None = None
 
+    @property
+    def gates(self) -> list[ActiveFlowgate]:
+        """The active flowgates."""
+        return list(self._rows.gates)
+
     def resume(self, openings: Sequence[bytes]) -> None:
         """Prepare a new hub: activate the flowgates that earlier intervals announced. Raises ProtocolError."""
-        assert not self.gates, "a hub resumes before its first interval"
+        assert not self._rows.position, "a hub resumes before its first interval"
         for message in openings:
             parsed = parse(pb.RoundOpening, message, HUB)
             expect_scope(parsed.scope, self._scope, HUB)
-            self.gates += self._public.opened_flowgates(only(parsed.intervals, HUB))
+            self._rows = self._rows.opened(only(parsed.intervals, HUB), with_losses=False)
 
     def _regions(self) -> range:
         return range(self._public.interconnection.region_count)
@@ -102,7 +110,7 @@ class Hub:
         expect(len(commitments) == regions, -1, f"{len(commitments)} commitments for {regions} regions")
         parsed = self._parsed(pb.OfferCommitment, commitments)
         self._published = [Published(k, commit.offers_root, commit.offers_size) for k, commit in enumerate(parsed)]
-        self._round = 0
+        self._round, self._rows = 0, self._rows.without_losses()
         self._must_publish: set[int] = set()
         self._silent = frozenset(silent)
         self._boundary = None
@@ -171,18 +179,33 @@ class Hub:
         market = PublishedMarket(
             public=self._public,
             gates=self.gates,
-            published=self._published,
+            published=[self._with_losses(kept) for kept in self._published],
             factors=self._cache,
             silent=self._silent,
             seed=self._seed,
             line_violation_micro_per_mwh=self._rules.line_violation_micro_per_mwh,
+            rows=self._rows,
         )
         self._problem = market.problem()
         return self._problem
 
+    def _with_losses(self, kept: Published) -> Published:
+        """Return a region's published steps, followed by one for each of its zones with losses."""
+        own = [
+            (zone.bus, 2 * (gate.range_w or 0), zone.component)
+            for zone, gate in zip(self._public.loss_zones, self._rows.gates, strict=False)
+            if zone.region == kept.region and zone.region not in self._silent
+        ]
+        return kept.with_free_steps(*map(integers, zip(*own, strict=True))) if own else kept
+
+    @property
+    def _is_balanced(self) -> bool:
+        """False if too few offers are published for the demand or for the losses."""
+        return self._announced.balanced and not self._announced.violation_w[: len(self._public.loss_zones)].any()
+
     def _store_result(self, announced: Announcement) -> None:
         self._announced = announced
-        self._priced = announced.shadow_price
+        self._priced = frozenset(self._rows.names[row] for row in np.flatnonzero(announced.shadow_price))
         self._boundary = None
 
     def _store_submission(self, region: int, message: pb.IntervalSubmission) -> None:
@@ -195,9 +218,9 @@ class Hub:
             self._cache[region].store(region, block, len(self.gates))
 
     def _likely(self) -> BoolArray:
-        """Return True for flowgates that had a shadow price in the last solution."""
-        likely = np.zeros(len(self.gates), dtype=np.bool_)
-        likely[: len(self._priced)] = self._priced != 0
+        """Return True for the rows for losses, and for those that had a shadow price in the last solution."""
+        likely = np.array([name in self._priced for name in self._rows.names], dtype=np.bool_)
+        likely[: len(self._public.loss_zones)] = True
         return likely
 
     def boundary_state(self, injections: Sequence[bytes]) -> bytes:
@@ -205,7 +228,10 @@ class Hub:
         state = self._computed(injections).state
         self._boundary = state
         message = pb.IntervalBoundary(
-            interval=self._interval, angle=state.angle.tolist(), price_difference=state.price_difference.tolist()
+            interval=self._interval,
+            angle=state.angle.tolist(),
+            price_difference=state.price_difference.tolist(),
+            flowgate_flow_w=state.gate_flow_w.tolist(),
         )
         return pb.BoundaryState(scope=self._scope, intervals=[message]).SerializeToString(deterministic=True)
 
@@ -216,12 +242,20 @@ class Hub:
         unchanged.
         """
         message = self._from_hub(pb.BoundaryState, state)
-        announced = BoundaryState(integers(message.angle), integers(message.price_difference))
+        announced = BoundaryState(*map(integers, (message.angle, message.price_difference, message.flowgate_flow_w)))
         self._computed(injections).check(announced)
         self._boundary = announced
 
     def _computed(self, injections: Sequence[bytes]) -> ComputedBoundary:
-        return computed_boundary(self._public, self.gates, self._announced, self._checked_injections(injections))
+        announced, displaced, gates = self._announced, self._problem.displaced, len(self._rows.gates)
+        at_gates = replace(announced, shadow_price=self._rows.gate_price(announced.shadow_price))
+        computed = computed_boundary(self._public, self.gates, at_gates, self._checked_injections(injections))
+        if self._public.interconnection.tie_security is None:
+            return computed
+        quantity_fine = np.append(announced.accepted_w, announced.link_w) << FINE_BITS
+        flow_fine = row_dots(displaced.factors[:gates], quantity_fine) + displaced.loading_fine[:gates]
+        flow_w = (flow_fine + (1 << (FINE_BITS - 1))) >> FINE_BITS
+        return replace(computed, state=replace(computed.state, gate_flow_w=flow_w))
 
     def _checked_injections(self, injections: Sequence[bytes]) -> FloatArray:
         """Return the boundary injections of all regions in W, after checking them against the announced result."""
@@ -265,11 +299,12 @@ class Hub:
         The hub can also compute this flow from the region's submission and its accepted offer steps. Both values must
         match.
         """
-        foreign = [i for i, gate in enumerate(self.gates) if gate.owner != region]
+        gates = self._rows.gates
+        foreign = [i for i, gate in enumerate(gates) if gate.owner != region]
         if not foreign:
             return
         block, columns = self._public.interconnection.boundary_of(region), self._problem.steps_of(region)
-        rows = np.array([self.gates[i].row[block] for i in foreign])
+        rows = np.array([gates[i].row[block] for i in foreign])
         factors = from_fixed(self._problem.displaced.factors[foreign, columns], FACTOR_BITS)
         expected = (
             from_fine(self._published[region].loading_fine[foreign]) + factors @ self._announced.accepted_w[columns]
@@ -292,16 +327,15 @@ class Hub:
         if all regions accept the result. The hub then respects their limits from the start of the next interval, so no
         region has to object.
         """
-        balanced = self._announced.balanced
+        balanced = self._is_balanced
         parsed = self._parsed(pb.Vote, votes)
         for region, vote in enumerate(parsed):
             check_vote(self._public, region, vote, balanced)
-        flowgates = [gate for vote in parsed for gate in vote.flowgates]
         ties = self._ties_beyond(0) if balanced else []
         if ties or not all(vote.accept for vote in parsed):
             near = self._ties_beyond(objection_margin(self._round)) if balanced else []
-            opening = self._activate(flowgates, near)
-            self._must_publish = {k for k, vote in enumerate(parsed) if not vote.accept and not vote.flowgates}
+            opening = self._activate(parsed, near)
+            self._must_publish = {k for k, vote in enumerate(parsed) if not (vote.accept or adds_constraints(vote))}
             return Decision(None, opening)
         if not balanced:
             raise CertificateError(
@@ -311,12 +345,26 @@ class Hub:
                 "check the minimum flows of controllable links",
             )
         prices = self._link_end_prices(parsed)
-        outcome = public_outcome(self._public, self.gates, self._announced, self._current_boundary, prices)
-        certificate = PublicCertificate(self._public, self._rules, self._problem, self._announced, outcome)
-        agreement = certificate.agreement(parsed)
-        opening = self._activate(flowgates, self._ties_beyond(WATCH_MARGIN))
+        public, announced = self._public, self._announced
+        outages = self._rows.priced_outages(announced.shadow_price, announced.violation_w)
+        outcome = public_outcome(public, self.gates, announced, self._current_boundary, prices, outages)
+        certificate = PublicCertificate(
+            public, self._rules, self._problem, announced, outcome, self._outage_gap(outages)
+        )
+        agreement = replace(certificate.agreement(parsed), published_steps=sum(kept.count for kept in self._published))
+        opening = self._activate(parsed, self._ties_beyond(WATCH_MARGIN))
         self._outcome = outcome
         return Decision(agreement, opening)
+
+    def _outage_gap(self, outages: OutageLimits) -> int:
+        """Check the limits after outages at the announced flows. Each region checks that these are its true flows."""
+        if not len(outages):
+            return 0
+        rows, boundary = self._rows, self._current_boundary
+        flow_w, tie_w = boundary.gate_flow_w.copy(), self._public.tie_flow_w(boundary.angle)
+        ties = [place for place, gate in enumerate(rows.gates) if gate.owner == TIE]
+        flow_w[ties] = tie_w[[rows.gates[place].line for place in ties]]
+        return outages.certified_gap(flow_w, rows.security, [f"branch {one.branch}" for one in rows.gates], self._rules)
 
     @property
     def _current_boundary(self) -> BoundaryState:
@@ -336,24 +384,27 @@ class Hub:
         active = {gate.line for gate in self.gates if gate.owner == TIE}
         return self._public.loaded_ties(self._current_boundary.angle, active, self._rules.tolerance_w, margin)
 
-    def _activate(self, flowgates: Sequence[pb.Flowgate], ties: Sequence[int]) -> bytes:
-        """Activate flowgates and return the message that announces them."""
-        new = [self._public.region_flowgate(gate) for gate in flowgates]
-        new += [self._public.tie_flowgate(tie) for tie in ties]
-        known = {(gate.owner, gate.branch) for gate in self.gates}
-        for gate in new:
-            if (gate.owner, gate.branch) in known:
-                raise ProtocolError(gate.owner, f"publishes {gate.branch}, which is already active")
-            known.add((gate.owner, gate.branch))
-        self.gates = [*self.gates, *new]
+    def _activate(self, votes: Sequence[pb.IntervalVote], ties: Sequence[int]) -> bytes:
+        """Activate these tie-lines and the constraints in the votes, and return the message that announces them."""
+        flowgates = [gate for vote in votes for gate in vote.flowgates]
+        known = set(self._rows.position)
+        for gate in flowgates:
+            if (gate.region, gate.branch) in known:
+                raise ProtocolError(gate.region, f"publishes {gate.branch}, which is already active")
+            known.add((gate.region, gate.branch))
         opening = pb.IntervalOpening(interval=self._interval, round=self._round + 1, flowgates=flowgates, tie_line=ties)
+        proposed_rows(self._rows, votes, opening)
+        rows = self._rows.with_flowgates(opening)
+        for region, vote in enumerate(votes):
+            rows.check_factors(rows.limits_of(vote.outage_limits, region), region)
+        self._rows = rows.with_limits(opening.outage_limits)
         return pb.RoundOpening(scope=self._scope, intervals=[opening]).SerializeToString(deterministic=True)
 
     def _link_end_prices(self, votes: Sequence[pb.IntervalVote]) -> IntArray:
         """Check and return the LMP at each link end, as stated in the vote of the region at that end."""
         stated = [iter(vote.link_end_price) for vote in votes]
         prices = integers(next(stated[end.region]) for end in self._public.link_ends)
-        energy, shadow = self._announced.energy_price, self._announced.shadow_price
+        energy, shadow = self._announced.energy_price, self._rows.gate_price(self._announced.shadow_price)
         allowed = 4 * price_tolerance(energy, shadow)
         for end, price in zip(self._public.link_ends, prices.tolist(), strict=True):
             expected = int(energy[end.component])

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 import numpy as np
 
@@ -91,7 +91,7 @@ class RoundResult:
     """The hub's result, as one region needs it.
 
     `accepted_w` has an entry for each offer step of the region. `injection_w` has an entry for each bus of the region,
-    and includes the power of links. The other fields are public.
+    and includes links and losses. The other fields are public.
     """
 
     accepted_w: IntArray
@@ -123,3 +123,5 @@ class BoundaryValues:
 
     angle: IntArray
     price: IntArray
+    gate_flow_w: IntArray = field(default_factory=lambda: np.zeros(0, dtype=np.int64))
+    """The flow of each flowgate, if the market survives outages."""

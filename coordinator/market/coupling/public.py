@@ -6,15 +6,19 @@ Every participant derives this data from the regions' boundary equivalents.
 from __future__ import annotations
 
 import hashlib
+import struct
 from collections.abc import Collection, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
+from functools import cached_property
+from typing import NamedTuple
 
 import numpy as np
 
 from coordinator.ledger.errors import OpeningError
 from coordinator.ledger.formats.merkle import leaf_hash, verify_opening
-from coordinator.market.certificate import TieTerms, complementarity
+from coordinator.market.certificate import TieTerms, complementarity, largest
 from coordinator.market.coupling.wire import (
+    FINE_BITS,
     HUB,
     expect,
     expect_scope,
@@ -22,14 +26,17 @@ from coordinator.market.coupling.wire import (
     from_fine,
     integers,
     parse,
+    scattered,
     topology_without,
 )
 from coordinator.market.errors import CertificateError, ProtocolError
-from coordinator.market.fixed_point import PRICE_BITS, WideArray, multiply
+from coordinator.market.fixed_point import FACTOR_BITS, PRICE_BITS, WideArray, from_fixed, multiply
+from coordinator.market.flowgate_program import LOSS_ROW
 from coordinator.market.offers import MarketRules
+from coordinator.market.outages import splitting_lines
 from protos.gridaccord.v1 import coupling_pb2 as pb
 from topology.arrays import BoolArray, FloatArray, IntArray
-from topology.dc import UNLIMITED_W
+from topology.dc import UNLIMITED_W, Security, incidence_matrix
 from topology.kron import BoundaryImpedance
 from topology.regions import Interconnection
 
@@ -41,6 +48,7 @@ without the margin. In return, up to a third more data is sent.
 """
 
 LAPLACIAN_LIMIT_FINE = 1 << 56
+_SLOPE_LIMIT, _LOSS_LIMIT_W = 1 << (FACTOR_BITS + 10), 1 << 48
 TIE = -1
 """The value of `ActiveFlowgate.owner` for a tie-line, which belongs to no single region."""
 
@@ -55,6 +63,10 @@ class ActiveFlowgate:
     `published_row_fine`, which the owner published. That array has one entry for each of the owner's boundary buses.
     The entry says how much the line's flow changes if the bus's angle rises by 1 rad. For a tie-line,
     `published_row_fine` is empty.
+
+    The emergency limits and `outage_susceptance_fine` are as in the message `Flowgate`. The latter is 0 if the line's
+    outage is not considered. A zone's row for losses is a flowgate too, with the `range_w` and the `tie_slope` of the
+    message `LossRow`. Here, `tie_slope` has an entry for every tie-line.
     """
 
     owner: int
@@ -65,6 +77,15 @@ class ActiveFlowgate:
     flow_max_w: int
     base_fine: int
     published_row_fine: IntArray
+    emergency_min_w: int = -UNLIMITED_W
+    emergency_max_w: int = UNLIMITED_W
+    outage_susceptance_fine: int = 0
+    range_w: int | None = None
+    tie_slope: IntArray = field(default_factory=lambda: np.zeros(0, dtype=np.int64))
+
+    @property
+    def is_for_losses(self) -> bool:
+        return self.range_w is not None
 
     @property
     def name(self) -> str:
@@ -72,7 +93,15 @@ class ActiveFlowgate:
 
         A hash of this name is used to break ties between equally good prices (see `price_rule`).
         """
-        return f"branch/{self.branch}"
+        return self.branch if self.is_for_losses else f"branch/{self.branch}"
+
+
+class LossZone(NamedTuple):
+    """A connected part of a region, whose losses have one row. `bus` is the pseudonym of the zone's column."""
+
+    region: int
+    bus: int
+    component: int
 
 
 @dataclass(frozen=True)
@@ -101,6 +130,10 @@ class PublicNetwork:
         laplacians = [from_fine(laplacian) for laplacian in self.laplacians_fine]
         self.impedance = BoundaryImpedance(interconnection, laplacians, internal)
         self.link_ends = _link_ends(interconnection, self.impedance, parsed)
+        self.loss_zones = _loss_zones(interconnection, self.impedance, parsed)
+        parts = zip(interconnection.offsets, (np.unique(one, return_inverse=True)[1] for one in internal), strict=False)
+        self.part_of_boundary: IntArray = np.concatenate([first + part for first, part in parts])
+        """For each boundary bus, a number that it shares with those that its region's own lines connect it to."""
         shift = interconnection.tie_shift_flow_w.astype(np.float64)
         self.shift_injection_w: FloatArray = np.zeros(len(interconnection.boundary_ids))
         np.subtract.at(self.shift_injection_w, interconnection.tie_from, shift)
@@ -146,7 +179,64 @@ class PublicNetwork:
         base = float(row @ self.shift_injection_w) + float(public.tie_shift_flow_w[tie])
         low, high = int(public.tie_flow_min_w[tie]), int(public.tie_flow_max_w[tie])
         none = np.zeros(0, dtype=np.int64)
-        return ActiveFlowgate(TIE, public.tie_ids[tie], tie, row, low, high, fine(base), none)
+        gate = ActiveFlowgate(TIE, public.tie_ids[tie], tie, row, low, high, fine(base), none)
+        if (security := self._tie_security) is None:
+            return gate
+        return replace(
+            gate,
+            emergency_min_w=int(security.flow_min_w[tie]),
+            emergency_max_w=int(security.flow_max_w[tie]),
+            outage_susceptance_fine=int(security.can_fail[tie] * public.tie_susceptance_w_per_rad[tie]) << FINE_BITS,
+        )
+
+    @cached_property
+    def tie_flowgates(self) -> tuple[ActiveFlowgate, ...]:
+        """All tie-lines as flowgates."""
+        return tuple(map(self.tie_flowgate, range(len(self.interconnection.tie_ids))))
+
+    @cached_property
+    def empty_loss_flowgates(self) -> tuple[ActiveFlowgate, ...]:
+        """The rows for losses with which each interval begins."""
+        return tuple(self.loss_flowgate(pb.LossRow(zone=zone)) for zone in range(len(self.loss_zones)))
+
+    @cached_property
+    def _tie_security(self) -> Security | None:
+        public, part = self.interconnection, self.part_of_boundary
+        if public.tie_security is None:
+            return None
+        return public.tie_security.without_outages(splitting_lines(part[public.tie_from], part[public.tie_to]))
+
+    def angle_row(self, gate: ActiveFlowgate) -> FloatArray:
+        """Return how a line's flow changes with the angle at each boundary bus, in W/rad."""
+        public, row = self.interconnection, np.zeros(len(self.interconnection.boundary_ids))
+        if gate.owner == TIE:
+            ends = [public.tie_from[gate.line], public.tie_to[gate.line]]
+            row[ends] = public.tie_susceptance_w_per_rad[gate.line] * np.array([1.0, -1.0])
+        else:
+            row[public.boundary_of(gate.owner)] = from_fine(gate.published_row_fine)
+        return row
+
+    def loss_flowgate(self, message: pb.LossRow) -> ActiveFlowgate:
+        """Return a zone's row for losses as a flowgate. An empty message gives an empty row. Raises ProtocolError."""
+        public, region = self.interconnection, self.loss_zones[message.zone].region
+        block, owner = public.boundary_of(region), public.boundary_region
+        published = integers(message.row_fine or [0] * (block.stop - block.start), region)
+        slope = scattered(len(public.tie_ids), message.tie_line, message.tie_slope, region, "slopes of tie-lines")
+        is_foreign = (owner[public.tie_from] != region) & (owner[public.tie_to] != region)
+        is_valid = len(published) == block.stop - block.start and not slope[is_foreign].any()
+        expect(is_valid, region, "a row for losses must cover the region's own boundary buses and tie-lines")
+        in_range = largest(published) < LAPLACIAN_LIMIT_FINE and largest(slope) < _SLOPE_LIMIT
+        in_range = in_range and max(abs(message.limit_w), message.range_w) < _LOSS_LIMIT_W
+        expect(in_range, region, "a row for losses is out of range")
+        of_ties = from_fixed(slope, FACTOR_BITS)
+        incidence = incidence_matrix(public.tie_from, public.tie_to, len(owner))
+        sent = np.asarray(incidence.T @ (of_ties * public.tie_susceptance_w_per_rad))
+        sent[block] += from_fine(published)
+        row = self.impedance.solve(slice(None), sent)
+        base = fine(float(row @ self.shift_injection_w + of_ties @ public.tie_shift_flow_w))
+        name, limit_w = f"{LOSS_ROW}{message.zone}", message.limit_w
+        gate = ActiveFlowgate(region, name, -1, row, limit_w, limit_w, base, published)
+        return replace(gate, range_w=message.range_w, tie_slope=slope)
 
     def region_flowgate(self, message: pb.Flowgate) -> ActiveFlowgate:
         """Return a published line as a flowgate. Raises ProtocolError if its proof does not match the topology root."""
@@ -163,10 +253,13 @@ class PublicNetwork:
         expect(
             not message.contingency,
             message.region,
-            "flowgates with a contingency are not supported; publish the intact line",
+            "flowgates with a contingency are not supported; publish the intact line, and a limit after the outage",
         )
         root, size = self.topology_roots[message.region]
         content = flowgate_content(message.branch, integers(message.row_fine), message.flow_min_w, message.flow_max_w)
+        after = message.emergency_min_w, message.emergency_max_w, message.outage_susceptance_fine
+        is_secure = self.interconnection.tie_security is not None
+        content += outage_content(*after) if is_secure else b""
         try:
             verify_opening(root, size, {message.leaf: leaf_hash(message.salt + content)}, list(message.proof))
         except OpeningError as error:
@@ -174,8 +267,9 @@ class PublicNetwork:
         published = integers(message.row_fine)
         row = self.impedance.solve(block, from_fine(published))
         base = fine(float(row @ self.shift_injection_w))
+        after = (*after[:2], 0 if message.splits_grid else after[2]) if is_secure else (-UNLIMITED_W, UNLIMITED_W, 0)
         return ActiveFlowgate(
-            message.region, message.branch, -1, row, message.flow_min_w, message.flow_max_w, base, published
+            message.region, message.branch, -1, row, message.flow_min_w, message.flow_max_w, base, published, *after
         )
 
     def opened_flowgates(self, opening: pb.IntervalOpening) -> list[ActiveFlowgate]:
@@ -272,6 +366,26 @@ def flowgate_content(branch: str, row_fine: IntArray, flow_min_w: int, flow_max_
     name = branch.encode()
     limits = np.array([flow_min_w, flow_max_w], dtype=">i8").tobytes()
     return len(name).to_bytes(4, "big") + name + limits + row_fine.astype(">i8").tobytes()
+
+
+def outage_content(emergency_min_w: int, emergency_max_w: int, outage_susceptance_fine: int) -> bytes:
+    """Return the bytes that follow `flowgate_content` if the market survives outages."""
+    return struct.pack(">qqq", emergency_min_w, emergency_max_w, outage_susceptance_fine)
+
+
+def _loss_zones(
+    interconnection: Interconnection, impedance: BoundaryImpedance, parsed: Sequence[pb.BoundaryEquivalent]
+) -> tuple[LossZone, ...]:
+    zones = []
+    for region, message in enumerate(parsed):
+        _, first = np.unique(integers(message.internal_component), return_index=True)
+        components = [] if interconnection.tie_resistance is None else first.tolist()
+        expect(len(message.loss_bus) == len(components), region, "it disagrees about the zones with losses")
+        component = impedance.component[interconnection.boundary_of(region)]
+        zones += [
+            LossZone(region, bus, int(component[at])) for bus, at in zip(message.loss_bus, components, strict=True)
+        ]
+    return tuple(zones)
 
 
 def _laplacian_fine(message: pb.BoundaryEquivalent) -> IntArray:

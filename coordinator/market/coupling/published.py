@@ -99,6 +99,15 @@ class Published:
             leaves=set(self.leaves),
         )
 
+    def with_free_steps(self, bus: IntArray, width_w: IntArray, component: IntArray) -> Published:
+        """Return a copy with further steps that cost nothing. They stand for losses, and have no Merkle leaf."""
+        other = self.copy()
+        other.bus.append(bus)
+        other.price.append(np.zeros_like(bus))
+        other.width.append(width_w)
+        other.component.append(component)
+        return other
+
     def take(self, message: pb.IntervalSubmission, gate_count: int, components: int) -> None:
         """Check a submission against the Merkle root and store it. Raises ProtocolError, which says what is wrong."""
         region, count = self.region, len(message.bus)

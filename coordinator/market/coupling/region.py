@@ -29,14 +29,16 @@ from coordinator.market.coupling.interval_state import (
     RoundResult,
 )
 from coordinator.market.coupling.public import (
-    TIE,
     WATCH_MARGIN,
     ActiveFlowgate,
     PublicNetwork,
-    flowgate_content,
     loaded_lines,
     objection_margin,
 )
+from coordinator.market.coupling.rows.lines import CommittedLines
+from coordinator.market.coupling.rows.own_losses import OwnLosses
+from coordinator.market.coupling.rows.screening import Screen
+from coordinator.market.coupling.rows.table import ActiveRows
 from coordinator.market.coupling.wire import (
     FINE_BITS,
     HUB,
@@ -70,7 +72,6 @@ from coordinator.market.offers import MarketRules, StepKind, StepTable
 from coordinator.market.sites import component_at_sites, converted_steps, injection_at_buses, values_at_sites
 from protos.gridaccord.v1 import coupling_pb2 as pb
 from topology.arrays import BoolArray, FloatArray, IntArray
-from topology.dc import UNLIMITED_W
 from topology.kron import KronReduction
 from topology.regions import RegionGrid
 
@@ -95,15 +96,19 @@ class RegionAgent:
         self._secret = secret
         self._scope = pb.Scope(carrier="electricity", asset=asset, region=region.index)
         self._reduction = KronReduction(region)
-        size = len(region.network.site_ids)
+        zones = 0 if region.network.resistance is None else int(region.network.components.max()) + 1
+        size = len(region.network.site_ids) + zones
         order = np.random.default_rng(int.from_bytes(self._derive(b"pseudonyms"), "big")).permutation(size)
         self._pseudonym = order.astype(np.int64)
+        self._loss_bus = self._pseudonym[size - zones :]
+        self._screen: Screen | None = None
+        self._losses: OwnLosses | None = None
         self._line_position = {branch: i for i, branch in enumerate(region.network.branch_ids)}
         self._drop_flowgates()
         self._last_price: FloatArray | None = None
         self._state: IntervalState | None = None
         self._result: RoundResult | None = None
-        self._commit_lines()
+        self._lines = CommittedLines(region, self._reduction, self._derive(b"lines"))
 
     def _drop_flowgates(self) -> None:
         network = self._region.network
@@ -117,32 +122,6 @@ class RegionAgent:
     def _derive(self, *parts: bytes) -> bytes:
         return hashlib.sha256(b"\0".join((self._secret, self.name.encode(), *parts))).digest()
 
-    def _commit_lines(self) -> None:
-        """Build a salted Merkle tree of all lines that have a flow limit.
-
-        The tree later proves that a published flowgate is one of these lines.
-        """
-        network = self._region.network
-        limited = (network.flow_min_w > -UNLIMITED_W) | (network.flow_max_w < UNLIMITED_W)
-        self._limited_lines = np.flatnonzero(limited)
-        self._limited: BoolArray = limited
-        self._line_rows_fine = to_fine(self._reduction.boundary_rows(self._limited_lines))
-        self._line_leaf = {int(line): leaf for leaf, line in enumerate(self._limited_lines)}
-        self._line_salts = SaltTree(self._derive(b"lines"), len(self._limited_lines)).salts
-        self._line_tree = MerkleTree(
-            [
-                leaf_hash(self._line_salts[leaf] + self._line_content(int(line), leaf))
-                for leaf, line in enumerate(self._limited_lines)
-            ]
-        )
-
-    def _line_content(self, line: int, leaf: int) -> bytes:
-        network = self._region.network
-        row = self._line_rows_fine[leaf]
-        return flowgate_content(
-            network.branch_ids[line], row, int(network.flow_min_w[line]), int(network.flow_max_w[line])
-        )
-
     def boundary_equivalent(self) -> bytes:
         """Return the message that the region publishes once per topology."""
         network, boundary = self._region.network, self._region.boundary
@@ -152,8 +131,9 @@ class RegionAgent:
             boundary_bus=[network.bus_ids[i] for i in boundary],
             internal_component=network.components[boundary].tolist(),
             laplacian_fine=to_fine(laplacian[np.triu_indices(len(boundary))]).tolist(),
-            topology_root=self._line_tree.root,
-            topology_size=self._line_tree.size,
+            topology_root=self._lines.tree.root,
+            topology_size=self._lines.tree.size,
+            loss_bus=self._loss_bus.tolist(),
             link_end=[
                 pb.LinkEnd(
                     link=end.link,
@@ -167,7 +147,6 @@ class RegionAgent:
 
     def join(self, public: PublicNetwork) -> None:
         """Join the interconnection formed by all boundary equivalents, starting with no active flowgates."""
-        self._drop_flowgates()
         self._public = public
         self._block = public.interconnection.boundary_of(self.index)
         self._scope.topology_id = public.topology_id
@@ -175,6 +154,17 @@ class RegionAgent:
         labels = public.component_of(self.index, components[self._region.boundary])
         self._component = labels[components]
         self._site_component = component_at_sites(self._component, public.component_count, self._region.network)
+        region = self._region
+        if region.network.security is not None:
+            self._screen = Screen(region, self._reduction, public, self._lines, self._rules.tolerance_w)
+        if region.network.resistance is not None:
+            self._losses = OwnLosses(region, self._reduction, public)
+        self._forget_rows()
+
+    def _forget_rows(self) -> None:
+        self._drop_flowgates()
+        self._rows = ActiveRows.none(self._public)
+        self.activate(list(self._rows.gates))
 
     def expect_prices(self, price: FloatArray | None) -> None:
         """Set the expected price at each of the region's sites, in micro-units per MWh.
@@ -202,6 +192,9 @@ class RegionAgent:
         salts = SaltTree(self._derive(b"offers", about), steps.count)
         tree = MerkleTree(self._leaf_hashes(steps, order, salts))
         self._window = window
+        if self._losses is not None:
+            self._losses.begin()
+            self._use(self._rows.without_losses())
         self._state = IntervalState(
             interval=interval,
             steps=steps,
@@ -286,7 +279,9 @@ class RegionAgent:
             HUB,
             f"round {opening.round} cannot follow round {self._current.round}",
         )
-        self._put_in_force(message)
+        if self._losses is not None:
+            self._losses.adopt(list(opening.loss_rows))
+        self._put_in_force(message, with_losses=True)
 
     def resume(self, openings: Sequence[bytes]) -> None:
         """Activate exactly the flowgates named in these hub announcements.
@@ -296,16 +291,29 @@ class RegionAgent:
         submission publishes all factors again.
         """
         if self._openings != tuple(openings[: len(self._openings)]):
-            self._drop_flowgates()
+            self._forget_rows()
         for message in openings[len(self._openings) :]:
-            self._put_in_force(message)
+            self._put_in_force(message, with_losses=False)
         self._sent[:] = False
 
-    def _put_in_force(self, message: bytes) -> None:
+    def _put_in_force(self, message: bytes, *, with_losses: bool) -> None:
         parsed = parse(pb.RoundOpening, message, HUB)
         expect_scope(parsed.scope, self._scope, HUB)
-        self.activate(self._public.opened_flowgates(only(parsed.intervals, HUB)))
+        self._use(self._rows.opened(only(parsed.intervals, HUB), with_losses=with_losses))
         self._openings = (*self._openings, message)
+
+    def _use(self, rows: ActiveRows) -> None:
+        """Switch to a table with more flowgates, or with other rows for losses."""
+        zones = len(self._public.loss_zones)
+        changed = [zone for zone in range(zones) if rows.gates[zone] is not self._gates[zone]]
+        if self._losses is not None and changed:
+            self._gates[:zones] = rows.gates[:zones]
+            factors = self._reduction.bus_factors(np.array([gate.row[self._block] for gate in self._gates[:zones]]))
+            factors[self._losses.gates] += self._losses.private_rows()
+            self._factors[changed] = values_at_sites(self._region.network, factors[changed])
+            self._sent[changed] = False
+        self.activate(list(rows.gates[len(self._rows.gates) :]))
+        self._rows = rows
 
     def activate(self, gates: list[ActiveFlowgate]) -> None:
         """Compute the region's factors on new flowgates.
@@ -334,18 +342,22 @@ class RegionAgent:
         fixed_w = self._loading_w(np.zeros(network.bus_count, dtype=np.int64))
         if self.index == 0:
             fixed_w += from_fine(integers(gate.base_fine for gate in gates))
-        low, high = integers(gate.flow_min_w for gate in gates), integers(gate.flow_max_w for gate in gates)
-        return RegionLimits(tuple(gate.name for gate in gates), low, high, self._factors, fixed_w)
+        (low_w, high_w), after = self._rows.bounds_w(), self._rows.outages.matrix(len(gates))
+        factors, fixed_w = np.vstack([self._factors, after @ self._factors]), np.append(fixed_w, after @ fixed_w)
+        lines = slice(len(self._public.loss_zones), None)
+        return RegionLimits(tuple(self._rows.names[lines]), low_w[lines], high_w[lines], factors[lines], fixed_w[lines])
 
     def _loading_w(self, injection_w: IntArray) -> FloatArray:
         """Return the flow on each flowgate that these bus injections and the region's phase shifters cause."""
         network, own = self._region.network, self._gate_line >= 0
         loading = self._factors[:, : network.bus_count] @ (injection_w + network.shift_injection_w)
         loading[own] += network.shift_flow_w[self._gate_line[own]]
+        if self._losses is not None:
+            loading[self._losses.gates] += self._losses.shift_flow_w()
         return np.asarray(loading)
 
     def _own_line(self, gate: ActiveFlowgate) -> int:
-        return self._line_position[gate.branch] if gate.owner == self.index else -1
+        return self._line_position[gate.branch] if gate.owner == self.index and not gate.is_for_losses else -1
 
     def submit(self) -> bytes:
         """Return the region's submission for the next round.
@@ -365,6 +377,15 @@ class RegionAgent:
         base = injection_at_buses(network, site_w)
         per_component = np.zeros(self._public.component_count, dtype=np.int64)
         np.add.at(per_component, self._component, base)
+        loading_w, factors = self._loading_w(base), self._unsent_factors()
+        if self._losses is not None:
+            range_w, columns = self._losses.losses.range_w, self._losses.column_factors(self._factors[:, : len(base)])
+            np.subtract.at(per_component, self._losses.components, range_w)
+            stated = to_fixed(columns, FACTOR_BITS)
+            # The hub multiplies the rounded factors by large powers, so the loading must use the rounded ones too.
+            loading_w -= from_fixed(stated, FACTOR_BITS) @ range_w
+            every_gate, buses = range(len(self._gates)), self._loss_bus.tolist()
+            factors.append(pb.FactorBlock(flowgate=every_gate, bus=buses, factor=stated.ravel().tolist()))
         more, less = self._unpublished_room_w(state)
         leaves = state.leaf_of_step[new]
         several = self._public.component_count > 1
@@ -373,14 +394,14 @@ class RegionAgent:
             interval=state.interval,
             round=state.round,
             base_w=per_component.tolist(),
-            flowgate_loading_fine=to_fine(self._loading_w(base)).tolist(),
+            flowgate_loading_fine=to_fine(loading_w).tolist(),
             leaf=runs(leaves),
             bus=self._pseudonym[steps.bus[new]].tolist(),
             price_micro_per_mwh=steps.price_micro_per_mwh[new].tolist(),
             width_w=steps.width_w[new].tolist(),
             salt_seed=state.salts.reveal(leaves.tolist()),
             proof=state.tree.open(leaves.tolist()),
-            factors=self._unsent_factors(),
+            factors=factors,
             component=self._site_component[steps.bus[new]].tolist() if several else [],
             unpublished_more_w=more.tolist(),
             unpublished_less_w=less.tolist(),
@@ -446,29 +467,41 @@ class RegionAgent:
         state, network = self._current, self._region.network
         result = self._from_hub(pb.CouplingResult, message)
         self._check_result(result, state)
-        steps, gates = state.steps, len(self._gates)
-        acceptance = result.acceptances[self.index]
-        try:
-            full = from_bitmap(acceptance.full, len(state.order))
-        except ValueError as error:
-            raise ProtocolError(HUB, f"acceptance of region {self.name}: {error}") from error
-        published = np.where(full, steps.width_w[state.order], 0)
-        published = overwritten(published, acceptance.partial, acceptance.partial_w, HUB, "partial acceptance")
+        steps, rows = state.steps, len(self._rows)
+        published, spared_w = np.split(self._accepted_w(result.acceptances[self.index]), [len(state.order)])
         accepted = np.where(self._inframarginal(state), steps.width_w, 0)
         accepted[state.order] = published
+        injection_w = self._injection_w(
+            injection_at_buses(network, steps.injection_w(accepted)), integers(result.link_w)
+        )
+        shadow_price = scattered(rows, result.priced_flowgate, result.shadow_price, HUB, "shadow prices")
+        violation_w = scattered(rows, result.violated_flowgate, result.violation_w, HUB, "violations")
+        if self._losses is not None:
+            self._losses.settle(spared_w, shadow_price)
+            injection_w -= self._losses.losses.bus_w
         self._result = RoundResult(
             accepted_w=accepted,
-            injection_w=self._injection_w(
-                injection_at_buses(network, steps.injection_w(accepted)), integers(result.link_w)
-            ),
+            injection_w=injection_w,
             energy_price=integers(result.energy_price),
-            shadow_price=scattered(gates, result.priced_flowgate, result.shadow_price, HUB, "shadow prices"),
-            violation_w=scattered(gates, result.violated_flowgate, result.violation_w, HUB, "violations"),
-            balanced=not any(result.imbalance_w),
+            shadow_price=shadow_price,
+            violation_w=violation_w,
+            balanced=not (any(result.imbalance_w) or violation_w[: len(self._public.loss_zones)].any()),
         )
         injection = self._reduction.boundary_injection(self._round_result.injection_w + network.shift_injection_w)
         reply = pb.IntervalInjection(interval=state.interval, injection_fine=to_fine(injection).tolist())
         return pb.BoundaryInjection(scope=self._scope, intervals=[reply]).SerializeToString(deterministic=True)
+
+    def _accepted_w(self, acceptance: pb.RegionAcceptance) -> IntArray:
+        """Return the accepted power of each published offer step, and then of each zone's column for losses."""
+        width_w = self._current.steps.width_w[self._current.order]
+        if self._losses is not None:
+            width_w = np.append(width_w, 2 * self._losses.losses.range_w)
+        try:
+            full = from_bitmap(acceptance.full, len(width_w))
+        except ValueError as error:
+            raise ProtocolError(HUB, f"acceptance of region {self.name}: {error}") from error
+        taken_w = np.where(full, width_w, 0)
+        return overwritten(taken_w, acceptance.partial, acceptance.partial_w, HUB, "partial acceptance")
 
     def _check_result(self, result: pb.IntervalResult, state: IntervalState) -> None:
         public = self._public.interconnection
@@ -491,9 +524,9 @@ class RegionAgent:
     def vote(self, message: bytes) -> bytes:
         """Return the region's vote on the round's result.
 
-        The region objects if a line is overloaded or an offer step is misplaced (see `_misplaced`). Otherwise the
-        region accepts. An accepting vote includes the objective and the gap from the region's certificate, unless
-        supply and demand differ in some component.
+        The region objects if a line is or may be overloaded, also after an outage. It also objects if it misses its
+        losses, or if an offer step is misplaced (see `_misplaced`). An accepting vote includes the objective and the
+        gap from the region's certificate, unless supply and demand differ in some component.
         """
         state, result = self._current, self._round_result
         public = self._from_hub(pb.BoundaryState, message)
@@ -508,31 +541,48 @@ class RegionAgent:
         expect(largest(angle) < ANGLE_LIMIT, HUB, "an angle is out of range")
         expect(largest(difference) < PRICE_LIMIT, HUB, PRICE_BEYOND_RANGE)
         energy = result.energy_price[self._public.impedance.component]
-        boundary = BoundaryValues(angle, energy + difference)
+        boundary = BoundaryValues(angle, energy + difference, integers(public.flowgate_flow_w))
+        has_flows = self._screen is None or len(boundary.gate_flow_w) == len(self._gates)
+        expect(has_flows, HUB, "the boundary state lacks the flows of the flowgates")
         expect(largest(boundary.price) < PRICE_LIMIT, HUB, PRICE_BEYOND_RANGE)
         angles = self._reduction.angles(
             result.injection_w + self._region.network.shift_injection_w,
             from_fixed(boundary.angle[self._block], ANGLE_BITS),
         )
         price = self._prices(result)
-        overloaded = self._loaded_lines(angles, margin=0) if result.balanced else []
         misplaced = self._misplaced(state, price)
         vote = pb.IntervalVote(
-            interval=state.interval, accept=not (overloaded or misplaced.any()), misplaced_steps=int(misplaced.sum())
+            interval=state.interval, accept=not misplaced.any(), misplaced_steps=int(misplaced.sum())
         )
+        if result.balanced:
+            self._add_constraints(vote, angles, boundary)
         if vote.accept and result.balanced:
             self.clearing = self._clearing(result, angles, price, boundary)
             self.certificate = self._certify(state.steps, result, boundary)
             vote.objective_exact = str(self.certificate.objective.exact)
             vote.gap_exact = str(max(0, self.certificate.gap_exact))
             vote.link_end_price.extend(int(self.clearing.price[end.bus]) for end in self._region.link_ends)
-        if result.balanced:
-            margin = WATCH_MARGIN if vote.accept else objection_margin(state.round)
-            vote.flowgates.extend(self._flowgate(line) for line in self._loaded_lines(angles, margin))
         if misplaced.any():
             self._widen(state, price, misplaced)
         self._price = price
         return pb.Vote(scope=self._scope, intervals=[vote]).SerializeToString(deterministic=True)
+
+    def _add_constraints(self, vote: pb.IntervalVote, angles: FloatArray, boundary: BoundaryValues) -> None:
+        """Add the constraints that the result breaks or comes near, and object if it breaks one."""
+        network, screen = self._region.network, self._screen
+        drop = angles[network.from_bus] - angles[network.to_bus]
+        own_w = network.susceptance_w_per_rad * drop + network.shift_flow_w
+        vote.accept &= not self._loaded_lines(own_w, margin=0).size
+        margin, more = WATCH_MARGIN if vote.accept else objection_margin(self._current.round), list[int]()
+        if screen is not None or self._losses is not None:
+            flow_w = np.append(np.rint(own_w).astype(np.int64), self._public.tie_flow_w(boundary.angle))
+            if screen is not None:
+                more = screen.add_findings(vote, self._rows, flow_w, boundary.gate_flow_w, self._current.round)
+            if self._losses is not None:
+                vote.loss_rows.extend(self._losses.proposal(flow_w, self._rules))
+                vote.accept &= not vote.loss_rows
+        for line in sorted({*self._loaded_lines(own_w, margin).tolist(), *more}):
+            vote.flowgates.append(self._lines.flowgate(line, splits_grid=screen is not None and screen.splits[line]))
 
     def close(self) -> None:
         """End an interval that all regions accepted. Its prices become the centre of the next price window."""
@@ -541,15 +591,13 @@ class RegionAgent:
     def _prices(self, result: RoundResult) -> FloatArray:
         """Return the LMP at each site in micro-units per MWh: energy price + sum of shadow price * factor."""
         energy = values_at_sites(self._region.network, from_fixed(result.energy_price, PRICE_BITS)[self._component])
-        return np.asarray(energy + from_fixed(result.shadow_price, PRICE_BITS) @ self._factors)
+        return np.asarray(energy + from_fixed(self._rows.gate_price(result.shadow_price), PRICE_BITS) @ self._factors)
 
-    def _loaded_lines(self, angles: FloatArray, margin: float) -> list[int]:
+    def _loaded_lines(self, flow_w: FloatArray, margin: float) -> IntArray:
         """Return the overloaded or nearly full lines that are not flowgates yet (see `loaded_lines`)."""
         network = self._region.network
-        drop = angles[network.from_bus] - angles[network.to_bus]
-        flow = network.susceptance_w_per_rad * drop + network.shift_flow_w
-        loaded = loaded_lines(flow, network.flow_min_w, network.flow_max_w, self._rules.tolerance_w, margin)
-        return [int(line) for line in np.flatnonzero(loaded & ~self._in_force)]
+        loaded = loaded_lines(flow_w, network.flow_min_w, network.flow_max_w, self._rules.tolerance_w, margin)
+        return np.flatnonzero(loaded & ~self._in_force)
 
     def _misplaced(self, state: IntervalState, price: FloatArray) -> BoolArray:
         """Return True for each unpublished offer step whose assumed outcome contradicts the LMP.
@@ -577,19 +625,6 @@ class RegionAgent:
         state.low_price = np.minimum(state.low_price, price - reach)
         state.high_price = np.maximum(state.high_price, price + reach)
 
-    def _flowgate(self, line: int) -> pb.Flowgate:
-        network, leaf = self._region.network, self._line_leaf[line]
-        return pb.Flowgate(
-            region=self.index,
-            branch=network.branch_ids[line],
-            row_fine=self._line_rows_fine[leaf].tolist(),
-            flow_min_w=int(network.flow_min_w[line]),
-            flow_max_w=int(network.flow_max_w[line]),
-            leaf=leaf,
-            salt=self._line_salts[leaf],
-            proof=self._line_tree.open([leaf]),
-        )
-
     def _clearing(
         self, result: RoundResult, angles: FloatArray, price: FloatArray, boundary: BoundaryValues
     ) -> Clearing:
@@ -602,20 +637,27 @@ class RegionAgent:
         fixed_angle, fixed_price = to_fixed(angles, ANGLE_BITS), to_fixed_price(at_buses)
         fixed_angle[self._region.boundary] = boundary.angle[self._block]
         fixed_price[self._region.boundary] = boundary.price[self._block]
-        own = self._gate_line >= 0
-        shadow, violation = np.zeros((2, self._region.network.branch_count), dtype=np.int64)
-        shadow[self._gate_line[own]] = result.shadow_price[own]
-        violation[self._gate_line[own]] = result.violation_w[own]
-        none = np.zeros(0, dtype=np.int64)
-        return Clearing(result.accepted_w, fixed_angle, fixed_price, shadow, none, violation)
+        shadow, violation = self._of_own_lines(result.shadow_price), self._of_own_lines(result.violation_w)
+        none, losses = np.zeros(0, dtype=np.int64), None if self._losses is None else self._losses.losses
+        return Clearing(result.accepted_w, fixed_angle, fixed_price, shadow, none, violation, losses=losses)
+
+    def _of_own_lines(self, by_row: IntArray) -> IntArray:
+        """Map values per flowgate to values per own line. Other lines get 0."""
+        own, values = np.flatnonzero(self._gate_line >= 0), np.zeros(self._region.network.branch_count, dtype=np.int64)
+        values[self._gate_line[own]] = by_row[own]
+        return values
 
     def _certify(self, steps: StepTable, result: RoundResult, boundary: BoundaryValues) -> Certificate:
-        public = self._public
-        tie_shadow = np.zeros(len(public.interconnection.tie_ids), dtype=np.int64)
-        for gate, value in zip(self._gates, result.shadow_price, strict=True):
-            if gate.owner == TIE:
-                tie_shadow[gate.line] = value
-        ties = public.tie_terms(self.index, boundary.angle, boundary.price, tie_shadow)
+        public, network, clearing, rows = self._public, self._region.network, self.clearing, self._rows
+        gate_price = rows.gate_price(result.shadow_price)
+        ties = public.tie_terms(self.index, boundary.angle, boundary.price, rows.tie_price(gate_price))
         ties = replace(ties, bus=self._region.boundary[ties.bus])
-        problem = Problem(self._region.network, steps, self._rules)
-        return certify_region(problem, self.clearing, ties, result.injection_w)
+        added_price, gap = self._of_own_lines(gate_price) - clearing.shadow_price, 0
+        if self._screen is not None:
+            gap += self._screen.certified_gap(rows, clearing.flow_w(network), boundary.gate_flow_w, added_price)
+        if clearing.losses is not None:
+            flow_w = np.append(clearing.flow_w(network), public.tie_flow_w(boundary.angle))
+            added_price += clearing.losses.line_price(len(flow_w))[: network.branch_count]
+            gap += clearing.losses.certified_gap(flow_w, clearing.price, self._rules)
+        found = certify_region(Problem(network, steps, self._rules), clearing, ties, result.injection_w, added_price)
+        return replace(found, gap_exact=found.gap_exact + gap)

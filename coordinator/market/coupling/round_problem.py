@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 import numpy as np
 
@@ -11,6 +11,7 @@ from coordinator.market.component_balance import ComponentBalance
 from coordinator.market.coupling.price_rule import DisplacedProblem
 from coordinator.market.coupling.public import ActiveFlowgate, PublicNetwork
 from coordinator.market.coupling.published import FactorCache, Published
+from coordinator.market.coupling.rows.table import ActiveRows
 from coordinator.market.coupling.wire import from_fine, integers
 from coordinator.market.fixed_point import FACTOR_BITS, from_fixed
 from coordinator.market.flowgate_program import FlowgateProgram, displacements_w
@@ -58,6 +59,8 @@ class PublishedMarket:
     silent: Collection[int]
     seed: bytes
     line_violation_micro_per_mwh: int
+    rows: ActiveRows | None = None
+    """The table that `gates` belong to. Without it, the flowgates are the only limits."""
 
     def problem(self) -> RoundProblem:
         """Return the problem of the round. Raises ProtocolError if a published offer step lacks a flow factor."""
@@ -83,7 +86,8 @@ class PublishedMarket:
 
     def _displaced(self, component: IntArray) -> DisplacedProblem:
         gates, components = self.gates, self.public.component_count
-        row_names = [f"balance/{c}" for c in range(components)] + [gate.name for gate in gates]
+        rows = replace(ActiveRows.none(self.public), gates=tuple(gates)) if self.rows is None else self.rows
+        row_names, (low_w, high_w) = [f"balance/{c}" for c in range(components)] + rows.names, rows.bounds_w()
         width, price = (
             np.concatenate([getattr(kept, name) for kept in self.published]) for name in ("widths", "prices")
         )
@@ -94,11 +98,11 @@ class PublishedMarket:
             lower_w=np.concatenate([np.zeros_like(width), link_min_w]),
             upper_w=np.concatenate([width, link_max_w]),
             balance=self._balance(component),
-            factors=self._factors(),
+            factors=rows.of_all_rows(self._factors()),
             base_w=np.stack([kept.base_w for kept in self.published]).sum(axis=0),
-            loading_fine=loading + integers(gate.base_fine for gate in gates),
-            gate_min_w=integers(gate.flow_min_w for gate in gates),
-            gate_max_w=integers(gate.flow_max_w for gate in gates),
+            loading_fine=rows.of_all_rows(loading + integers(gate.base_fine for gate in gates)),
+            gate_min_w=low_w,
+            gate_max_w=high_w,
             row_names=row_names,
             displacement_w=displacements_w(self.seed, row_names, components),
             line_violation_micro_per_mwh=self.line_violation_micro_per_mwh,

@@ -2,12 +2,13 @@
 
 The coupling always ends. In each round all regions agree, or somebody objects. An objection has one of two reasons.
 
-* A line is overloaded and is not a flowgate yet.
+* A line is overloaded, now or after an outage, and the hub does not enforce that limit yet.
 * A region guessed wrong. It publishes only some offer steps, and guesses which unpublished ones will be accepted.
 
 The next round includes the overloaded line or the misjudged offer step. Both stay included for the rest of the
-interval, so neither can cause a second objection. Therefore, rounds <= lines with a limit + offer steps + 1. Every
-round has a solution, because the market can shed demand, curtail fixed injections, and overload lines at a price.
+interval, so neither can cause a second objection. Therefore, rounds <= lines with a limit + offer steps + 1. With
+outages, each pair of lines can add a round, and losses add a few (see `losses`). Every round has a solution, because
+the market can shed demand, curtail fixed injections, and overload lines at a price.
 
 An outcome without objection is optimal for the whole grid. The published offer steps are cleared optimally, no further
 line is overloaded, and the prices confirm the regions' guesses. Each region computes a certificate: numbers that show
@@ -19,7 +20,7 @@ from __future__ import annotations
 import hashlib
 import time
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import TypeVar
 
 import numpy as np
@@ -31,9 +32,12 @@ from coordinator.market.coupling.hub import Hub
 from coordinator.market.coupling.interval_state import PublicationWindow
 from coordinator.market.coupling.public import PublicNetwork
 from coordinator.market.coupling.region import RegionAgent
+from coordinator.market.coupling.rows.own_losses import joined_losses
 from coordinator.market.errors import RoundLimitError
 from coordinator.market.offers import MarketRules, OfferBook, StepTable, tabulate
+from coordinator.market.outages import OutageLimits
 from protos.gridaccord.v1 import coupling_pb2 as pb
+from topology.dc import DcNetwork
 from topology.regions import RegionCut
 
 DEFAULT_ROUND_LIMIT = 50
@@ -189,7 +193,7 @@ class CouplingSession:
             gate_closure_seconds=closure.seconds,
             traffic=traffic,
             disclosed_share=agreement.published_steps / max(1, offers),
-            active_flowgates=len(public.flowgates),
+            active_flowgates=len(public.flowgates) - len(self.public.loss_zones),
             new_flowgates=len(public.flowgates) - flowgates_before,
             clearings=tuple(region.clearing for region in self.regions),
             certificates=tuple(region.certificate for region in self.regions),
@@ -271,4 +275,17 @@ def combined_clearing(cut: RegionCut, outcome: Outcome, steps: Sequence[StepTabl
     public = outcome.public
     shadow[cut.tie_branches], violation[cut.tie_branches] = public.tie_shadow_price, public.tie_violation_w
     accepted = np.concatenate([clearing.accepted_w for clearing in outcome.clearings])
-    return combined_table(cut, steps), Clearing(accepted, angle, price, shadow, public.link_w, violation)
+    outages, losses = outage_limits(network, public), [clearing.losses for clearing in outcome.clearings]
+    whole = None if network.resistance is None else joined_losses(network, cut.regions, cut.tie_branches, losses)
+    return combined_table(cut, steps), Clearing(
+        accepted, angle, price, shadow, public.link_w, violation, outages, whole
+    )
+
+
+def outage_limits(network: DcNetwork, public: PublicOutcome) -> OutageLimits:
+    """Return the agreed limits after outages, between the branches of the whole network."""
+    if not len(public.outages):
+        return public.outages
+    position = {branch: place for place, branch in enumerate(network.branch_ids)}
+    branch = np.array([-1 if gate.is_for_losses else position[gate.branch] for gate in public.flowgates])
+    return replace(public.outages, line=branch[public.outages.line], outage=branch[public.outages.outage])

@@ -41,7 +41,7 @@ class Scope(_message.Message):
     def __init__(self, carrier: _Optional[str] = ..., asset: _Optional[str] = ..., topology_id: _Optional[bytes] = ..., region: _Optional[int] = ...) -> None: ...
 
 class BoundaryEquivalent(_message.Message):
-    __slots__ = ("scope", "boundary_bus", "internal_component", "laplacian_fine", "topology_root", "topology_size", "link_end")
+    __slots__ = ("scope", "boundary_bus", "internal_component", "laplacian_fine", "topology_root", "topology_size", "link_end", "loss_bus")
     SCOPE_FIELD_NUMBER: _ClassVar[int]
     BOUNDARY_BUS_FIELD_NUMBER: _ClassVar[int]
     INTERNAL_COMPONENT_FIELD_NUMBER: _ClassVar[int]
@@ -49,6 +49,7 @@ class BoundaryEquivalent(_message.Message):
     TOPOLOGY_ROOT_FIELD_NUMBER: _ClassVar[int]
     TOPOLOGY_SIZE_FIELD_NUMBER: _ClassVar[int]
     LINK_END_FIELD_NUMBER: _ClassVar[int]
+    LOSS_BUS_FIELD_NUMBER: _ClassVar[int]
     scope: Scope
     boundary_bus: _containers.RepeatedScalarFieldContainer[str]
     internal_component: _containers.RepeatedScalarFieldContainer[int]
@@ -56,7 +57,8 @@ class BoundaryEquivalent(_message.Message):
     topology_root: bytes
     topology_size: int
     link_end: _containers.RepeatedCompositeFieldContainer[LinkEnd]
-    def __init__(self, scope: _Optional[_Union[Scope, _Mapping]] = ..., boundary_bus: _Optional[_Iterable[str]] = ..., internal_component: _Optional[_Iterable[int]] = ..., laplacian_fine: _Optional[_Iterable[int]] = ..., topology_root: _Optional[bytes] = ..., topology_size: _Optional[int] = ..., link_end: _Optional[_Iterable[_Union[LinkEnd, _Mapping]]] = ...) -> None: ...
+    loss_bus: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, scope: _Optional[_Union[Scope, _Mapping]] = ..., boundary_bus: _Optional[_Iterable[str]] = ..., internal_component: _Optional[_Iterable[int]] = ..., laplacian_fine: _Optional[_Iterable[int]] = ..., topology_root: _Optional[bytes] = ..., topology_size: _Optional[int] = ..., link_end: _Optional[_Iterable[_Union[LinkEnd, _Mapping]]] = ..., loss_bus: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class LinkEnd(_message.Message):
     __slots__ = ("link", "bus", "internal_component", "delivers")
@@ -89,7 +91,7 @@ class IntervalCommitment(_message.Message):
     def __init__(self, interval: _Optional[_Union[Interval, _Mapping]] = ..., offers_root: _Optional[bytes] = ..., offers_size: _Optional[int] = ...) -> None: ...
 
 class Flowgate(_message.Message):
-    __slots__ = ("region", "branch", "contingency", "row_fine", "flow_min_w", "flow_max_w", "leaf", "salt", "proof")
+    __slots__ = ("region", "branch", "contingency", "row_fine", "flow_min_w", "flow_max_w", "leaf", "salt", "proof", "emergency_min_w", "emergency_max_w", "outage_susceptance_fine", "splits_grid")
     REGION_FIELD_NUMBER: _ClassVar[int]
     BRANCH_FIELD_NUMBER: _ClassVar[int]
     CONTINGENCY_FIELD_NUMBER: _ClassVar[int]
@@ -99,6 +101,10 @@ class Flowgate(_message.Message):
     LEAF_FIELD_NUMBER: _ClassVar[int]
     SALT_FIELD_NUMBER: _ClassVar[int]
     PROOF_FIELD_NUMBER: _ClassVar[int]
+    EMERGENCY_MIN_W_FIELD_NUMBER: _ClassVar[int]
+    EMERGENCY_MAX_W_FIELD_NUMBER: _ClassVar[int]
+    OUTAGE_SUSCEPTANCE_FINE_FIELD_NUMBER: _ClassVar[int]
+    SPLITS_GRID_FIELD_NUMBER: _ClassVar[int]
     region: int
     branch: str
     contingency: str
@@ -108,7 +114,41 @@ class Flowgate(_message.Message):
     leaf: int
     salt: bytes
     proof: _containers.RepeatedScalarFieldContainer[bytes]
-    def __init__(self, region: _Optional[int] = ..., branch: _Optional[str] = ..., contingency: _Optional[str] = ..., row_fine: _Optional[_Iterable[int]] = ..., flow_min_w: _Optional[int] = ..., flow_max_w: _Optional[int] = ..., leaf: _Optional[int] = ..., salt: _Optional[bytes] = ..., proof: _Optional[_Iterable[bytes]] = ...) -> None: ...
+    emergency_min_w: int
+    emergency_max_w: int
+    outage_susceptance_fine: int
+    splits_grid: bool
+    def __init__(self, region: _Optional[int] = ..., branch: _Optional[str] = ..., contingency: _Optional[str] = ..., row_fine: _Optional[_Iterable[int]] = ..., flow_min_w: _Optional[int] = ..., flow_max_w: _Optional[int] = ..., leaf: _Optional[int] = ..., salt: _Optional[bytes] = ..., proof: _Optional[_Iterable[bytes]] = ..., emergency_min_w: _Optional[int] = ..., emergency_max_w: _Optional[int] = ..., outage_susceptance_fine: _Optional[int] = ..., splits_grid: _Optional[bool] = ...) -> None: ...
+
+class OutageLimit(_message.Message):
+    __slots__ = ("line_owner", "line", "outage_owner", "outage", "factor")
+    LINE_OWNER_FIELD_NUMBER: _ClassVar[int]
+    LINE_FIELD_NUMBER: _ClassVar[int]
+    OUTAGE_OWNER_FIELD_NUMBER: _ClassVar[int]
+    OUTAGE_FIELD_NUMBER: _ClassVar[int]
+    FACTOR_FIELD_NUMBER: _ClassVar[int]
+    line_owner: int
+    line: str
+    outage_owner: int
+    outage: str
+    factor: int
+    def __init__(self, line_owner: _Optional[int] = ..., line: _Optional[str] = ..., outage_owner: _Optional[int] = ..., outage: _Optional[str] = ..., factor: _Optional[int] = ...) -> None: ...
+
+class LossRow(_message.Message):
+    __slots__ = ("zone", "row_fine", "tie_line", "tie_slope", "limit_w", "range_w")
+    ZONE_FIELD_NUMBER: _ClassVar[int]
+    ROW_FINE_FIELD_NUMBER: _ClassVar[int]
+    TIE_LINE_FIELD_NUMBER: _ClassVar[int]
+    TIE_SLOPE_FIELD_NUMBER: _ClassVar[int]
+    LIMIT_W_FIELD_NUMBER: _ClassVar[int]
+    RANGE_W_FIELD_NUMBER: _ClassVar[int]
+    zone: int
+    row_fine: _containers.RepeatedScalarFieldContainer[int]
+    tie_line: _containers.RepeatedScalarFieldContainer[int]
+    tie_slope: _containers.RepeatedScalarFieldContainer[int]
+    limit_w: int
+    range_w: int
+    def __init__(self, zone: _Optional[int] = ..., row_fine: _Optional[_Iterable[int]] = ..., tie_line: _Optional[_Iterable[int]] = ..., tie_slope: _Optional[_Iterable[int]] = ..., limit_w: _Optional[int] = ..., range_w: _Optional[int] = ...) -> None: ...
 
 class Submission(_message.Message):
     __slots__ = ("scope", "intervals")
@@ -243,14 +283,16 @@ class BoundaryState(_message.Message):
     def __init__(self, scope: _Optional[_Union[Scope, _Mapping]] = ..., intervals: _Optional[_Iterable[_Union[IntervalBoundary, _Mapping]]] = ...) -> None: ...
 
 class IntervalBoundary(_message.Message):
-    __slots__ = ("interval", "angle", "price_difference")
+    __slots__ = ("interval", "angle", "price_difference", "flowgate_flow_w")
     INTERVAL_FIELD_NUMBER: _ClassVar[int]
     ANGLE_FIELD_NUMBER: _ClassVar[int]
     PRICE_DIFFERENCE_FIELD_NUMBER: _ClassVar[int]
+    FLOWGATE_FLOW_W_FIELD_NUMBER: _ClassVar[int]
     interval: Interval
     angle: _containers.RepeatedScalarFieldContainer[int]
     price_difference: _containers.RepeatedScalarFieldContainer[int]
-    def __init__(self, interval: _Optional[_Union[Interval, _Mapping]] = ..., angle: _Optional[_Iterable[int]] = ..., price_difference: _Optional[_Iterable[int]] = ...) -> None: ...
+    flowgate_flow_w: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, interval: _Optional[_Union[Interval, _Mapping]] = ..., angle: _Optional[_Iterable[int]] = ..., price_difference: _Optional[_Iterable[int]] = ..., flowgate_flow_w: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class Vote(_message.Message):
     __slots__ = ("scope", "intervals")
@@ -261,7 +303,7 @@ class Vote(_message.Message):
     def __init__(self, scope: _Optional[_Union[Scope, _Mapping]] = ..., intervals: _Optional[_Iterable[_Union[IntervalVote, _Mapping]]] = ...) -> None: ...
 
 class IntervalVote(_message.Message):
-    __slots__ = ("interval", "accept", "flowgates", "misplaced_steps", "objective_exact", "gap_exact", "link_end_price")
+    __slots__ = ("interval", "accept", "flowgates", "misplaced_steps", "objective_exact", "gap_exact", "link_end_price", "outage_limits", "outage_reach_w", "loss_rows")
     INTERVAL_FIELD_NUMBER: _ClassVar[int]
     ACCEPT_FIELD_NUMBER: _ClassVar[int]
     FLOWGATES_FIELD_NUMBER: _ClassVar[int]
@@ -269,6 +311,9 @@ class IntervalVote(_message.Message):
     OBJECTIVE_EXACT_FIELD_NUMBER: _ClassVar[int]
     GAP_EXACT_FIELD_NUMBER: _ClassVar[int]
     LINK_END_PRICE_FIELD_NUMBER: _ClassVar[int]
+    OUTAGE_LIMITS_FIELD_NUMBER: _ClassVar[int]
+    OUTAGE_REACH_W_FIELD_NUMBER: _ClassVar[int]
+    LOSS_ROWS_FIELD_NUMBER: _ClassVar[int]
     interval: Interval
     accept: bool
     flowgates: _containers.RepeatedCompositeFieldContainer[Flowgate]
@@ -276,7 +321,10 @@ class IntervalVote(_message.Message):
     objective_exact: str
     gap_exact: str
     link_end_price: _containers.RepeatedScalarFieldContainer[int]
-    def __init__(self, interval: _Optional[_Union[Interval, _Mapping]] = ..., accept: _Optional[bool] = ..., flowgates: _Optional[_Iterable[_Union[Flowgate, _Mapping]]] = ..., misplaced_steps: _Optional[int] = ..., objective_exact: _Optional[str] = ..., gap_exact: _Optional[str] = ..., link_end_price: _Optional[_Iterable[int]] = ...) -> None: ...
+    outage_limits: _containers.RepeatedCompositeFieldContainer[OutageLimit]
+    outage_reach_w: _containers.RepeatedScalarFieldContainer[int]
+    loss_rows: _containers.RepeatedCompositeFieldContainer[LossRow]
+    def __init__(self, interval: _Optional[_Union[Interval, _Mapping]] = ..., accept: _Optional[bool] = ..., flowgates: _Optional[_Iterable[_Union[Flowgate, _Mapping]]] = ..., misplaced_steps: _Optional[int] = ..., objective_exact: _Optional[str] = ..., gap_exact: _Optional[str] = ..., link_end_price: _Optional[_Iterable[int]] = ..., outage_limits: _Optional[_Iterable[_Union[OutageLimit, _Mapping]]] = ..., outage_reach_w: _Optional[_Iterable[int]] = ..., loss_rows: _Optional[_Iterable[_Union[LossRow, _Mapping]]] = ...) -> None: ...
 
 class RoundOpening(_message.Message):
     __slots__ = ("scope", "intervals")
@@ -287,13 +335,19 @@ class RoundOpening(_message.Message):
     def __init__(self, scope: _Optional[_Union[Scope, _Mapping]] = ..., intervals: _Optional[_Iterable[_Union[IntervalOpening, _Mapping]]] = ...) -> None: ...
 
 class IntervalOpening(_message.Message):
-    __slots__ = ("interval", "round", "flowgates", "tie_line")
+    __slots__ = ("interval", "round", "flowgates", "tie_line", "outage_limits", "outage_reach_w", "loss_rows")
     INTERVAL_FIELD_NUMBER: _ClassVar[int]
     ROUND_FIELD_NUMBER: _ClassVar[int]
     FLOWGATES_FIELD_NUMBER: _ClassVar[int]
     TIE_LINE_FIELD_NUMBER: _ClassVar[int]
+    OUTAGE_LIMITS_FIELD_NUMBER: _ClassVar[int]
+    OUTAGE_REACH_W_FIELD_NUMBER: _ClassVar[int]
+    LOSS_ROWS_FIELD_NUMBER: _ClassVar[int]
     interval: Interval
     round: int
     flowgates: _containers.RepeatedCompositeFieldContainer[Flowgate]
     tie_line: _containers.RepeatedScalarFieldContainer[int]
-    def __init__(self, interval: _Optional[_Union[Interval, _Mapping]] = ..., round: _Optional[int] = ..., flowgates: _Optional[_Iterable[_Union[Flowgate, _Mapping]]] = ..., tie_line: _Optional[_Iterable[int]] = ...) -> None: ...
+    outage_limits: _containers.RepeatedCompositeFieldContainer[OutageLimit]
+    outage_reach_w: _containers.RepeatedScalarFieldContainer[int]
+    loss_rows: _containers.RepeatedCompositeFieldContainer[LossRow]
+    def __init__(self, interval: _Optional[_Union[Interval, _Mapping]] = ..., round: _Optional[int] = ..., flowgates: _Optional[_Iterable[_Union[Flowgate, _Mapping]]] = ..., tie_line: _Optional[_Iterable[int]] = ..., outage_limits: _Optional[_Iterable[_Union[OutageLimit, _Mapping]]] = ..., outage_reach_w: _Optional[_Iterable[int]] = ..., loss_rows: _Optional[_Iterable[_Union[LossRow, _Mapping]]] = ...) -> None: ...

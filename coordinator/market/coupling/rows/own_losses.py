@@ -1,0 +1,120 @@
+"""A region's losses in a coupling: one row and one column for each connected part of the region (see `losses`).
+
+The row is a weighted sum of the region's lines, so it is published like a flowgate and reveals no single line. It also
+has a slope for each tie-line, because the region bears the losses of its own ends. The column is the power that the
+zone does not lose. The hub treats it like a free offer step at a site that stands for the zone's buses.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+
+import numpy as np
+
+from coordinator.market.coupling.public import PublicNetwork
+from coordinator.market.coupling.wire import HUB, expect, to_fine
+from coordinator.market.fixed_point import FACTOR_BITS, to_fixed
+from coordinator.market.losses import LineEnds, Losses
+from coordinator.market.offers import MarketRules
+from protos.gridaccord.v1 import coupling_pb2 as pb
+from topology.arrays import FloatArray, IntArray
+from topology.dc import DcNetwork
+from topology.kron import KronReduction
+from topology.regions import Interconnection, RegionGrid
+
+
+def first_losses(region: RegionGrid, ties: Interconnection) -> Losses:
+    """Return a region's rows for the first round. Its lines are its own branches, followed by all tie-lines."""
+    assert ties.tie_resistance is not None, "the regions agree on losses"
+    block, boundary = ties.boundary_of(region.index), np.append(ties.tie_from, ties.tie_to)
+    here = np.flatnonzero((boundary >= block.start) & (boundary < block.stop))
+    tie, inner = here % max(1, len(ties.tie_ids)), LineEnds.of(region.network)
+    outer = region.network.branch_count + tie, region.boundary[boundary[here] - block.start], ties.tie_resistance[tie]
+    return Losses.none_yet(LineEnds(*map(np.append, inner, outer)), region.network.components)
+
+
+def joined_losses(
+    network: DcNetwork, regions: Sequence[RegionGrid], tie_branches: IntArray, parts: Sequence[Losses | None]
+) -> Losses:
+    """Return the regions' losses as those of the whole network. A region with None has none."""
+    ends, zone, first = LineEnds.of(network), np.zeros(network.bus_count, dtype=np.int64), 0
+    per_end, per_zone = np.zeros((2, len(ends.line)), dtype=np.int64), []
+    for region, part in zip(regions, parts, strict=True):
+        zone[region.buses] = first + region.network.components
+        first = int(zone[region.buses].max()) + 1
+        if part is None:
+            per_zone.append(np.zeros((3, int(region.network.components.max()) + 1), dtype=np.int64))
+            continue
+        line = np.append(region.branches, tie_branches)[part.ends.line]
+        is_to_end = region.buses[part.ends.bus] != network.from_bus[line]
+        per_end[:, line + is_to_end * network.branch_count] = part.around_w, part.near_w
+        per_zone.append(np.stack([part.passes, part.loss_w, part.shadow_price]))
+    return Losses(ends, zone, *per_end, *np.hstack(per_zone))
+
+
+class OwnLosses:
+    """A region's rows in the current interval. `gates` has the position of each zone among the flowgates."""
+
+    def __init__(self, region: RegionGrid, reduction: KronReduction, public: PublicNetwork) -> None:
+        self._region, self._reduction = region, reduction
+        self._lines = region.network.branch_count + len(public.interconnection.tie_ids)
+        self._first = first_losses(region, public.interconnection)
+        self.gates = np.flatnonzero([zone.region == region.index for zone in public.loss_zones])
+        self.components = np.array([public.loss_zones[gate].component for gate in self.gates], dtype=np.int64)
+        self.begin()
+
+    def begin(self) -> None:
+        """Begin an interval, without losses."""
+        self.losses = self._proposed = self._first
+
+    def _own_slopes(self, losses: Losses) -> FloatArray:
+        return np.asarray(losses.slopes(self._lines)[:, : self._region.network.branch_count].toarray())
+
+    def private_rows(self) -> FloatArray:
+        """Return the part of each zone's factors that does not pass the boundary; shape (zones, buses)."""
+        return self._reduction.combined_private_rows(self._own_slopes(self.losses))
+
+    def shift_flow_w(self) -> FloatArray:
+        """Return what the region's phase shifters add to each row directly."""
+        return np.asarray(self._own_slopes(self.losses) @ self._region.network.shift_flow_w)
+
+    def column_factors(self, bus_factors: FloatArray) -> FloatArray:
+        """Return the flow on each flowgate if a zone loses 1 W less; shape (flowgates, zones)."""
+        factors = np.asarray(bus_factors @ self.losses.shares())
+        factors[self.gates, np.arange(len(self.gates))] += 1.0
+        return factors
+
+    def settle(self, spared_w: IntArray, shadow_price: IntArray) -> None:
+        """Store a round's result: the accepted power of each column, and the shadow prices of all rows."""
+        loss_w = self.losses.range_w - spared_w
+        self.losses = replace(self.losses, loss_w=loss_w, shadow_price=shadow_price[self.gates])
+
+    def proposal(self, flow_w: IntArray, rules: MarketRules) -> list[pb.LossRow]:
+        """Return new rows for the zones that miss their true losses at these flows."""
+        # The certificate has slightly different flows, which must not push the losses out of their tolerance.
+        missed = self.losses.missed(flow_w, replace(rules, tolerance_w=rules.tolerance_w // 2))
+        if not missed.any():
+            return []
+        self._proposed = losses = self.losses.refined(flow_w, missed)
+        tie_slopes = losses.slopes(self._lines)[:, self._region.network.branch_count :].toarray()
+        rows = to_fine(self._reduction.combined_boundary_rows(self._own_slopes(losses)))
+        return [
+            pb.LossRow(
+                zone=int(self.gates[zone]),
+                row_fine=rows[zone].tolist(),
+                tie_line=np.flatnonzero(tie_slopes[zone]).tolist(),
+                tie_slope=to_fixed(tie_slopes[zone][tie_slopes[zone] != 0], FACTOR_BITS).tolist(),
+                limit_w=int(losses.limit_w[zone]),
+                range_w=int(losses.range_w[zone]),
+            )
+            for zone in np.flatnonzero(missed)
+        ]
+
+    def adopt(self, rows: list[pb.LossRow]) -> None:
+        """Use the proposed rows, if the hub has announced them. Raises ProtocolError if it announces others."""
+        for row in rows:
+            for zone in np.flatnonzero(self.gates == row.zone):
+                self.losses = self._proposed
+                is_same = (row.limit_w, row.range_w) == (self.losses.limit_w[zone], self.losses.range_w[zone])
+                expect(is_same, HUB, "it announced a row for losses that this validator did not compute")

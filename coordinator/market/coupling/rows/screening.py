@@ -1,0 +1,200 @@
+"""Finds the outages that overload lines, for a region that sees only its own lines, tie-lines and flowgates.
+
+The factor between two lines of different regions follows from their published rows, and from one number of the failing
+line's owner. So if either line is public, the owner of the other line checks the pair exactly.
+
+If both are private, a bound replaces the factor. Each region publishes the reach of its private outages: the most power
+that any of them moves at each of its boundary buses. A line that survives every such movement is safe, and stays
+private. Any other line becomes a flowgate, so that the other regions can check it exactly in the next round.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+
+import numpy as np
+
+from coordinator.market.coupling.public import TIE, PublicNetwork, objection_margin
+from coordinator.market.coupling.rows.lines import CommittedLines
+from coordinator.market.coupling.rows.table import ActiveRows, LineKey
+from coordinator.market.coupling.wire import from_fine
+from coordinator.market.errors import CertificateError
+from coordinator.market.fixed_point import dot
+from coordinator.market.outages import OutageFactors, OutageLimits, splitting_lines
+from protos.gridaccord.v1 import coupling_pb2 as pb
+from topology.arrays import BoolArray, FloatArray, IntArray
+from topology.dc import Security
+from topology.kron import KronReduction
+from topology.regions import RegionGrid
+
+_SPARE, _HEADROOM = 1.1, 1.4
+"""If less than a tenth of a reach is spare, the region raises it to 1.4 times what it needs."""
+_REACH_STEP = 1.1
+"""A reach is a power of this number. It then hides the flows, and machines that round differently agree on it."""
+
+
+@dataclass(frozen=True)
+class _Seen:
+    """The lines that a region sees: its own, the tie-lines, then the flowgates of others. `gates` lists the last."""
+
+    keys: list[LineKey]
+    gates: IntArray
+    line_of_gate: IntArray
+    factors: OutageFactors
+
+
+class Screen:
+    """A region's check of outages in one topology."""
+
+    def __init__(
+        self,
+        region: RegionGrid,
+        reduction: KronReduction,
+        public: PublicNetwork,
+        lines: CommittedLines,
+        tolerance_w: int,
+    ) -> None:
+        network, ties = region.network, public.interconnection
+        assert network.security is not None, "only a secure network has outages"
+        assert ties.tie_security is not None, "the regions agree on security"
+        self._region, self._reduction, self._public, self._tolerance_w = region, reduction, public, tolerance_w
+        self._block, self._own = ties.boundary_of(region.index), network.branch_count
+        self.splits = self._splitting_lines()
+        """True for each own line whose outage would split the whole grid."""
+        self._security = network.security.without_outages(self.splits)
+        self._own_rows = reduction.boundary_rows(np.arange(self._own))
+        self._factor = self._own_rows @ public.impedance.matrix[self._block]
+        self._seen: _Seen | None = None
+        self._moved = self._moved_per_w(from_fine(lines.outage_susceptance_fine))
+
+    def _splitting_lines(self) -> BoolArray:
+        """Each connected part of another region counts as one node."""
+        network, ties = self._region.network, self._public.interconnection
+        node = network.bus_count + self._public.part_of_boundary
+        node[self._block] = self._region.boundary
+        starts, ends = np.append(network.from_bus, node[ties.tie_from]), np.append(network.to_bus, node[ties.tie_to])
+        return splitting_lines(starts, ends)[: self._own]
+
+    def _moved_per_w(self, outage_susceptance: FloatArray) -> FloatArray:
+        """Return the injections at the boundary that replace each own outage, per W of the failing line's flow."""
+        passed = (self._factor[:, self._block] * self._own_rows).sum(axis=1)
+        rest = outage_susceptance - passed
+        counts = self._security.can_fail & (np.abs(self._own_rows).max(axis=1, initial=0.0) > 1e-3)
+        return np.abs(np.divide(self._own_rows.T, rest, out=np.zeros(self._own_rows.T.shape), where=counts)).T
+
+    def _see(self, rows: ActiveRows) -> _Seen:
+        if self._seen is not None and len(self._seen.line_of_gate) == len(rows.gates):
+            return self._seen
+        me, network, ties = self._region.index, self._region.network, self._public.interconnection
+        foreign = {key: place for key, place in rows.position.items() if key[0] not in (me, TIE)}
+        keys = [*((me, name) for name in network.branch_ids), *((TIE, name) for name in ties.tie_ids), *foreign]
+        place_of = {key: place for place, key in enumerate(keys)}
+        gates = np.array([*foreign.values()], dtype=np.int64)
+        line_of_gate = np.array([place_of.get((gate.owner, gate.branch), -1) for gate in rows.gates], dtype=np.int64)
+        self._seen = _Seen(keys, gates, line_of_gate, self._factors(rows, gates, np.array([key[0] for key in keys])))
+        return self._seen
+
+    def _factors(self, rows: ActiveRows, foreign: IntArray, owner: IntArray) -> OutageFactors:
+        public, network, own = self._public, self._region.network, self._own
+        ties, gates = public.interconnection, [rows.gates[place] for place in foreign]
+        others = [*public.tie_flowgates, *gates]
+        sent = np.zeros((len(owner), len(ties.boundary_ids)))
+        sent[:own, self._block] = self._own_rows
+        for place, gate in enumerate(others, own):
+            sent[place] = public.angle_row(gate)
+        factor = np.vstack([self._factor, *(gate.row for gate in others)])
+        is_own, is_tie = owner == self._region.index, owner == TIE
+
+        def response(outages: IntArray) -> FloatArray:
+            flows, inner = factor @ sent[outages].T, np.flatnonzero(outages < own)
+            flows[:own, inner] += self._reduction.interior_response(outages[inner])
+            is_known = is_own[:, None] | is_own[outages] | (is_tie[:, None] & is_tie[outages])
+            is_known[outages, np.arange(len(outages))] = True
+            return np.where(is_known, flows, np.nan)
+
+        def of_others(name: str) -> IntArray:
+            return np.array([getattr(gate, name) for gate in others], dtype=np.int64)
+
+        susceptance = from_fine(of_others("outage_susceptance_fine"))
+        security = Security(
+            np.append(self._security.can_fail, susceptance != 0),
+            np.append(self._security.flow_min_w, of_others("emergency_min_w")),
+            np.append(self._security.flow_max_w, of_others("emergency_max_w")),
+        )
+        normal_w = (np.append(getattr(network, name), of_others(name)) for name in ("flow_min_w", "flow_max_w"))
+        susceptance = np.append(network.susceptance_w_per_rad, susceptance)
+        return OutageFactors(response, susceptance, security, security.is_tighter_than(*normal_w))
+
+    def add_findings(
+        self, vote: pb.IntervalVote, rows: ActiveRows, flow_w: IntArray, gate_flow_w: IntArray, round_number: int
+    ) -> list[int]:
+        """Check a result, add limits and reach to the vote, and return the own lines that must become flowgates.
+
+        The vote becomes an objection unless the result is secure. `flow_w` has the own lines, then the tie-lines.
+        """
+        seen, margin = self._see(rows), objection_margin(round_number)
+        all_w = np.append(flow_w, gate_flow_w[seen.gates]).astype(np.float64)
+        limits, overloaded = seen.factors.screened(all_w, self._as_seen(rows), self._tolerance_w, margin)
+        is_public = np.zeros(len(all_w), dtype=np.bool_)
+        is_public[seen.line_of_gate[seen.line_of_gate >= 0]] = True
+        own_w, was_private = all_w[: self._own], ~is_public[: self._own]
+        is_public[limits.line] = is_public[limits.outage] = True
+        reach_w = rows.reach_w[self._block]
+        moved_w = self._moved * np.abs(own_w)[:, None]
+        is_within = bool((moved_w[was_private].max(axis=0, initial=0.0) <= reach_w + 1).all())
+        threat_w = self._threat_w(rows.reach_w)
+        is_public[: self._own] |= self._is_threatened(own_w, threat_w, margin)
+        needed_w = moved_w[~is_public[: self._own]].max(axis=0, initial=0.0)
+        is_safe = not (self._is_threatened(own_w, threat_w, 0.0) & was_private).any()
+        vote.accept &= is_within and is_safe and not overloaded.any()
+        vote.outage_limits.extend(self._message(seen, limits, place) for place in range(len(limits)))
+        if (needed_w * _SPARE > reach_w + 1).any():
+            vote.outage_reach_w.extend(_raised(reach_w, needed_w).tolist())
+        return [int(line) for line in np.flatnonzero(is_public[: self._own] & was_private)]
+
+    def certified_gap(self, rows: ActiveRows, flow_w: IntArray, gate_flow_w: IntArray, outage_price: IntArray) -> int:
+        """Check the factors of the active limits, and the flows with which the hub checks them.
+
+        Return what the difference between these flows and the true ones adds to the gap. `flow_w` and `outage_price`
+        are per own line. Raises CertificateError.
+        """
+        seen = self._see(rows)
+        labels = [f"branch {branch}" for _, branch in seen.keys]
+        seen.factors.check(self._as_seen(rows), labels)
+        gates = np.flatnonzero((seen.line_of_gate >= 0) & (seen.line_of_gate < self._own))
+        lines = seen.line_of_gate[gates]
+        miss_w = flow_w[lines] - gate_flow_w[gates]
+        for line in lines[np.abs(miss_w) > self._tolerance_w][:1]:
+            raise CertificateError("limit", labels[line], f"carries {flow_w[line]} W, but the hub states another flow")
+        return dot(outage_price[lines], miss_w)
+
+    def _as_seen(self, rows: ActiveRows) -> OutageLimits:
+        line_of_gate = self._see(rows).line_of_gate
+        return replace(rows.outages, line=line_of_gate[rows.outages.line], outage=line_of_gate[rows.outages.outage])
+
+    def _threat_w(self, reach_w: IntArray) -> FloatArray:
+        """Return the most that a private outage in another region can change the flow of each own line.
+
+        The injections of an outage sum to zero, so any constant may be subtracted from a line's factors.
+        """
+        ties, threat_w = self._public.interconnection, np.zeros(self._own)
+        for block in (ties.boundary_of(other) for other in range(ties.region_count) if other != self._region.index):
+            if reach_w[block].any():
+                factor, weight = self._factor[:, block], reach_w[block].astype(np.float64)
+                threat_w = np.maximum(threat_w, np.abs(factor - (factor @ weight / weight.sum())[:, None]) @ weight)
+        return threat_w
+
+    def _is_threatened(self, flow_w: FloatArray, threat_w: FloatArray, margin: float) -> BoolArray:
+        low_w, high_w = (limit_w * (1 - margin) for limit_w in (self._security.flow_min_w, self._security.flow_max_w))
+        return np.asarray(np.maximum(flow_w - high_w, low_w - flow_w) + threat_w > self._tolerance_w)
+
+    @staticmethod
+    def _message(seen: _Seen, limits: OutageLimits, place: int) -> pb.OutageLimit:
+        (line_owner, line), (outage_owner, outage) = seen.keys[limits.line[place]], seen.keys[limits.outage[place]]
+        factor = int(limits.factor[place])
+        return pb.OutageLimit(line_owner=line_owner, line=line, outage_owner=outage_owner, outage=outage, factor=factor)
+
+
+def _raised(reach_w: IntArray, needed_w: FloatArray) -> IntArray:
+    steps = np.ceil(np.log(np.maximum(needed_w * _HEADROOM, 1.0)) / np.log(_REACH_STEP))
+    return np.maximum(reach_w, np.ceil(_REACH_STEP**steps).astype(np.int64))

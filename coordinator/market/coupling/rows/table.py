@@ -1,0 +1,203 @@
+"""The table of the constraints that the hub enforces. The hub and each region derive it from the hub's openings.
+
+The flowgates come first: one for each zone with losses, and then the published lines. Regions state their factors and
+their loading for these. The limits after outages follow. Each combines two flowgates, so it needs no more data.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, replace
+from functools import cached_property
+
+import numpy as np
+
+from coordinator.market.coupling.public import TIE, ActiveFlowgate, PublicNetwork
+from coordinator.market.coupling.wire import FINE_BITS, HUB, expect, integers
+from coordinator.market.fixed_point import FACTOR_BITS, multiply
+from coordinator.market.outages import FACTOR_TOLERANCE, NO_OUTAGE_LIMITS, OutageLimits
+from protos.gridaccord.v1 import coupling_pb2 as pb
+from topology.arrays import IntArray
+from topology.dc import UNLIMITED_W, Security
+
+LineKey = tuple[int, str]
+"""A line's owner and its id."""
+_FACTOR_LIMIT = 1 << (FACTOR_BITS + 10)
+
+
+def line_keys(limit: pb.OutageLimit) -> tuple[LineKey, LineKey]:
+    """Return the limited line and the failing line."""
+    return (limit.line_owner, limit.line), (limit.outage_owner, limit.outage)
+
+
+@dataclass(frozen=True)
+class ActiveRows:
+    """The active constraints. `outages` refers to positions in `gates`.
+
+    `reach_w` has an entry for each boundary bus. Seen from outside its region, an outage is a set of injections at the
+    region's boundary buses. Unless the failing line is a flowgate, these injections are at most `reach_w`.
+    """
+
+    public: PublicNetwork
+    gates: tuple[ActiveFlowgate, ...]
+    outages: OutageLimits
+    reach_w: IntArray
+
+    @staticmethod
+    def none(public: PublicNetwork) -> ActiveRows:
+        """Return the table of a new topology."""
+        nothing = np.zeros(len(public.interconnection.boundary_ids), dtype=np.int64)
+        return ActiveRows(public, (), NO_OUTAGE_LIMITS, nothing).without_losses()
+
+    def without_losses(self) -> ActiveRows:
+        """Return the table for the first round of an interval, which has no losses."""
+        empty = self.public.empty_loss_flowgates
+        return replace(self, gates=empty + self.gates[len(empty) :]) if empty else self
+
+    def __len__(self) -> int:
+        return len(self.gates) + len(self.outages)
+
+    @cached_property
+    def position(self) -> Mapping[LineKey, int]:
+        """The position of each line among the flowgates."""
+        return {(gate.owner, gate.branch): place for place, gate in enumerate(self.gates) if not gate.is_for_losses}
+
+    @cached_property
+    def names(self) -> list[str]:
+        """The name of each row."""
+        gates, pairs = self.gates, zip(self.outages.line.tolist(), self.outages.outage.tolist(), strict=True)
+        return [gate.name for gate in gates] + [f"{gates[line].name}/outage/{gates[out].branch}" for line, out in pairs]
+
+    @cached_property
+    def security(self) -> Security:
+        """The outages and emergency limits of the flowgates."""
+        return Security(
+            np.array([gate.outage_susceptance_fine != 0 for gate in self.gates], dtype=np.bool_),
+            integers(gate.emergency_min_w for gate in self.gates),
+            integers(gate.emergency_max_w for gate in self.gates),
+        )
+
+    def bounds_w(self) -> tuple[IntArray, IntArray]:
+        """Return the lower and the upper limit of each row."""
+        low_w, high_w = integers(one.flow_min_w for one in self.gates), integers(one.flow_max_w for one in self.gates)
+        if not len(self.outages):
+            return low_w, high_w
+        after = self.security[self.outages.line]
+        return np.append(low_w, after.flow_min_w), np.append(high_w, after.flow_max_w)
+
+    def of_all_rows(self, values: IntArray) -> IntArray:
+        """Extend the flows or the factors of the flowgates to all rows."""
+        return np.concatenate([values, self.outages.combined(values)]) if len(self.outages) else values
+
+    def priced_outages(self, shadow_price: IntArray, violation_w: IntArray) -> OutageLimits:
+        """Return the limits after outages, given the shadow price and the violation of each row."""
+        first = len(self.gates)
+        return replace(self.outages, shadow_price=shadow_price[first:], violation_w=violation_w[first:])
+
+    def gate_price(self, shadow_price: IntArray) -> IntArray:
+        """Return the whole shadow price on each flowgate's flow: that of its own limit, and those after outages."""
+        if not len(self.outages):
+            return shadow_price
+        count = len(self.gates)
+        return shadow_price[:count] + self.priced_outages(shadow_price, shadow_price).line_price(count)
+
+    def tie_price(self, gate_price: IntArray) -> IntArray:
+        """Return the whole shadow price on each tie-line's flow, including that of the rows for losses."""
+        found = np.zeros(len(self.public.interconnection.tie_ids), dtype=np.int64)
+        for gate, price in zip(self.gates, gate_price.tolist(), strict=True):
+            if gate.is_for_losses:
+                found += tie_loss_price(gate, price)
+            elif gate.owner == TIE:
+                found[gate.line] += price
+        return found
+
+    def opened(self, opening: pb.IntervalOpening, *, with_losses: bool = True) -> ActiveRows:
+        """Return the table with the constraints that the hub announces. Raises ProtocolError.
+
+        Rows for losses last for one attempt, so leave them out of earlier announcements.
+        """
+        return self.with_flowgates(opening, with_losses=with_losses).with_limits(opening.outage_limits)
+
+    def with_flowgates(self, opening: pb.IntervalOpening, *, with_losses: bool = True) -> ActiveRows:
+        """Like `opened`, but without the new limits after outages."""
+        loss_rows = opening.loss_rows if with_losses else ()
+        if not (opening.flowgates or opening.tie_line or opening.outage_reach_w or loss_rows):
+            return self
+        gates = [*self.gates, *self.public.opened_flowgates(opening)]
+        for row in loss_rows:
+            expect(row.zone < len(self.public.loss_zones), HUB, f"there is no loss zone {row.zone}")
+            gates[row.zone] = self.public.loss_flowgate(row)
+        reach_w = integers(opening.outage_reach_w) if opening.outage_reach_w else self.reach_w
+        expect(len(reach_w) == len(self.reach_w), HUB, "the reach of outages does not cover the boundary buses")
+        return replace(self, gates=tuple(gates), reach_w=reach_w)
+
+    def with_limits(self, messages: Sequence[pb.OutageLimit]) -> ActiveRows:
+        """Return the table with these further limits after outages. Raises ProtocolError."""
+        return replace(self, outages=self.outages + self.limits_of(messages, HUB)) if messages else self
+
+    def limits_of(self, messages: Iterable[pb.OutageLimit], sender: int) -> OutageLimits:
+        """Decode limits after outages. Raises ProtocolError unless both lines are flowgates."""
+        found = []
+        for message in messages:
+            keys, name = line_keys(message), _label(message)
+            expect(all(key in self.position for key in keys), sender, f"{name}: publish both lines as flowgates")
+            line, outage = (self.position[key] for key in keys)
+            expect(
+                line != outage and bool(self.security.can_fail[outage]), sender, f"{name} is no limit of this market"
+            )
+            expect(abs(message.factor) < _FACTOR_LIMIT, sender, f"{name}: its factor is out of range")
+            found.append((line, outage, message.factor))
+        return OutageLimits.of(*np.array(found, dtype=np.int64).reshape(-1, 3).T)
+
+    def check_factors(self, limits: OutageLimits, sender: int) -> None:
+        """Raise ProtocolError for a wrong factor. Only its region knows a factor between two of its own lines."""
+        for line, outage, stated in zip(limits.line, limits.outage, limits.factor.tolist(), strict=True):
+            limited, failing = self.gates[line], self.gates[outage]
+            name = f"{limited.name} after the outage of {failing.branch}"
+            if limited.owner == failing.owner != TIE:
+                expect(sender == failing.owner, sender, f"{name} is a limit of another region")
+                continue
+            sent = self.public.angle_row(failing)
+            rest = failing.outage_susceptance_fine / (1 << FINE_BITS) - float(failing.row @ sent)
+            miss = abs(float(limited.row @ sent) - stated / (1 << FACTOR_BITS) * rest)
+            expect(miss < FACTOR_TOLERANCE * abs(rest), sender, f"{name}: its factor does not follow from the two rows")
+
+
+def tie_loss_price(gate: ActiveFlowgate, shadow_price: int) -> IntArray:
+    """Return the shadow price that a row for losses puts on the flow of each tie-line."""
+    return multiply(gate.tie_slope, np.full_like(gate.tie_slope, shadow_price)).rounded()
+
+
+def proposed_rows(rows: ActiveRows, votes: Iterable[pb.IntervalVote], opening: pb.IntervalOpening) -> None:
+    """Add the regions' limits after outages, their reach and their rows for losses to the hub's next opening.
+
+    Two regions may find the same limit; the first one counts. Raises ProtocolError, which names the region.
+    """
+    public, reach_w = rows.public, rows.reach_w.copy()
+    known = {
+        ((rows.gates[line].owner, rows.gates[line].branch), (rows.gates[out].owner, rows.gates[out].branch))
+        for line, out in zip(rows.outages.line.tolist(), rows.outages.outage.tolist(), strict=True)
+    }
+    active = {branch for owner, branch in rows.position if owner == TIE}
+    ties = {name: tie for tie, name in enumerate(public.interconnection.tie_ids) if name not in active}
+    for region, vote in enumerate(votes):
+        for limit in vote.outage_limits:
+            if (keys := line_keys(limit)) not in known:
+                known.add(keys)
+                opening.outage_limits.append(limit)
+            needed = (ties[branch] for owner, branch in keys if owner == TIE and branch in ties)
+            opening.tie_line.extend([tie for tie in dict.fromkeys(needed) if tie not in opening.tie_line])
+        if vote.outage_reach_w:
+            block, stated_w = public.interconnection.boundary_of(region), integers(vote.outage_reach_w, region)
+            is_valid = len(stated_w) == len(reach_w[block]) and int(stated_w.max()) <= UNLIMITED_W
+            expect(is_valid, region, "the reach of its outages needs a power for each of its boundary buses")
+            reach_w[block] = np.maximum(reach_w[block], stated_w)
+        own = {zone for zone, one in enumerate(public.loss_zones) if one.region == region}
+        expect(all(row.zone in own for row in vote.loss_rows), region, "it states the losses of another region")
+        opening.loss_rows.extend(vote.loss_rows)
+    if (reach_w != rows.reach_w).any():
+        opening.outage_reach_w.extend(reach_w.tolist())
+
+
+def _label(limit: pb.OutageLimit) -> str:
+    return f"branch {limit.line[:60]} after the outage of {limit.outage[:60]}"

@@ -1,0 +1,182 @@
+"""Losses of lines in a linear market. A line loses resistance * flow**2, half at each end.
+
+Each zone of buses withdraws its losses, and has one more row in the market:
+
+    losses = true losses at the flows `near_w` + sum over line ends of slope * (flow - near_w)
+
+A slope is a marginal loss at the flows `around_w`. The row is an equation, so no price can make it pay to invent
+losses. Its shadow price times a slope acts like a shadow price on that line. This gives each LMP its loss component.
+
+A market first clears without losses. It then `refined` the rows and clears again, until every zone produces its true
+losses within `TOLERANCE_PER_MILLE`. A linear market jumps between extremes, so `around_w` is the average of the flows
+so far. After a few passes the slopes stay, and only `near_w` follows the flows. The passes then converge quickly.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+from functools import cached_property
+from typing import NamedTuple
+
+import numpy as np
+import scipy.sparse as sp
+
+from coordinator.market.errors import CertificateError
+from coordinator.market.fixed_point import FACTOR_BITS, dot, from_fixed, multiply, rounded_price_allowance, scaled
+from coordinator.market.offers import MarketRules
+from topology.arrays import BoolArray, IntArray
+from topology.dc import DcNetwork
+
+TOLERANCE_PER_MILLE = 15
+_SLOPE_PASSES = 4
+_FLOW_BITS = 13
+"""Flows enter the rows with this many binary digits. Machines that round differently then still get the same rows."""
+_RANGE, _LEAST_RANGE_W = 64, 1 << 24
+"""A zone's losses may move this many times their size, so that their bounds never matter."""
+
+
+class LineEnds(NamedTuple):
+    """For each end of a line: the line, the bus, and the whole line's resistance in 2**-64 per W."""
+
+    line: IntArray
+    bus: IntArray
+    resistance: IntArray
+
+    @staticmethod
+    def of(network: DcNetwork) -> LineEnds:
+        """Return the from-ends of all branches, then their to-ends."""
+        assert network.resistance is not None, "only a network with losses has resistances"
+        lines = np.tile(np.arange(network.branch_count), 2)
+        return LineEnds(lines, np.append(network.from_bus, network.to_bus), network.resistance[lines])
+
+
+@dataclass(frozen=True)
+class Losses:
+    """The rows for losses, and their outcome.
+
+    `zone` has an entry for each bus. `around_w` and `near_w` have one for each line end. `passes`, `loss_w` and
+    `shadow_price` have one for each zone. The shadow price is minus the price of the zone's losses.
+    """
+
+    ends: LineEnds
+    zone: IntArray
+    around_w: IntArray
+    near_w: IntArray
+    passes: IntArray
+    loss_w: IntArray
+    shadow_price: IntArray
+
+    @staticmethod
+    def none_yet(ends: LineEnds, zone: IntArray) -> Losses:
+        """Return the rows of the first pass, which has no losses."""
+        per_end, per_zone = np.zeros_like(ends.line), np.zeros(int(zone.max()) + 1, dtype=np.int64)
+        return Losses(ends, zone, per_end, per_end, per_zone, per_zone, per_zone)
+
+    @cached_property
+    def zone_of_end(self) -> IntArray:
+        return self.zone[self.ends.bus]
+
+    @cached_property
+    def slope(self) -> IntArray:
+        """The marginal loss at each line end, in 2**-40."""
+        return scaled(self.ends.resistance, self.around_w)
+
+    @cached_property
+    def _weight_w(self) -> IntArray:
+        """Twice the losses of each bus at `near_w`. A zone withdraws its losses in these proportions."""
+        return _sums(self.ends.bus, self._line_loss_w(self.near_w), len(self.zone))
+
+    @cached_property
+    def _zone_weight_w(self) -> IntArray:
+        return _sums(self.zone, self._weight_w, len(self.loss_w))
+
+    @cached_property
+    def limit_w(self) -> IntArray:
+        """The constant of each row: sum of slope * flow - losses = `limit_w`."""
+        return self._marginal_w(self.near_w) - self._zone_weight_w // 2
+
+    @property
+    def range_w(self) -> IntArray:
+        """The bound on each zone's losses, in either direction. A zone without a row has no losses."""
+        return np.where(self._zone_weight_w > 0, _RANGE * self._zone_weight_w + _LEAST_RANGE_W, 0)
+
+    def _line_loss_w(self, end_flow_w: IntArray) -> IntArray:
+        return multiply(scaled(self.ends.resistance, end_flow_w), end_flow_w).rounded()
+
+    def _marginal_w(self, end_flow_w: IntArray) -> IntArray:
+        return multiply(self.slope, end_flow_w).scattered(self.zone_of_end, len(self.loss_w)).rounded()
+
+    def slopes(self, line_count: int) -> sp.csr_matrix:
+        """Return the marginal losses of each zone for each line's flow; shape (zones, lines)."""
+        places = self.zone_of_end, self.ends.line
+        return sp.csr_matrix((from_fixed(self.slope, FACTOR_BITS), places), (len(self.loss_w), line_count))
+
+    def shares(self) -> sp.csr_matrix:
+        """Return each bus's share in the losses of each zone; shape (buses, zones)."""
+        share, buses = self._weight_w / np.maximum(self._zone_weight_w, 1)[self.zone], len(self.zone)
+        return sp.csr_matrix((share, (np.arange(buses), self.zone)), (buses, len(self.loss_w)))
+
+    @cached_property
+    def bus_w(self) -> IntArray:
+        """The losses that each bus withdraws. They add up to `loss_w` exactly."""
+        withdrawn_w = np.zeros_like(self.zone)
+        for zone in np.flatnonzero(self._zone_weight_w):
+            buses = np.flatnonzero(self.zone == zone)
+            so_far = np.cumsum(self._weight_w[buses]) / self._zone_weight_w[zone]
+            withdrawn_w[buses] = np.diff(np.rint(so_far * self.loss_w[zone]), prepend=0)
+        return withdrawn_w
+
+    def true_w(self, flow_w: IntArray) -> IntArray:
+        """Return each zone's sum of resistance * flow**2."""
+        return _sums(self.zone_of_end, self._line_loss_w(flow_w[self.ends.line]), len(self.loss_w)) // 2
+
+    def missed(self, flow_w: IntArray, rules: MarketRules) -> BoolArray:
+        """Return True for each zone that produces too much or too little for its true losses."""
+        true_w = self.true_w(flow_w)
+        return np.asarray(np.abs(self.loss_w - true_w) > true_w * TOLERANCE_PER_MILLE // 1000 + rules.tolerance_w)
+
+    def refined(self, flow_w: IntArray, zones: BoolArray) -> Losses:
+        """Return the rows of the next pass, in which these zones follow the flows."""
+        end_w, is_changed = flow_w[self.ends.line], zones[self.zone_of_end]
+        lossy_w = np.abs(end_w[is_changed & (self.ends.resistance > 0)]).max(initial=0)
+        step_w = (1 << max(0, int(lossy_w).bit_length() - _FLOW_BITS)) | 1
+        end_w, passes = (end_w + step_w // 2) // step_w * step_w, self.passes + zones
+        count = passes[self.zone_of_end]
+        around_w = self.around_w + (end_w - self.around_w) // np.maximum(count, 1)
+        return replace(
+            self,
+            around_w=np.where(is_changed & (count <= _SLOPE_PASSES), around_w, self.around_w),
+            near_w=np.where(is_changed, end_w, self.near_w),
+            passes=passes,
+        )
+
+    def line_price(self, line_count: int) -> IntArray:
+        """Return the shadow price that the rows put on each line's flow."""
+        return _sums(self.ends.line, multiply(self.slope, self.shadow_price[self.zone_of_end]).rounded(), line_count)
+
+    def surplus_exact(self) -> int:
+        """Return what prices collect for marginal losses beyond the cost of the losses, in W * fixed-point price."""
+        return -dot(self.shadow_price, self.limit_w)
+
+    def certified_gap(self, flow_w: IntArray, price: IntArray, rules: MarketRules) -> int:
+        """Check the losses in integers, and return their part of the welfare gap. Raises CertificateError."""
+        rest_w = self._marginal_w(flow_w[self.ends.line]) - self.limit_w
+        for is_wrong, wanted_w, source in (
+            (np.abs(rest_w - self.loss_w) > rules.tolerance_w, rest_w, "its loss factors give"),
+            (np.abs(self.loss_w) > self.range_w, self.range_w, "its row allows"),
+            (self.missed(flow_w, rules), self.true_w(flow_w), "its lines lose"),
+        ):
+            for zone in np.flatnonzero(is_wrong)[:1]:
+                problem = f"produces {self.loss_w[zone]} W, but {source} {wanted_w[zone]} W"
+                raise CertificateError("losses", f"loss zone {zone}", problem)
+        worth = multiply(self._weight_w, price + self.shadow_price[self.zone]).scattered(self.zone, len(rest_w))
+        weights = zip(self.range_w.tolist(), self._zone_weight_w.tolist(), strict=True)
+        mispriced = sum(abs(worth.at(zone)) * most // (weight or 1) for zone, (most, weight) in enumerate(weights))
+        rounding = rounded_price_allowance(np.append(self.line_price(len(flow_w)), self.shadow_price))
+        return dot(price, self.bus_w) + dot(self.shadow_price, rest_w) + mispriced + rounding
+
+
+def _sums(group: IntArray, values: IntArray, size: int) -> IntArray:
+    total = np.zeros(size, dtype=np.int64)
+    np.add.at(total, group, values)
+    return total
