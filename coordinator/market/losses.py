@@ -173,7 +173,7 @@ class Losses:
         weights = zip(self.range_w.tolist(), self._zone_weight_w.tolist(), strict=True)
         mispriced = sum(abs(worth.at(zone)) * most // (weight or 1) for zone, (most, weight) in enumerate(weights))
         rounding = rounded_price_allowance(np.append(self.line_price(len(flow_w)), self.shadow_price))
-        return dot(price, self.bus_w) + dot(self.shadow_price, rest_w) + mispriced + rounding
+        return dot(price, self.bus_w) + dot(self.shadow_price, rest_w) + int(mispriced) + rounding
 
 
 def _sums(group: IntArray, values: IntArray, size: int) -> IntArray:

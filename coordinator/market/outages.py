@@ -228,5 +228,5 @@ def splitting_lines(from_node: IntArray, to_node: IntArray) -> BoolArray:
     import networkx as nx  # Imported lazily: this saves node processes half a second at start-up.
 
     ends = list(zip(from_node.tolist(), to_node.tolist(), strict=True))
-    bridges = {frozenset(bridge) for bridge in nx.bridges(nx.MultiGraph(ends))}
+    bridges: set[frozenset[int]] = {frozenset(bridge) for bridge in nx.bridges(nx.MultiGraph(ends))}
     return np.array([frozenset(pair) in bridges for pair in ends], dtype=np.bool_)

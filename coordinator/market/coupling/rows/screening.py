@@ -80,7 +80,7 @@ class Screen:
         passed = (self._factor[:, self._block] * self._own_rows).sum(axis=1)
         rest = outage_susceptance - passed
         counts = self._security.can_fail & (np.abs(self._own_rows).max(axis=1, initial=0.0) > 1e-3)
-        return np.abs(np.divide(self._own_rows.T, rest, out=np.zeros(self._own_rows.T.shape), where=counts)).T
+        return np.asarray(np.abs(self._own_rows) / np.where(counts, np.abs(rest), np.inf)[:, None])
 
     def _see(self, rows: ActiveRows) -> _Seen:
         if self._seen is not None and len(self._seen.line_of_gate) == len(rows.gates):
@@ -197,4 +197,4 @@ class Screen:
 
 def _raised(reach_w: IntArray, needed_w: FloatArray) -> IntArray:
     steps = np.ceil(np.log(np.maximum(needed_w * _HEADROOM, 1.0)) / np.log(_REACH_STEP))
-    return np.maximum(reach_w, np.ceil(_REACH_STEP**steps).astype(np.int64))
+    return np.asarray(np.maximum(reach_w, np.ceil(_REACH_STEP**steps)), dtype=np.int64)
