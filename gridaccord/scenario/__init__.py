@@ -8,6 +8,7 @@ horizon     fits the intervals of a case to devices and to chains
 price_caps  costs beyond the market's usual price cap
 units       the offers of units, with the steps of quadratic costs
 forecast    the prices that stores can expect
+day_ahead/  the day-ahead stage of a case: its inputs, and its plans
 case_plan   derives each region's devices and their offers from the case
 households  the offers and batteries of households with accounts of their own
 agreements  the contracts of households, communities and events

@@ -1,0 +1,1 @@
+"""The day-ahead stage of a case. Studies, sweeps and runs share it."""
