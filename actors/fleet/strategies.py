@@ -33,6 +33,7 @@ instance's attributes.
 
 from __future__ import annotations
 
+import inspect
 import sys
 import traceback
 from collections.abc import Iterator, Sequence
@@ -53,6 +54,8 @@ from topology.errors import suggestion
 
 Steps = Sequence[tuple[float, float]]
 """Steps of an offer: power in MW, and price in money per MWh. The power is positive to sell and negative to buy."""
+PACKED = "packed_object"
+"""The name of a generated module that holds the copy of a program's class or object."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,7 +65,7 @@ class Result:
     start: datetime
     """Start of the interval, in UTC."""
     price: float
-    """LMP at the unit's bus in money per MWh. It is 0 if the unit had no schedule."""
+    """LMP at the unit's bus in money per MWh, or the price of a study's pricing rule. It is 0 without a schedule."""
     power_mw: float
     """Dispatch: the power that the unit injected. Negative power is withdrawal."""
     profit: float
@@ -94,13 +97,22 @@ class Unit:
 
 
 class Strategy(Protocol):
-    """The methods of a strategy. A class needs no base class, and may omit `operate`."""
+    """The methods of a strategy. A class needs no base class, and may omit `operate`. A subclass may omit both."""
 
     def offer(self, unit: Unit) -> Steps:
         """Return the steps to offer in the next interval, in any order. To withhold power, leave it out."""
+        return unit.cost
 
     def operate(self, result: Result) -> None:
         """Receive the result of an interval."""
+        return None
+
+
+@dataclass(frozen=True, slots=True)
+class LiveStrategy(PlannedStrategy):
+    """A strategy whose object exists already, in this process."""
+
+    made: Any = None
 
 
 class UserObject:
@@ -113,6 +125,9 @@ class UserObject:
     def __init__(self, given: PlannedStrategy, method: str) -> None:
         """Raises FleetError if there is no such class with this method, or if the object cannot be made."""
         self._given = given
+        if isinstance(given, LiveStrategy):
+            self.made, self._file = given.made, _file_of(given.made, method)
+            return
         self._file = _file(given)
         with self.errors_named():
             module = _module(given, self._file)
@@ -121,8 +136,10 @@ class UserObject:
             known = [name for name, value in vars(module).items() if hasattr(value, method)]
             problem = f"there is no class {given.class_name} with a method `{method}`"
             raise FleetError(f"strategy {self._file}: {problem}{suggestion(given.class_name, known)}")
+        is_packed = given.module == PACKED
+        self._file = _file_of(kind, method) if is_packed else self._file
         with self.errors_named():
-            self.made = kind(**deepcopy(given.parameters))
+            self.made = kind if is_packed and not isinstance(kind, type) else kind(**deepcopy(given.parameters))
 
     @contextmanager
     def errors_named(self, start: datetime | None = None) -> Iterator[None]:
@@ -176,6 +193,13 @@ def _file(given: PlannedStrategy) -> str:
         remedy = f"put {given.module}.py beside the scenario, or install the module"
         raise FleetError(f"strategy {given.module}:{given.class_name}: there is no module {given.module}; {remedy}")
     return found.origin
+
+
+def _file_of(owner: object, method: str) -> str:
+    """Return the file that defines the user's code of a class or object, as it appears in tracebacks."""
+    methods = (inspect.unwrap(getattr(owner, name, len)) for name in (method, "operate"))
+    files = (one.__code__.co_filename for one in methods if hasattr(one, "__code__"))
+    return next((file for file in files if file != __file__), __file__)
 
 
 def _module(given: PlannedStrategy, file: str) -> ModuleType:
