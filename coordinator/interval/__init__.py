@@ -36,7 +36,8 @@ Steps
     REPAY      region   both         the region agrees to settle the debt or credit on its collateral account
     SUSPECTS   region   region       the meters that are suspected of showing too little; checked once a day
     At any time:
-    OUTAGE     region   hub          the region disconnects or reconnects a tie-line, starting with a given interval
+    OUTAGE     region   hub          the region disconnects or reconnects a tie-line, starting with a given interval.
+                                     Or it states the new boundary equivalent of its changed grid
     SHIPMENTS  region   both         certificates of origin and contract payments, to and from other regions
 
 How an interval begins and ends

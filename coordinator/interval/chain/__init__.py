@@ -5,6 +5,7 @@ These modules do not know the grids. The computations that need a grid are in `p
 hub_state       tracks which step the current interval has reached on the hub
 exchange        rules for metered exchange over tie-lines
 hub_outages     the hub's records of tie-lines that are out of service
+hub_grids       the hub's records of regions whose grids have changed
 hub_books       the hub's records of intervals
 hub_claims      repayments between a region and the hub, after a netting was settled without that region
 hub_totals      compares the sums of a region's bills with the meters of its tie-lines
@@ -15,5 +16,6 @@ hub             the hub's transactions, and the rules that run at the end of eac
 region_records  a region's records: resources, schedules, bills
 region_ties     a region's ends of tie-lines, and their meters
 region_outages  outages that the owners of breakers announce on the region's chain
+region_grids    changes that the operator announces for the region's grid
 region/         a region's transactions: offers, schedules, bills
 """

@@ -10,7 +10,7 @@ tie_outage    BreakerChanged: a region's number, and the new state of its breake
 Change (it needs a quorum of the validators)
 coupling_rules  `CouplingChange`; it applies at once, even to the protocol step in progress
 
-`hub_books`, `hub_exchange`, `hub_claims`, `hub_shipments` and `hub_outages` list the module's entries in the state.
+`hub_books`, `hub_exchange`, `hub_claims`, `hub_shipments`, `hub_outages` and `hub_grids` list the module's entries.
 """
 
 from __future__ import annotations
@@ -30,6 +30,7 @@ from coordinator.interval.chain.exchange import max_amount
 from coordinator.interval.chain.hub_books import NAME, HubIntervals, Ready
 from coordinator.interval.chain.hub_exchange import Exchanges
 from coordinator.interval.chain.hub_genesis import initialize
+from coordinator.interval.chain.hub_grids import Stated
 from coordinator.interval.chain.hub_state import FOLLOWING, Running, Session
 from coordinator.interval.statements.changes import CouplingChange, changed
 from coordinator.interval.statements.decisions import (
@@ -41,6 +42,7 @@ from coordinator.interval.statements.decisions import (
     NextRound,
     decode_hub_message,
 )
+from coordinator.interval.statements.grids import NEW_GRID, GridSummary, summary_topic
 from coordinator.interval.statements.outages import Outage
 from coordinator.interval.statements.signed import STATEMENT, Statement, check_quorum, digest_of
 from coordinator.interval.statements.topics import HUB_STEPS, SETTLEMENT_STEPS, Interval, Step, Topic
@@ -48,6 +50,7 @@ from coordinator.ledger.errors import Rejected
 from coordinator.ledger.formats.codec import Record, Uint32
 from coordinator.ledger.machine.registry import CURRENT, validator_set
 from coordinator.ledger.machine.state import Module
+from coordinator.ledger.machine.versions import VERSION_2, in_force
 from coordinator.ledger.machine.view import Context
 
 END_EVENT, OUTAGE_EVENT = "interval_end", "tie_outage"
@@ -85,7 +88,8 @@ def _on_statement(context: Context, content: bytes) -> None:
 
 def _on_region_message(books: HubIntervals, topic: Topic, number: int, message: bytes) -> None:
     if topic.step is Step.OUTAGE:
-        _on_outage(books, topic, number, message)
+        is_summary = topic.attempt == NEW_GRID and in_force(books.context.view, VERSION_2)
+        (_on_summary if is_summary else _on_outage)(books, topic, number, message)
         return
     if topic.step is Step.SHIPMENTS:
         hub_shipments.forward(books, number, message)
@@ -124,6 +128,22 @@ def _on_outage(books: HubIntervals, topic: Topic, number: int, message: bytes) -
     outage = replace(outage, from_s=max(outage.from_s, books.first_open_s))
     books.outages.add_statement(number, topic.round, outage, 0 if books.last is None else books.last.start_s)
     books.context.emit(OUTAGE_EVENT, BreakerChanged(number, outage).encode())
+
+
+def _on_summary(books: HubIntervals, topic: Topic, number: int, message: bytes) -> None:
+    """Record the public part of a region's changed grid. If its interval has begun, all regions commit again."""
+    GridSummary.decode(message)
+    interval, running = Interval(topic.interval.start_s, books.parameters.duration_s), books.running
+    if topic != summary_topic(interval, books.grids.last_statement(number) + 1):
+        raise Rejected("again", f"{topic}: this is not the region's next summary of its grid")
+    if not books.takes_summary(number, interval):
+        raise Rejected("unexpected", f"{topic}: the topology of this interval is final")
+    is_late = running is not None and running.interval == interval
+    restarts = books.grids.restarts(interval.start_s).get(number, 0) + is_late
+    open_s, known_from_s = min(interval.start_s, books.first_open_s), 0 if books.last is None else books.last.start_s
+    books.grids.add(Stated(number, interval.start_s, restarts, message), open_s, known_from_s)
+    if running is not None and is_late:
+        _start_attempt(books, running, ())
 
 
 def _restart_with_topology(books: HubIntervals, running: Running, number: int) -> None:
@@ -274,18 +294,19 @@ def _reserve_for_held(books: HubIntervals, running: Running) -> None:
 def _start_attempt(books: HubIntervals, running: Running, without: tuple[int, ...]) -> None:
     """Start another attempt that also excludes the regions in `without`, or end the interval if no attempt is left."""
     following = running.next_attempt(without, books.now)
-    if books.taking_part(following) and following.attempt < _attempts_max(books):
+    if books.taking_part(following) and following.attempt < _attempts_max(books, running.interval):
         books.put_running(following)
     else:
         _end_interval(books, following, coupled=False)
 
 
-def _attempts_max(books: HubIntervals) -> int:
+def _attempts_max(books: HubIntervals, interval: Interval) -> int:
     """Return the maximum number of attempts.
 
     Each region can make one attempt fail. Spare attempts are added in case the hub's validators do not agree in time.
+    An attempt that ended because a grid changed does not count.
     """
-    return len(books.parameters.regions) + _SPARE_ATTEMPTS
+    return len(books.parameters.regions) + _SPARE_ATTEMPTS + sum(books.grids.restarts(interval.start_s).values())
 
 
 # Statements of the hub's validators.

@@ -14,7 +14,7 @@ held/<region>        the INJECT message from the region's last coupled interval;
 
 The last two entries exist only if the fallback rule for excluded regions is `held`.
 
-`hub_outages`, `hub_exchange` and `hub_claims` list further entries.
+`hub_outages`, `hub_grids`, `hub_exchange` and `hub_claims` list further entries.
 """
 
 from __future__ import annotations
@@ -24,12 +24,15 @@ from dataclasses import dataclass, replace
 
 from coordinator.escrow.ledger.books import HubLedger
 from coordinator.escrow.ledger.handlers import ESCROW_HUB
+from coordinator.interval.chain.hub_grids import HubGrids
 from coordinator.interval.chain.hub_outages import HubOutages
 from coordinator.interval.chain.hub_state import Running, Session
 from coordinator.interval.statements.decisions import Agreed, Numbers
+from coordinator.interval.statements.grids import topology_with
 from coordinator.interval.statements.moment import Moment
 from coordinator.interval.statements.topics import Interval, Step, Topic, netting_nonce
 from coordinator.ledger.formats.codec import Hash, Height, Int64, Record, Uint32
+from coordinator.ledger.machine.versions import VERSION_2, in_force
 from coordinator.ledger.machine.view import Context, Records, View, reading_context
 from coordinator.market.coupling.wire import topology_without
 
@@ -38,6 +41,8 @@ ZERO_EXCHANGE, HELD = "zero_exchange", "held"
 """The rules for the exchange of an excluded region. `party/fallback.py` explains them."""
 PREFIX = NAME.encode() + b"/"
 """Prefix of the module's entries in the state."""
+_RESTARTS_MAX = 2
+"""A region may restart an interval twice with a summary: one from before its gate closed may still be on its way."""
 _INJECTED, _HELD = b"injected/", b"held/"
 _PARAMETERS, _RUNNING, _RECEIVED, _TRANSFERS, _ENDED, _SESSION, _OPENING, _READY = (
     b"parameters",
@@ -168,7 +173,22 @@ class HubIntervals:
 
     def topology(self, interval: Interval) -> bytes:
         """Return the id of the topology in an interval."""
-        return topology_without(self.parameters.topology, self.ties_out(interval))
+        changed = topology_with(self.parameters.topology, self.grids.summaries(interval.start_s))
+        return topology_without(changed, self.ties_out(interval))
+
+    @property
+    def grids(self) -> HubGrids:
+        """The summaries of grids that have changed."""
+        return HubGrids(self.records)
+
+    def takes_summary(self, number: int, interval: Interval) -> bool:
+        """Return whether a region may state its grid for an interval. It may until the first COMMIT step is over."""
+        running = self.running
+        if not in_force(self.context.view, VERSION_2):
+            return False
+        if running is None or running.interval != interval:
+            return interval.start_s >= self.first_open_s
+        return not running.gate_height and self.grids.restarts(interval.start_s).get(number, 0) < _RESTARTS_MAX
 
     @property
     def first_open_s(self) -> int:

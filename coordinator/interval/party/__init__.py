@@ -2,14 +2,17 @@
 
 Nothing here does I/O. The node passes in final blocks, and collects signatures for the messages.
 
-following     the attempt and protocol step that the hub has reached
-transcript    collects the statements that the hub has accepted in the current interval
-fallback      decides how much an excluded region exports or imports
-dispatch      converts offers to a market problem, and the solution to a schedule
-region_party  a region's messages and schedule
-hub_party     a hub validator's proposals, and its checks of other proposals
-hub_duty      finds the statements that a hub validator must sign next
-rounding      compares messages, allowing for rounding differences between machines
-patience      decides when a region stops waiting for the hub
-region_duty   finds the statements that a region's validator must sign next
+following       the attempt and protocol step that the hub has reached
+transcript      collects the statements that the hub has accepted in the current interval
+fallback        decides how much an excluded region exports or imports
+dispatch        converts offers to a market problem, and the solution to a schedule
+changed_public  the public network after regions have changed their grids
+changed_grid    a region's grid after its operator's changes
+region_party    a region's messages and schedule
+hub_party       a hub validator's proposals, and its checks of other proposals
+hub_duty        finds the statements that a hub validator must sign next
+rounding        compares messages, allowing for rounding differences between machines
+patience        decides when a region stops waiting for the hub
+own_grid        a region's grid in each interval, and its summary for the hub
+region_duty     finds the statements that a region's validator must sign next
 """

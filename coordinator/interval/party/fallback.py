@@ -28,7 +28,9 @@ def stand_in(number: int, public: PublicNetwork, asset: str, inject_message: byt
     if inject_message is None:
         return ExcludedRegion(number, public, asset)
     injection = pb.BoundaryInjection.FromString(inject_message).intervals[0].injection_fine
-    return ExcludedRegion(number, public, asset, np.array(injection, dtype=np.int64))
+    # The grid may have gained or lost islands since then. Their buses come last, and exchange nothing.
+    size = int(np.diff(public.interconnection.offsets)[number])
+    return ExcludedRegion(number, public, asset, np.array([*injection, *[0] * size][:size], dtype=np.int64))
 
 
 def fixed_injection_w(number: int, public: PublicNetwork, asset: str, inject_message: bytes) -> IntArray:

@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.chain.hub_state import Running
+from coordinator.interval.party.changed_public import changed_public
 from coordinator.interval.party.following import follow_attempt, has_passed
 from coordinator.interval.party.hub_party import GateClosure, HubKnowledge, HubParty
 from coordinator.interval.party.transcript import Transcript
+from coordinator.interval.statements.grids import Summaries
 from coordinator.interval.statements.signed import digest_of
 from coordinator.interval.statements.topics import HUB_STEPS, Step, Topic
 from coordinator.ledger.machine.view import View
@@ -20,6 +24,8 @@ class HubDuty:
     def __init__(self, known: HubKnowledge, transcript: Transcript) -> None:
         """`transcript` supplies the statements in the hub's final blocks since the last interval ended."""
         self._transcript = transcript
+        self._first = known
+        self._summaries: Summaries = ()
         self._party = HubParty(known)
         self._attempt: Topic | None = None
         self._beacon: tuple[bytes, bytes] = (b"", b"")
@@ -49,8 +55,15 @@ class HubDuty:
         attempt = follow_attempt(self._attempt, running)
         if attempt is not None and attempt != self._attempt and running is not None:
             self._attempt, self._judged = attempt, {}
+            self._use(books.grids.summaries(running.interval.start_s))
             self._party.begin(attempt, books.ties_out(running.interval))
         self._follow(books, running)
+
+    def _use(self, summaries: Summaries) -> None:
+        """Compute with these summaries of changed grids from now on."""
+        if summaries != self._summaries:
+            public, self._summaries = changed_public(self._first.public, summaries), summaries
+            self._party = HubParty(replace(self._first, public=public.network, unusable=public.unusable))
 
     def _follow(self, books: HubIntervals, running: Running | None) -> None:
         party, transcript = self._party, self._transcript

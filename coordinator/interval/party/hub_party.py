@@ -47,7 +47,7 @@ class HubKnowledge:
     """The data that hub validators need besides the chain. All of it is public.
 
     `collateral` is reserved for each region, in micro-units. `meters_ties` is true if regions pay for differences
-    between metered and agreed exchange.
+    between metered and agreed exchange. `unusable` says, by region, why `public` lacks the region's changed grid.
     """
 
     public: PublicNetwork
@@ -55,6 +55,7 @@ class HubKnowledge:
     asset: str
     collateral: int
     meters_ties: bool = False
+    unusable: Mapping[int, str] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True)
@@ -131,6 +132,8 @@ class HubParty:
             hub.start(interval, parts, closure.beacon, silent=closure.excluded)
         except ProtocolError as error:
             self._blame = Blamed((error.region,), str(error))
+        if unusable := sorted(self._known.unusable.keys() - {*closure.excluded}):
+            self._blame = Blamed(tuple(unusable), "the summary of its changed grid is unusable")
         self._await_submissions(hub, topic, 1)
 
     def _await_submissions(self, hub: Hub, topic: Topic, number: int) -> None:

@@ -12,15 +12,19 @@ from coordinator.interval.chain.hub_claims import amount_to_repay, due_repayment
 from coordinator.interval.chain.hub_exchange import Exchanges
 from coordinator.interval.chain.hub_shipments import channel
 from coordinator.interval.chain.region import RegionIntervals, are_offers_final
+from coordinator.interval.party.changed_public import changed_public
 from coordinator.interval.party.following import follow_attempt, has_passed
+from coordinator.interval.party.own_grid import OwnGrid
 from coordinator.interval.party.patience import Patience
 from coordinator.interval.party.region_party import RegionKnowledge, RegionParty
 from coordinator.interval.party.rounding import is_same
 from coordinator.interval.party.transcript import Transcript
+from coordinator.interval.statements.grids import Summaries
 from coordinator.interval.statements.schedules import Metered, TieMeters
 from coordinator.interval.statements.signed import digest_of
 from coordinator.interval.statements.topics import ALONE, REGION_STEPS, Amount, Interval, Step, Topic
 from coordinator.ledger.machine.view import View
+from topology.regions import RegionGrid
 
 _AloneKey = tuple[Interval, bytes | None, tuple[str, ...]]
 """The cache key for a schedule that the region cleared alone: (interval, last agreed exchange, tie-line outages)."""
@@ -54,7 +58,12 @@ class RegionDuty:
         """`transcript` holds the statements that the hub has finalized since the last interval ended."""
         self._number = known.grid.index
         self._transcript = transcript
+        self._grid = OwnGrid(known)
+        self._summaries: Summaries = ()
         self._party = RegionParty(known)
+        self._grid_fault = ""
+        self.skipped: tuple[str, ...] = ()
+        """Why changes of the grid were left out in the latest interval."""
         self._patience = Patience(self._number)
         self._attempt: Topic | None = None
         self._ties_out: tuple[str, ...] = ()
@@ -63,7 +72,11 @@ class RegionDuty:
     @property
     def fault(self) -> str:
         """The reason why this validator abstains, or an empty string."""
-        return self._party.fault
+        return self._grid_fault or self._party.fault
+
+    def grid_in(self, region: View, interval: Interval) -> RegionGrid:
+        """Return the region's grid in a recent or open interval."""
+        return self._grid.version(RegionIntervals.of(region).grids.at(interval.start_s)).known.grid
 
     # Following the hub.
 
@@ -72,12 +85,27 @@ class RegionDuty:
         on_hub, here = HubIntervals.of(hub), RegionIntervals.of(region)
         if here.gate is not None and not are_offers_final(region, here.gate):
             return
+        if here.gate is not None:
+            self._use_grid(on_hub, here, here.gate)
         attempt = self._attempt_of(on_hub, here)
         if attempt is not None and here.gate == attempt.interval and self._is_new(attempt, on_hub, here):
             self._begin(attempt, on_hub, here)
         self._close_gate(on_hub)
         while (topic := self._party.awaits) is not None and topic in self._transcript.hub_messages:
             self._party.on_hub_message(topic, self._transcript.hub_messages[topic])
+
+    def _use_grid(self, on_hub: HubIntervals, here: RegionIntervals, interval: Interval) -> None:
+        """Compute with the grids of this interval from now on. If they are new, the attempt begins afresh."""
+        version = self._grid.version(here.grids.at(interval.start_s))
+        summaries, known, self.skipped = self._grid.summaries(on_hub, version, interval), version.known, version.skipped
+        if summaries != self._summaries:
+            public = changed_public(known.public, summaries)
+            if self._number in public.unusable:
+                public = changed_public(known.public, ((self._number, version.summary),))
+            self._party = RegionParty(replace(known, public=public.network))
+            self._summaries, self._attempt, self._cleared_alone = summaries, None, None
+        is_stuck = not (self._grid.is_on_hub(on_hub, here, interval) or on_hub.takes_summary(self._number, interval))
+        self._grid_fault = f"the hub lacks the changed grid of {interval.start_s} s" if is_stuck else ""
 
     def _close_gate(self, on_hub: HubIntervals) -> None:
         """Prepare the region's first SUBMIT statement once the hub has finished the COMMIT step."""
@@ -211,7 +239,10 @@ class RegionDuty:
         if numbered is not None:
             number, outage = numbered
             drafts[outage.topic(on_hub.parameters.duration_s, number)] = outage.encode()
+        drafts |= self._grid.due(on_hub, here)
         topic = self._awaited_topic(on_hub, here)
+        if topic is not None and topic.step is Step.COMMIT and not self._grid.is_on_hub(on_hub, here, topic.interval):
+            return drafts
         message = None if topic is None else self._message_for_hub(topic, here)
         if topic is not None and message is not None and not self._is_known_commitment(on_hub, topic, message):
             drafts[topic] = message

@@ -7,6 +7,7 @@ schedules  statements of a region on its own chain: offers, schedules and metere
 sealed     offers that stay secret until the gate is closed
 decisions  statements of the hub's validators
 outages    statements about tie-lines that are out of service
+grids      changes of a region's grid, and their public summary
 shipments  money and certificates of origin on their way to another region
 changes    the rules that a quorum can change after genesis
 """

@@ -92,6 +92,8 @@ class RegionSeat:
     blocks: deque[Finalized] = field(default_factory=deque)
     billing: Billing = field(init=False)
     search: SuspectSearch = field(init=False)
+    skipped: tuple[str, ...] = ()
+    """The skipped changes of the grid that the log has reported."""
     state: LedgerState = field(init=False)
     """The state after the last block that `billing` has processed. Bills use no readings from later blocks."""
 
@@ -256,6 +258,9 @@ class IntervalEngine:
         hub, state = self._hub_state.view, seat.state
         region = state.view
         seat.duty.advance(hub, region)
+        for reason in (one for one in seat.duty.skipped if one not in seat.skipped):
+            self._log.warning("change of the grid skipped", region=seat.side.host.genesis.name, reason=reason)
+        seat.skipped = seat.duty.skipped
         bill, billing = seat.billing.due(region, state.header.time_ms), seat.billing
         target = RegionIntervals.of(region).due(state.header.time_ms)
         drafts = seat.duty.for_region(

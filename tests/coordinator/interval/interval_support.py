@@ -123,6 +123,7 @@ class IntervalNet:
         own = {
             **section,
             "ties": [{"name": n, "owner": "bob"} for n, *ends in self.tie_ends() if number in ends],
+            "operator": "bob",
             "duration_s": 3600,
             "gate_closure_s": self.gate_closure_s,
             "billing_delay_s": 1800,

@@ -25,6 +25,7 @@ from coordinator.interval.chain.region import CONNECTION
 from coordinator.interval.chain.region_records import Mandate, NamedResource
 from coordinator.interval.statements.changes import CouplingChange, IntervalChange, SealingChange
 from coordinator.interval.statements.decisions import Committed
+from coordinator.interval.statements.grids import GridChange
 from coordinator.interval.statements.outages import Outage
 from coordinator.interval.statements.schedules import Bill, BillTotals, Offers, Schedule, TieMeters
 from coordinator.interval.statements.sealed import OpenedOffers, SealedOffers
@@ -99,6 +100,7 @@ RECORDS: dict[str, type[Record]] = {
     "open_offers": OpenedOffers,
     "interval_target": Interval,
     "tie_outage": Outage,
+    "grid_change": GridChange,
     "escrow_open": Open,
     "escrow_region": NewRegion,
     "escrow_suspense": Claim,

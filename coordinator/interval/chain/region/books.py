@@ -13,7 +13,7 @@ since/<name>                     the first interval of a resource that was conne
 stated/<topic>                   present once this TIES, ACCEPT or REPAY statement has been applied; prevents a replay
 owed/<owner> 0x00 <asset>        what the region still owes the owner (16 bytes); negative if the owner is in debt
 
-`region_ties`, `region_outages`, `conduct/suspects` and `conduct/scores` list further entries.
+`region_ties`, `region_outages`, `region_grids`, `conduct/suspects` and `conduct/scores` list further entries.
 """
 
 from __future__ import annotations
@@ -24,6 +24,7 @@ from coordinator.escrow.ledger.books import RegionLedger
 from coordinator.escrow.ledger.handlers import ESCROW_REGION
 from coordinator.escrow.ledger.money import money, money_key
 from coordinator.escrow.protocol.types import NEUTRAL
+from coordinator.interval.chain.region_grids import RegionGrids
 from coordinator.interval.chain.region_outages import RegionOutages
 from coordinator.interval.chain.region_records import (
     Parameters,
@@ -57,6 +58,7 @@ OFFERS, TARGET, OUTAGE, MANDATE = "interval_offers", "interval_target", "tie_out
 RULES, RESOURCE, CONNECTION = "interval_rules", "resource", "connection"
 DISPATCH_EVENT, BILLED_EVENT, EXCHANGED_EVENT, NEW_OWNER_EVENT = "dispatch", "billed", "exchanged", "new_owner"
 DELIVERED_EVENT, NEW_RULES_EVENT = "delivered", "new_rules"
+GRID_CHANGE, GRID_EVENT = "grid_change", "grid_changed"
 SEALING_NAME, SEALED = "sealing", b"sealed/"
 """The name of the module for sealed offers, and the key prefix of offers that are still sealed.
 
@@ -255,6 +257,11 @@ class RegionIntervals:
     def outages(self) -> RegionOutages:
         """Changes of the breakers at the region's ends of tie-lines."""
         return RegionOutages(self.records)
+
+    @property
+    def grids(self) -> RegionGrids:
+        """Changes of the region's own grid."""
+        return RegionGrids(self.records)
 
     @property
     def shipments(self) -> Channel:

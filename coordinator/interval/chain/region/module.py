@@ -9,6 +9,7 @@ interval_target  the stepper asks the validators to close the gate of an interva
 mandate          lets an agent make offers for the signer's resource, until the signer withdraws this right
 statement        a message signed by the region's validators
 tie_outage       opens or closes the signer's breaker at the end of a tie-line
+grid_change      the grid operator announces outages, ratings, new branches or new buses
 
 Events
 dispatch   an interval, the Merkle root of its instructions, and the number of instructions
@@ -17,6 +18,7 @@ exchanged  an interval, and the sum that the region receives for metered exchang
 new_owner  the name of a resource whose owner has changed
 new_rules  `NewRules`: the parameters before and after a change
 delivered  a `Batch` of shipments from other regions
+grid_changed  `Announced`: the number of a change, and the first interval that it can affect
 
 Changes (they need a quorum of the validators)
 interval_rules  `IntervalChange`, such as a new time of gate closure or a new grid operator
@@ -37,6 +39,8 @@ from dataclasses import replace
 
 from coordinator.interval.chain.region.books import (
     CONNECTION,
+    GRID_CHANGE,
+    GRID_EVENT,
     MANDATE,
     NAME,
     NEW_RULES_EVENT,
@@ -65,6 +69,7 @@ from coordinator.interval.chain.region_records import (
     read_resources,
 )
 from coordinator.interval.statements.changes import IntervalChange, changed
+from coordinator.interval.statements.grids import GridChange
 from coordinator.interval.statements.outages import Outage
 from coordinator.interval.statements.signed import STATEMENT
 from coordinator.interval.statements.topics import (
@@ -76,7 +81,11 @@ from coordinator.ledger.machine.misconduct import EVENT as MISCONDUCT_EVENT
 from coordinator.ledger.machine.misconduct import Conviction
 from coordinator.ledger.machine.registry import participant_of
 from coordinator.ledger.machine.state import Module
+from coordinator.ledger.machine.versions import VERSION_2
 from coordinator.ledger.machine.view import Context
+
+_PAST_GRIDS = 8
+"""Validators compare readings with the grid of their time, up to this many intervals after a first bill is due."""
 
 
 def _on_outage(context: Context, content: bytes) -> None:
@@ -87,6 +96,16 @@ def _on_outage(context: Context, content: bytes) -> None:
     outage = replace(outage, from_s=max(outage.from_s, books.first_open_s))
     check_open(books, Interval(outage.from_s, books.parameters.duration_s))
     books.outages.add(outage)
+
+
+def _on_grid_change(context: Context, content: bytes) -> None:
+    """Store a change of the grid. It affects only intervals whose gate is still open."""
+    books, change = RegionIntervals(context), GridChange.decode(content)
+    parameters, open_s = books.parameters, books.first_open_s
+    if not context.signer or context.signer != parameters.operator:
+        raise Rejected("not_operator", f"only the grid operator may change the grid, and {context.signer} is not it")
+    past_s = parameters.gate_closure_s + parameters.billing_delay_s + _PAST_GRIDS * parameters.duration_s
+    context.emit(GRID_EVENT, books.grids.add(change, open_s, open_s - past_s).encode())
 
 
 def _on_conviction(context: Context, payload: bytes) -> None:
@@ -144,6 +163,7 @@ INTERVAL_REGION = Module(
         OFFERS: on_offers,
         TARGET: on_target,
         OUTAGE: _on_outage,
+        GRID_CHANGE: _on_grid_change,
         MANDATE: on_mandate,
         STATEMENT: on_statement,
     },
@@ -152,5 +172,6 @@ INTERVAL_REGION = Module(
     agreements={CONNECTION: connect},
     genesis=_genesis,
     listeners={MISCONDUCT_EVENT: _on_conviction, NEW_RULES_EVENT: _on_new_rules},
+    since={GRID_CHANGE: VERSION_2},
 )
 """The ledger module. It needs the escrow module of a region."""

@@ -1,0 +1,237 @@
+"""Applies the changes on a region's chain to the grid of genesis, and checks them.
+
+All validators of the region do this with the same data, so they skip the same changes. A part that loses its last line
+to the boundary becomes an island with its own balance and price. Its first bus is then published as a boundary bus.
+"""
+
+from __future__ import annotations
+
+from collections import ChainMap
+from collections.abc import Iterable, Mapping, MutableMapping, Sequence
+from dataclasses import astuple, dataclass, replace
+
+import numpy as np
+
+from coordinator.interval.party.changed_public import are_valid, ends_of_links, ends_of_ties
+from coordinator.interval.statements.grids import BranchChange, BranchModel, GridChange, Limits
+from coordinator.market.coupling.wire import integers
+from topology.dc import RESISTANCE_LIMIT, SUSCEPTANCE_LIMIT_W_PER_RAD, UNLIMITED_W, DcNetwork, Security
+from topology.errors import GridError, suggestion
+from topology.grid import ELECTRICITY
+from topology.region_files import MOST_ELEMENTS, encode_region
+from topology.regions import Interconnection, RegionGrid
+
+NEW = MOST_ELEMENTS
+"""New buses and branches have this position, because no region knows how many the others have added."""
+
+
+@dataclass(frozen=True, slots=True)
+class Line:
+    """A branch inside a region."""
+
+    model: BranchModel
+    limits: Limits
+    in_service: bool = True
+
+
+@dataclass(frozen=True, slots=True)
+class ChangedGrid:
+    """A region's grid after some changes. `grid` is the very object of genesis if its network is the same.
+
+    `lines` includes the branches that are out of service. `ties` and `links` have the new limits at the region's ends.
+    `skipped` has the reason for each change that does not fit, by its name.
+    """
+
+    grid: RegionGrid
+    lines: Mapping[str, Line]
+    ties: Mapping[str, Limits]
+    links: Mapping[str, Limits]
+    skipped: Mapping[str, str]
+
+
+def lines_of(network: DcNetwork) -> dict[str, Line]:
+    """Return the branches of a network by their ids."""
+    security, buses, lines = network.security, network.bus_ids, {}
+    for place, name in enumerate(network.branch_ids):
+        near, far = int(network.from_bus[place]), int(network.to_bus[place])
+        model = BranchModel(
+            buses[near],
+            buses[far],
+            round(int(network.susceptance_w_per_rad[place]) * network.angle_scale(near)),
+            int(network.shift_flow_w[place]),
+            0 if network.resistance is None else int(network.resistance[place]),
+            security is not None and bool(security.can_fail[place]),
+        )
+        columns = (network.flow_min_w, network.flow_max_w)
+        columns_after = columns if security is None else (security.flow_min_w, security.flow_max_w)
+        lines[name] = Line(model, Limits(*(int(column[place]) for column in (*columns, *columns_after))))
+    return lines
+
+
+def changed_grid(first: RegionGrid, public: Interconnection, changes: Sequence[GridChange]) -> ChangedGrid:
+    """Return the grid of genesis, `first`, after these changes. A change applies as a whole or not at all."""
+    draft, skipped = _Draft(first, public), {}
+    for change in changes:
+        try:
+            draft.apply(change)
+        except GridError as error:
+            skipped[change.name] = str(error)
+    return ChangedGrid(draft.grid() if changes else first, draft.lines, draft.ties, draft.links, skipped)
+
+
+class _Draft:
+    """A region's grid while changes are applied to it."""
+
+    def __init__(self, first: RegionGrid, public: Interconnection) -> None:
+        network, self._first = first.network, first
+        self._first_lines = lines_of(network)
+        self._tie_ends, self._link_ends = ends_of_ties(public), ends_of_links(public)
+        self._foreign_buses = {*public.boundary_ids, *network.conversions.ids} - {*network.bus_ids}
+        self._carriers = dict(zip(network.bus_ids, network.carriers, strict=True))
+        tied = np.intersect1d(
+            np.concatenate([public.tie_from, public.tie_to]), np.flatnonzero(public.boundary_region == first.index)
+        )
+        connected = (*network.from_bus, *network.to_bus, *first.boundary[tied - public.offsets[first.index]])
+        self._scales = {network.bus_ids[bus]: network.angle_scale(bus) for bus in connected}
+        """The scale of the angles at each bus that has ever had a branch (see `topology.susceptances`)."""
+        self.lines = dict(self._first_lines)
+        self.ties: dict[str, Limits] = {}
+        self.links: dict[str, Limits] = {}
+
+    def apply(self, change: GridChange) -> None:
+        """Apply a change, or raise GridError and leave the draft as it is."""
+        source = f"change {change.name}"
+        carriers, scales, lines, ties = (
+            ChainMap({}, self._carriers),
+            ChainMap({}, self._scales),
+            ChainMap({}, self.lines),
+            {},
+        )
+        for bus in change.buses:
+            if bus in carriers or bus in self._foreign_buses:
+                raise GridError(source, f"bus {bus}", "this name is taken", "choose another name")
+            carriers[bus] = ELECTRICITY
+        for branch in change.branches:
+            if branch.id in self._tie_ends:
+                ties[branch.id] = self._tie_limits(source, branch)
+                continue
+            lines[branch.id] = _changed_line(source, branch, lines)
+            if branch.model is not None:
+                self._connect(source, f"branch {branch.id}", branch.model, carriers, scales)
+        for name, limits in change.links:
+            own = [link for link, ends in self._link_ends.items() if self._first.index in ends]
+            if name not in own:
+                raise _unknown(source, "", "link", name, own)
+            _check_limits(source, f"link {name}", limits)
+        self._carriers |= carriers.maps[0]
+        self._scales |= scales.maps[0]
+        self.lines |= lines.maps[0]
+        self.ties |= ties
+        self.links |= dict(change.links)
+
+    def _tie_limits(self, source: str, branch: BranchChange) -> Limits:
+        where = f"tie-line {branch.id}"
+        if self._first.index not in self._tie_ends[branch.id]:
+            raise GridError(source, where, "it does not end in this region", "ask the regions at its ends")
+        if branch.limits is None or branch.model is not None or branch.in_service is not None:
+            raise GridError(source, where, "only its ratings can change", "switch it with the transaction `tie_outage`")
+        _check_limits(source, where, branch.limits)
+        return branch.limits
+
+    def _connect(
+        self,
+        source: str,
+        where: str,
+        model: BranchModel,
+        carriers: Mapping[str, str],
+        scales: MutableMapping[str, float],
+    ) -> None:
+        """Check the ends and the electrical data of a branch, and give both ends the same scale."""
+        ends = model.from_bus, model.to_bus
+        for bus in ends:
+            if bus not in carriers:
+                raise _unknown(source, where, "bus", bus, carriers)
+        if ends[0] == ends[1] or carriers[ends[0]] != carriers[ends[1]]:
+            raise GridError(source, where, "it must join two buses of one carrier", "correct its ends")
+        scale, *others = {scales[bus] for bus in ends if bus in scales} or {self._first.network.angle_scale(0)}
+        if others:
+            raise GridError(source, where, "it joins islands whose reactances differ too much", "use a new consortium")
+        is_in_range = 0 < abs(round(model.susceptance_w_per_rad / scale)) < SUSCEPTANCE_LIMIT_W_PER_RAD
+        if not (is_in_range and abs(model.shift_flow_w) <= UNLIMITED_W and 0 <= model.resistance < RESISTANCE_LIMIT):
+            raise GridError(source, where, "its impedance or phase shift is out of range", "give them in per unit")
+        scales.update(dict.fromkeys(ends, scale))
+
+    def grid(self) -> RegionGrid:
+        """Return the grid. Old buses keep their places, and new ones follow."""
+        first, network = self._first, self._network()
+        _, references = np.unique(network.components, return_index=True)
+        islands = np.delete(references, network.components[first.boundary])
+        position = dict(zip(first.network.branch_ids, first.branches.tolist(), strict=True))
+        grid = replace(
+            first,
+            network=network,
+            boundary=np.concatenate([first.boundary, islands]),
+            buses=np.pad(first.buses, (0, network.bus_count - len(first.buses)), constant_values=NEW),
+            branches=integers(position.get(name, NEW) for name in network.branch_ids),
+        )
+        return first if encode_region(grid) == encode_region(first) else grid
+
+    def _network(self) -> DcNetwork:
+        before, place = self._first.network, {bus: place for place, bus in enumerate(self._carriers)}
+        lines = {name: line for name, line in self.lines.items() if line.in_service}
+        models = [line.model for line in lines.values()]
+        limits = np.array([astuple(line.limits) for line in lines.values()], dtype=np.int64).reshape(-1, 4).T
+        # A susceptance that has not changed is taken as it is, because scaling it back and forth could round it.
+        kept = {
+            name: (label, susceptance)
+            for name, label, susceptance in zip(
+                before.branch_ids, before.branch_labels, before.susceptance_w_per_rad, strict=True
+            )
+            if self.lines[name].model == self._first_lines[name].model
+        }
+        derived = [
+            kept.get(name)
+            or (
+                f"branch {name} ({one.from_bus}-{one.to_bus})",
+                round(one.susceptance_w_per_rad / self._scales[one.from_bus]),
+            )
+            for name, one in zip(lines, models, strict=True)
+        ]
+        can_fail = np.array([one.can_fail for one in models], dtype=np.bool_)
+        return replace(
+            before,
+            bus_ids=tuple(place),
+            carriers=tuple(self._carriers.values()),
+            angle_scales=tuple(self._scales.get(bus, 1.0) for bus in place) if before.angle_scales else (),
+            branch_ids=tuple(lines),
+            branch_labels=tuple(label for label, _ in derived),
+            from_bus=integers(place[one.from_bus] for one in models),
+            to_bus=integers(place[one.to_bus] for one in models),
+            susceptance_w_per_rad=integers(susceptance for _, susceptance in derived),
+            shift_flow_w=integers(one.shift_flow_w for one in models),
+            flow_min_w=limits[0],
+            flow_max_w=limits[1],
+            security=None if before.security is None else Security(can_fail, limits[2], limits[3]),
+            resistance=None if before.resistance is None else integers(one.resistance for one in models),
+        )
+
+
+def _changed_line(source: str, branch: BranchChange, lines: Mapping[str, Line]) -> Line:
+    before = lines.get(branch.id)
+    if before is None:
+        if branch.model is None or branch.limits is None:
+            raise _unknown(source, "", "branch", branch.id, lines)
+        before = Line(branch.model, branch.limits)
+    if branch.limits is not None:
+        _check_limits(source, f"branch {branch.id}", branch.limits)
+    in_service = before.in_service if branch.in_service is None else branch.in_service
+    return Line(branch.model or before.model, branch.limits or before.limits, in_service)
+
+
+def _check_limits(source: str, where: str, limits: Limits) -> None:
+    if not are_valid(limits):
+        raise GridError(source, where, "its limits allow no flow, or are out of range", "correct them")
+
+
+def _unknown(source: str, where: str, kind: str, name: str, known: Iterable[str]) -> GridError:
+    return GridError(source, where, f"the region has no {kind} {name}", suggestion(name, known).removeprefix("; "))
