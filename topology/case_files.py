@@ -6,6 +6,7 @@ from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 
+from topology.csv_folder.commitment import FOLDER, with_commitment
 from topology.csv_folder.layout import LAYOUTS, SERIES
 from topology.csv_folder.reading import read_csv_folder
 from topology.csv_folder.rows import csv_files
@@ -15,6 +16,7 @@ from topology.errors import GridError
 from topology.grid import Case, Grid
 from topology.imports.cgmes import cgmes_files, read_cgmes
 from topology.imports.pandapower import read_pandapower
+from topology.imports.pglib_uc import is_pglib_uc, read_pglib_uc
 from topology.imports.psse import read_psse
 from topology.imports.rts_gmlc import read_rts_gmlc, rts_gmlc_files, source_folder
 from topology.matpower import read_matpower
@@ -29,7 +31,9 @@ _FILE_READERS: dict[str, Callable[[Path], Case]] = {
     ".zip": read_cgmes,
     ".xml": read_cgmes,
 }
-_FORMATS = "MATPOWER (.m), PyPSA (.nc), PSS/E (.raw), pandapower (.json), CGMES (.zip) or a folder of CSV files"
+_FORMATS = (
+    "MATPOWER (.m), PyPSA (.nc), PSS/E (.raw), pandapower or PGLib-UC (.json), CGMES (.zip) or a folder of CSV files"
+)
 
 
 def read_case(path: Path, *, plan: bool = False, as_early_release: bool = False) -> Case:
@@ -47,8 +51,10 @@ def _read_case(path: Path, plan: bool, as_early_release: bool) -> Case:
         ".m": partial(read_matpower, ideal_dc_lines=as_early_release),
         **_FILE_READERS,
     }
+    if is_pglib_uc(path):
+        return read_pglib_uc(path)
     if (read := readers.get(path.suffix.lower())) and not path.is_dir():
-        return with_series(read(path), path.parent)
+        return with_commitment(with_series(read(path), path.parent), path.parent)
     if is_pypsa(path):
         return read_pypsa(path, plan=plan)
     if not path.is_dir():
@@ -59,9 +65,9 @@ def _read_case(path: Path, plan: bool, as_early_release: bool) -> Case:
         names = ", ".join(str(folder) for folder in folders)
         raise GridError(str(path), "", f"holds {len(folders)} cases", f"give one of {names}")
     if _is_foreign(path) and source_folder(path):
-        return read_rts_gmlc(path)
+        return with_commitment(read_rts_gmlc(path), path)
     if _is_foreign(path) and cgmes_files(path):
-        return with_series(read_cgmes(path), path)
+        return with_commitment(with_series(read_cgmes(path), path), path)
     return read_csv_folder(path, verbatim=as_early_release)
 
 
@@ -82,7 +88,7 @@ def scenario_folders(path: Path) -> tuple[Path, ...]:
 
 
 def case_files(path: Path) -> tuple[Path, ...]:
-    """Return the files that `read_case` reads."""
+    """Return the files that `read_case` reads, apart from `commitment_files`."""
     if path.is_dir():
         if _is_foreign(path) and source_folder(path):
             return rts_gmlc_files(path)
@@ -90,6 +96,12 @@ def case_files(path: Path) -> tuple[Path, ...]:
         return (*tables, *(cgmes_files(path) if _is_foreign(path) else ()))
     series = csv_files(path.parent).get(SERIES)
     return (path,) if series is None or is_pypsa(path) else (path, series)
+
+
+def commitment_files(path: Path) -> dict[str, Path]:
+    """Return the files of a case that only the day-ahead stage uses, by their paths within the case."""
+    files = csv_files((path if path.is_dir() else path.parent) / FOLDER)
+    return {f"{FOLDER}/{file.name}": file for file in files.values()}
 
 
 def input_files(case: Path, regions: str) -> tuple[Path, ...]:

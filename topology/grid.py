@@ -15,7 +15,7 @@ from dataclasses import dataclass, field, replace
 from functools import cached_property
 from typing import TYPE_CHECKING, Literal, NamedTuple
 
-from topology.series import Series
+from topology.series import WHOLE_CASE, Key, Series
 from topology.series import SeriesRow as SeriesRow
 from topology.units import W_PER_MW
 
@@ -316,6 +316,45 @@ class StoreRow(NamedTuple):
     inflow_mw: float = 0.0
 
 
+class UnitRules(NamedTuple):
+    """How a unit starts, stops and ramps. A limit of None has its default (see the reference of the input).
+
+    `start_costs` has pairs of (hours off, cost). As the first interval begins, the unit has been on, or off, for
+    `hours_before`. None means a long time.
+    """
+
+    id: str
+    min_up_h: float = 0.0
+    min_down_h: float = 0.0
+    ramp_up_mw_per_h: float | None = None
+    ramp_down_mw_per_h: float | None = None
+    start_mw: float | None = None
+    stop_mw: float | None = None
+    stop_cost: float = 0.0
+    standby_cost_per_h: float = 0.0
+    must_run: bool = False
+    max_reserve_mw: float | None = None
+    on_before: bool = True
+    hours_before: float | None = None
+    power_before_mw: float | None = None
+    start_costs: tuple[tuple[float, float], ...] = ()
+
+
+RESERVE = ("reserve", WHOLE_CASE)
+MINIMUM = "minimum"
+
+
+@dataclass(frozen=True)
+class Commitment:
+    """The data that only the day-ahead stage uses.
+
+    `series` has a value for each time of the case's series: the required `RESERVE`, and each `MINIMUM` that varies.
+    """
+
+    units: tuple[UnitRules, ...] = ()
+    series: Mapping[Key, tuple[float, ...]] = field(default_factory=dict)
+
+
 @dataclass(frozen=True)
 class Case:
     """The result of reading a case: the grid, its published costs and time series, and warnings.
@@ -328,6 +367,7 @@ class Case:
     series: Sequence[SeriesRow] = ()
     warnings: tuple[str, ...] = field(default=())
     stores: tuple[StoreRow, ...] = ()
+    commitment: Commitment = field(default_factory=Commitment)
 
     def with_convention(self, convention: Convention | None) -> Case:
         """Return the case with another convention. With None, the case keeps its own."""

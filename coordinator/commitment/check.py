@@ -46,8 +46,9 @@ def _unit_remedies(unit: Unit, count: int, rules: MarketRules) -> Iterator[str]:
             yield "give steps of positive width, at rising prices between the market's floor and cap"
     if min(unit.min_up, unit.min_down, unit.before.intervals) < 1:
         yield "give minimum times, and a time in its first state, of one interval or more"
-    if not all(0 <= power_w <= NO_LIMIT_W for power_w in (unit.ramp_up_w, unit.ramp_down_w, unit.start_w, unit.stop_w)):
-        yield f"give ramps from 0 to {NO_LIMIT_W} W"
+    limits_w = (unit.ramp_up_w, unit.ramp_down_w, unit.start_w, unit.stop_w, unit.max_reserve_w)
+    if not all(0 <= power_w <= NO_LIMIT_W for power_w in limits_w):
+        yield f"give ramps and a reserve from 0 to {NO_LIMIT_W} W"
     if unit.before.power_w and not 0 <= unit.before.power_w[0] <= unit.before.power_w[1] <= NO_LIMIT_W:
         yield f"give a power before the day from 0 to {NO_LIMIT_W} W"
     if unit.stop_cost_micro < 0 or any(cost < 0 for _, cost in unit.start_costs):
@@ -102,7 +103,7 @@ def broken_limits(unit: Unit, plan: UnitPlan) -> Iterator[tuple[int, str]]:
         if not is_on:
             if power_w or reserve_w:
                 yield number, "it is off, but has power or reserve"
-            if unit.must_run and output is not None:
+            if unit.has_to_run(number):
                 yield number, "it is off, but must run"
             if was_on and before_w and before_w[1] + held_before_w > unit.stop_w:
                 yield number, f"it stops from more than {unit.stop_w} W"
@@ -110,6 +111,8 @@ def broken_limits(unit: Unit, plan: UnitPlan) -> Iterator[tuple[int, str]]:
             yield number, "it is on, but not available"
         elif not output.min_w <= power_w <= top_w <= output.max_w:
             yield number, f"{power_w} W and {reserve_w} W of reserve are outside {output.min_w} to {output.max_w} W"
+        elif reserve_w > unit.max_reserve_w:
+            yield number, f"it holds more than {unit.max_reserve_w} W of reserve"
         elif not was_on and top_w > unit.start_w:
             yield number, f"it starts with more than {unit.start_w} W"
         elif was_on and before_w and top_w - before_w[0] > unit.ramp_up_w:

@@ -69,7 +69,7 @@ class Unit(Record):
     * start_costs  pairs of (intervals off, cost), both ascending. The first cost also holds after a shorter time
     * start_w      the most power, with reserve, in the interval of a start
     * stop_w       the most power, with reserve, in the last interval before a stop
-    * must_run     the unit is on in each interval in which it can run
+    * must_run     the unit is on in each interval in which it can run; `must_run_in` lists single such intervals
 
     Reserve is power that the unit could add within the interval, so it counts towards `ramp_up_w`.
     """
@@ -86,10 +86,15 @@ class Unit(Record):
     start_costs: Annotated[tuple[tuple[Uint32, Int64], ...], Size(0, 16)] = ()
     stop_cost_micro: Int64 = 0
     must_run: bool = False
+    max_reserve_w: Int64 = NO_LIMIT_W
+    must_run_in: Annotated[tuple[Uint32, ...], Size(0, INTERVALS_MAX)] = ()
 
     def output(self, number: int) -> Output | None:
         """Return what the unit can produce in the interval with this number."""
         return self.outputs[number if len(self.outputs) > 1 else 0]
+
+    def has_to_run(self, number: int) -> bool:
+        return (self.must_run or number in self.must_run_in) and self.output(number) is not None
 
 
 @dataclass(frozen=True, slots=True)

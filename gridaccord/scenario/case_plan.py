@@ -67,7 +67,8 @@ class FleetParameters:
     `forecast_error_per_mille` is the largest error of the stores' price forecasts.
 
     `homes` are additional households, which have their own accounts and are not part of the case's loads. `strategies`
-    has an entry for each unit whose offers come from a user-defined class.
+    has an entry for each unit whose offers come from a user-defined class. `planned` has the offers that a day-ahead
+    plan sets, by the start of the interval and the name of the resource.
     """
 
     seed: int = 0
@@ -83,11 +84,13 @@ class FleetParameters:
     rules: MarketRules = field(default_factory=MarketRules)
     cap_offers: bool = False
     focus_w: Focus | None = None
+    planned: Mapping[int, Mapping[str, Offer]] = field(default_factory=dict)
 
     def unit_offers(self, case: Case, market: MarketInterval) -> list[Offer]:
         """Return the offers of all units in an interval, under the names of their resources."""
         focus_w = None if self.focus_w is None else self.focus_w.get(market.start_s, {})
-        return unit_offers(case, market, self.rules, focus_w, may_cap=self.cap_offers)
+        usual = unit_offers(case, market, self.rules, focus_w, may_cap=self.cap_offers)
+        return list(({offer.id: offer for offer in usual} | {**self.planned.get(market.start_s, {})}).values())
 
     def __post_init__(self) -> None:
         if not 0 <= self.flexible_per_mille <= PER_MILLE or not 0 <= self.forecast_error_per_mille <= PER_MILLE:
@@ -161,6 +164,7 @@ def buses_of_resources(case: Case, parameters: FleetParameters) -> dict[str, str
     units = {case.grid.resource_names[unit.id]: unit.bus for unit in case.grid.resources if unit.in_service}
     loads = {load_name(bus): bus for bus in case.load_buses}
     homes = {home.resource.name: home.bus for home in parameters.homes}
+    units |= {name: offer.bus for name, offer in next(iter(parameters.planned.values()), {}).items()}
     return {**units, **loads, **homes, **{site.store.name: site.bus for site in parameters.stores}}
 
 

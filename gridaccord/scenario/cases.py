@@ -30,6 +30,7 @@ class MarketInterval:
 
     `time` is empty for a case without series. A bus or unit without a series is missing from the mappings.
     `changes` has the values of all other series, such as costs and ratings (see `topology.varying`).
+    `day_ahead` has those that only the day-ahead stage uses.
     """
 
     time: str = ""
@@ -40,6 +41,7 @@ class MarketInterval:
     must_take_mw: Mapping[str, float] = field(default_factory=dict)
     changes: Values = field(default_factory=dict)
     weight_h: float | None = None
+    day_ahead: Values = field(default_factory=dict)
 
     @property
     def hours(self) -> float:
@@ -71,10 +73,11 @@ def market_intervals(case: Case, source: str) -> tuple[MarketInterval, ...]:
     }
     times = series.times, series.starts_s, series.durations_s
     weights = [None] * count if weights_h is None else weights_h.tolist()
-    return tuple(map(MarketInterval, *times, demand, available, must_take, _by_interval(others, count), weights))
+    changes, day_ahead = _by_interval(others, count), _by_interval(case.commitment.series, count)
+    return tuple(map(MarketInterval, *times, demand, available, must_take, changes, weights, day_ahead))
 
 
-def _by_interval(columns: Mapping[_Name, FloatArray], count: int) -> list[dict[_Name, float]]:
+def _by_interval(columns: Mapping[_Name, FloatArray | Sequence[float]], count: int) -> list[dict[_Name, float]]:
     rows = np.array(list(columns.values())).reshape(len(columns), count).T
     return [dict(zip(columns, row.tolist(), strict=True)) for row in rows]
 

@@ -2,18 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from datetime import timedelta
 from statistics import fmean
 
 from actors.fleet.plan import MILLION, PER_MILLE, FleetPlan, Late, Lie, Lying
 from actors.fleet.storage import check_store
+from coordinator.commitment.disclosure import RegionDay
 from coordinator.node.setup.errors import ConfigurationError
 from gridaccord.scenario.case_plan import (
     FleetParameters,
     Focus,
     StoreSite,
+    buses_of_resources,
     case_intervals,
     expected_dispatch,
     plans_of_case,
@@ -21,6 +23,8 @@ from gridaccord.scenario.case_plan import (
 )
 from gridaccord.scenario.cases import SECONDS_PER_HOUR, MarketInterval, run_intervals, with_load_profile
 from gridaccord.scenario.consortium import owner_of
+from gridaccord.scenario.day_ahead.inputs import region_days
+from gridaccord.scenario.day_ahead.planning import PlannedDay
 from gridaccord.scenario.horizon import (
     announced_outages,
     check_devices,
@@ -79,6 +83,27 @@ class ScenarioMarket:
         intervals = self.intervals if has_quadratic_costs(self.case) else ()
         errors = error_warnings(self.parameters.unit_offers(self.case, one) for one in intervals)
         return (*self.case.warnings, *convention_warnings(self.case.grid), *errors)
+
+    def region_days(self, first: int, count: int) -> dict[str, RegionDay]:
+        """Return what each region brings to the day-ahead stage for these intervals. Raises CommitmentError.
+
+        The stage plans the stores of the case. It expects those of the scenario to stay idle.
+        """
+        bus_of = buses_of_resources(self.case, self.parameters)
+        resources = [one for plan in self.plans.values() for one in plan.resources]
+        numbers = range(first, first + count)
+        offers = [[one.curves[number].offer(one.name, bus_of[one.name]) for one in resources] for number in numbers]
+        intervals = self.intervals[first : first + count]
+        return region_days(self.case, intervals, self.region_of_site, offers, self.parameters.rules)
+
+    def with_plans(self, days: Iterable[PlannedDay]) -> ScenarioMarket:
+        """Return the market in which units, and the stores of the case, offer what these plans allow."""
+        planned = {one.start_s: day.offers(number) for day in days for number, one in enumerate(day.intervals)}
+        names = next(iter(planned.values()))
+        stores = tuple(site for site in self.parameters.stores if site.store.name not in names)
+        parameters = replace(self.parameters, planned=planned, stores=stores)
+        plans = plans_of_case(self.case, self.intervals, self.region_of_site, self.owners, parameters)
+        return replace(self, parameters=parameters, plans=plans)
 
     def expected_prices(self) -> dict[str, tuple[int, ...]]:
         """Return the prices that each store would expect if its forecast had no random error."""

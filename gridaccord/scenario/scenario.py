@@ -47,7 +47,7 @@ from gridaccord.scenario.stores import (
     WaterPump,
 )
 from gridaccord_base.identities import counted_settings
-from topology.case_files import case_files, regions_file
+from topology.case_files import case_files, commitment_files, regions_file
 from topology.grid import Convention
 
 Share = Annotated[float, Field(ge=0, le=1)]
@@ -308,6 +308,8 @@ class Scenario(Strict):
     """The outages that every dispatch survives: `n-1` for each electric branch, or a list of branch ids."""
     losses: bool = False
     """Whether the market produces the losses of lines, and includes them in prices."""
+    commitment: bool = False
+    """Whether a day-ahead stage decides which units run, within their minimums, ramps and minimum times."""
 
     @model_validator(mode="after")
     def _every_organization_has_a_host(self) -> Scenario:
@@ -336,7 +338,9 @@ class Scenario(Strict):
         settings = counted_settings(self)
         cluster = counted_settings(self.cluster)
         settings["cluster"] = {key: value for key, value in cluster.items() if key not in ("address", "spread")}
-        settings["case"] = {path.name: _file_hash(path) for path in case_files(self.case)}
+        files = {path.name: path for path in case_files(self.case)}
+        files |= commitment_files(self.case) if self.commitment else {}
+        settings["case"] = {name: _file_hash(path) for name, path in files.items()}
         file = regions_file(self.regions)
         return settings if file is None else settings | {"regions": _file_hash(file)}
 

@@ -2,6 +2,7 @@
 
 coupled     the outcome of an interval, in MW and money per MWh
 reading     builds that outcome from the market's integer results
+day_ahead   the plans of the day-ahead stage, and what units cost and earn under them
 summary     sums over all intervals
 output      the outcome as CSV files
 money       a larger unit of money, for coupling very high prices

@@ -16,11 +16,12 @@ from coordinator.market.coupling.session import DEFAULT_ROUND_LIMIT
 from gridaccord.scenario.cases import interval_at, market_intervals, run_intervals
 from gridaccord.study import display
 from gridaccord.study.coupled import IntervalResult
+from gridaccord.study.day_ahead import PaymentRow, PlanRow
 from gridaccord.study.market import DEFAULT_WINDOW_PER_MWH
 from gridaccord.study.output import ResultFolder, claim_folder
 from gridaccord.study.study import Settings, Study, check_case, relaxes_minimum
 from gridaccord.study.summary import summarize
-from topology.case_files import BY_AREA, input_files, read_case, scenario_folders
+from topology.case_files import BY_AREA, commitment_files, input_files, read_case, scenario_folders
 from topology.csv_folder import write_csv_folder
 from topology.grid import outage_list
 from topology.plausibility import convention_warnings
@@ -85,6 +86,12 @@ Security = Annotated[
     ),
 ]
 Losses = Annotated[bool, typer.Option("--losses", help="Produce the losses of lines, and include them in prices.")]
+DayAheadOption = Annotated[
+    bool,
+    typer.Option(
+        "--commitment", help="Decide a day ahead which units run, within their minimums, ramps and minimum times."
+    ),
+]
 RoundLimit = Annotated[int, typer.Option(min=1, help="Give up after this number of rounds.")]
 Seed = Annotated[int, typer.Option(help="Breaks ties between equally good prices.")]
 Asset = Annotated[str, typer.Option(help="The currency.")]
@@ -136,6 +143,7 @@ def clear(
     plan: Planning = None,
     security: Security = "",
     losses: Losses = False,
+    commitment: DayAheadOption = False,
 ) -> None:
     """Clear one interval of a case: prices, flows and dispatch."""
     settings = Settings(
@@ -149,12 +157,13 @@ def clear(
         asset,
         security=outage_list(security),
         losses=losses,
+        commitment=commitment,
     )
     _progress(f"reading {case}", quiet)
-    content = read_case(case, plan=_plans(plan, relax_minimum))
+    content = read_case(case, plan=_plans(plan, settings))
     interval = interval_at(market_intervals(content, str(case)), time, str(case))
     study = Study(content, settings)
-    _progress(f"coupling {len(study.region_names)} regions", quiet)
+    _progress(f"coupling {len(study.region_names)} regions" + ", with a plan for each day" * commitment, quiet)
     result = study.couple(interval)
     report = display.ClearReport(
         settings=study.settings,
@@ -165,6 +174,7 @@ def clear(
         central=study.central(interval) if check else None,
         with_prices=prices,
         tables=[name for name, wanted in (("dispatch", dispatch), ("flows", flows)) if wanted],
+        plan=None if study.day_ahead is None else list(study.day_ahead.plan_rows(interval)),
     )
     if as_json:
         _print_json(display.clear_json(report, content.grid.name))
@@ -188,6 +198,7 @@ def couple(
     plan: Planning = None,
     security: Security = "",
     losses: Losses = False,
+    commitment: DayAheadOption = False,
 ) -> None:
     """Clear all intervals of a case, without ledgers or devices."""
     settings = Settings(
@@ -200,6 +211,7 @@ def couple(
         asset=asset,
         security=outage_list(security),
         losses=losses,
+        commitment=commitment,
     )
     scenarios = scenario_folders(case)
     if output is not None:
@@ -222,10 +234,10 @@ def _run_scenario(
     plan: bool | None,
 ) -> display.Json:
     """Couple the intervals of one folder. Show and write each result, and the totals at the end."""
-    plan = _plans(plan, settings.relax_minimum)
+    plan = _plans(plan, settings)
     case = read_case(folder, plan=plan)
     intervals = run_intervals(case, str(folder), hours)
-    study = Study(case, settings)
+    study = Study(case, settings, intervals)
 
     def show_line(line: str) -> None:
         # With --json these lines only show progress, so they belong on standard error.
@@ -236,6 +248,8 @@ def _run_scenario(
         f"{case.grid.name}: {len(case.grid.buses)} buses, {len(case.grid.resources)} units, {len(intervals)} intervals"
         f", convention {study.settings.convention}"
     )
+    if settings.commitment:
+        show_line("regions commit their units before each day; this can take a minute")
     show_line(display.interval_heading(study.area_labels, settings.asset))
     documents: list[display.Json] = []
     with ResultFolder(target) if target is not None else nullcontext() as written:
@@ -250,10 +264,16 @@ def _run_scenario(
                 yield result
 
         summary = summarize(coupled(), case.grid.resources, study.setup_bytes, relaxes_minimum(case, settings))
+        inputs = {path.name: path for path in input_files(folder, settings.regions)}
+        if (day_ahead := study.day_ahead) is not None:
+            summary, inputs = summary.with_day_ahead(day_ahead.report()), inputs | commitment_files(folder)
+            if written is not None:
+                written.add_table(
+                    "plan", PlanRow._fields, (row for one in intervals for row in day_ahead.plan_rows(one))
+                )
+                written.add_table("side_payments", PaymentRow._fields, day_ahead.payment_rows())
         if written is not None:
-            written.finish(
-                asdict(study.settings) | {"hours": hours, "plan": plan}, input_files(folder, settings.regions)
-            )
+            written.finish(asdict(study.settings) | {"hours": hours, "plan": plan}, inputs)
     if not as_json:
         display.show_summary(case.grid.name, summary, settings.asset, study.warnings)
     document = display.scenario_json(str(folder), case.grid.name, study.warnings, summary, documents)
@@ -284,8 +304,11 @@ def convert(
     _progress(f"{target}: {len(content.grid.buses)} buses, {len(content.grid.resources)} units", quiet)
 
 
-def _plans(plan: bool | None, relax_minimum: bool | None) -> bool:
-    return relax_minimum is None if plan is None else plan
+def _plans(plan: bool | None, settings: Settings) -> bool:
+    if settings.commitment and (plan or settings.relax_minimum is not None):
+        other = "--plan" if plan else "--relax-minimum" if settings.relax_minimum else "--keep-minimum"
+        raise typer.BadParameter(f"--commitment and {other} both decide which units run; give only one")
+    return settings.relax_minimum is None and not settings.commitment if plan is None else plan
 
 
 def _progress(line: str, quiet: bool) -> None:

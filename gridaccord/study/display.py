@@ -14,6 +14,7 @@ from rich.console import Console
 from rich.table import Table
 
 from gridaccord.study.coupled import BranchFlow, CentralReference, IntervalResult, NamedPower
+from gridaccord.study.day_ahead import COMMITTED, DayAheadReport, PlanRow
 from gridaccord.study.output import records
 from gridaccord.study.study import Settings
 from gridaccord.study.summary import RunSummary, commitment_note
@@ -38,6 +39,7 @@ class ClearReport:
     with_prices: bool = False
     tables: Sequence[str] = ()
     """Names of the tables to print in full: dispatch, flows."""
+    plan: Sequence[PlanRow] | None = None
 
     @property
     def relative_difference(self) -> float | None:
@@ -79,6 +81,8 @@ def clear_json(report: ClearReport, case: str) -> Json:
     }
     if report.central is not None:
         document["central"] = asdict(report.central) | {"relative_difference": report.relative_difference}
+    if report.plan is not None:
+        document["plan"] = [row._asdict() for row in report.plan]
     if report.with_prices:
         document["prices"] = [asdict(price) for price in result.prices]
     return document
@@ -220,7 +224,7 @@ def show_clear(report: ClearReport, case: str) -> None:
             f"{low} to {high} {asset}/{measure.unit}, demand-weighted average {mean}"
         )
     pairs["convention"] = str(report.settings.convention)
-    pairs["commitment"] = commitment_note(report.relaxed_minimum)
+    pairs["commitment"] = COMMITTED if report.settings.commitment else commitment_note(report.relaxed_minimum)
     _show_pairs(console, pairs)
     _show_regions(console, result, asset)
     _show_congested(console, result, asset)
@@ -334,9 +338,19 @@ def show_summary(name: str, summary: RunSummary, asset: str, warnings: Sequence[
             "commitment": f"{commitment.note}; {commitment.below_minimum_unit_hours:g} of "
             f"{commitment.running_unit_hours:g} unit-hours of operation were below the published minimum, "
             f"{commitment.ramp_breaches} ramp breaches",
-        },
+        }
+        | ({} if summary.day_ahead is None else _day_ahead_pairs(summary.day_ahead, asset)),
     )
     _show_warnings(console, warnings)
+
+
+def _day_ahead_pairs(report: DayAheadReport, asset: str) -> dict[str, str]:
+    paid = ", ".join(f"{region} {money:,.2f}" for region, money in report.side_payments.items())
+    return {
+        "commitment": f"{COMMITTED}; {report.broken_limits} limits broken; {report.bytes:,} bytes published",
+        "starts": f"{report.starts}; starts and stops cost {report.switching_cost:,.2f} {asset} of the totals above",
+        "side payments": f"{sum(report.side_payments.values()):,.2f} {asset}, by region: {paid}",
+    }
 
 
 def _total(energy_mwh: Mapping[str, float]) -> str:

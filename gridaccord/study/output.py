@@ -5,7 +5,7 @@ from __future__ import annotations
 import csv
 import hashlib
 import json
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import ExitStack
 from datetime import UTC, datetime
 from importlib.metadata import version
@@ -44,6 +44,7 @@ class ResultFolder:
         self._path = path
         self._files = ExitStack()
         self._started = _now()
+        self._tables = list(_COLUMNS)
 
     def __enter__(self) -> Self:
         self._path.mkdir(parents=True, exist_ok=True)
@@ -68,15 +69,24 @@ class ResultFolder:
         for name, rows in _rows(result).items():
             self._writers[name].writerows([result.interval.time, *map(_text, row)] for row in rows)
 
-    def finish(self, options: Mapping[str, str | int | float | None], inputs: Sequence[Path]) -> None:
+    def add_table(self, name: str, columns: Sequence[str], rows: Iterable[Sequence[_Cell]]) -> None:
+        """Write a table that only some studies have."""
+        with (self._path / f"{name}.csv").open("x", encoding="utf-8", newline="") as stream:
+            csv.writer(stream, lineterminator="\n").writerows([columns, *([*map(_text, row)] for row in rows)])
+        self._tables.append(name)
+
+    def finish(
+        self, options: Mapping[str, str | int | float | None], inputs: Sequence[Path] | Mapping[str, Path]
+    ) -> None:
         """Write the manifest, with the versions, options and inputs that are needed to repeat the run."""
+        named = inputs if isinstance(inputs, Mapping) else {path.name: path for path in inputs}
         manifest = {
             "gridaccord": version("gridaccord"),
             "solver": f"highspy {version('highspy')}",
             "seed": options["seed"],
             "options": dict(options),
-            "inputs": {path.name: hashlib.sha256(path.read_bytes()).hexdigest() for path in inputs},
-            "outputs": [f"{name}.csv" for name in _COLUMNS],
+            "inputs": {name: hashlib.sha256(path.read_bytes()).hexdigest() for name, path in named.items()},
+            "outputs": [f"{name}.csv" for name in self._tables],
             "started": self._started,
             "finished": _now(),
         }

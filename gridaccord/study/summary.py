@@ -1,18 +1,19 @@
 """Adds up the results of a run interval by interval, so that they need not all be in memory.
 
 It also counts how often units run below their published minimum, or change faster than their ramp rate. Both can
-happen: the market always ignores ramp rates, and with `--relax-minimum` it ignores minimums too.
+happen without `--commitment`: the market then ignores ramp rates, and with `--relax-minimum` also minimums.
 """
 
 from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from statistics import fmean
 
 from actors.fleet.area_price import PricedDemand, weighted_lmp
 from gridaccord.study.coupled import IntervalResult, NamedPower, UnitDispatch
+from gridaccord.study.day_ahead import COMMITTED, DayAheadReport
 from topology.grid import Resource
 from topology.series import SECONDS_PER_HOUR
 
@@ -72,6 +73,17 @@ class RunSummary:
     commitment: CommitmentReport
     region_lmp_mean: dict[str, float] = field(default_factory=dict)
     """The plain mean of the LMPs over each region's buses and all intervals."""
+    day_ahead: DayAheadReport | None = None
+
+    def with_day_ahead(self, report: DayAheadReport) -> RunSummary:
+        """Return the totals with the costs of starts and stops. Units then have their own rules for ramps."""
+        return replace(
+            self,
+            objective=self.objective + report.switching_cost,
+            production_cost=self.production_cost + report.switching_cost,
+            commitment=replace(self.commitment, ramp_breaches=report.broken_limits, note=COMMITTED),
+            day_ahead=report,
+        )
 
 
 @dataclass(frozen=True, slots=True)
@@ -183,12 +195,13 @@ def _commitment(
     unit_of: Mapping[str, Resource], previous: IntervalResult | None, result: IntervalResult
 ) -> CommitmentReport:
     hours = result.interval.hours
-    running = [unit for unit in result.dispatch if unit.mw > 0 and unit_of[unit.unit].min_mw > 0]
+    units = [unit for unit in result.dispatch if unit.unit in unit_of]
+    running = [unit for unit in units if unit.mw > 0 and unit_of[unit.unit].min_mw > 0]
     below = [unit for unit in running if unit.mw < unit_of[unit.unit].min_mw - _TOLERANCE_MW]
     gapless = previous is not None and previous.interval.end_s == result.interval.start_s
     before = {unit.unit: unit.mw for unit in previous.dispatch} if previous is not None and gapless else {}
     length_h = result.interval.duration_s / SECONDS_PER_HOUR
-    breaches = [unit for unit in result.dispatch if _breaches(unit_of[unit.unit], before, unit, length_h)]
+    breaches = [unit for unit in units if _breaches(unit_of[unit.unit], before, unit, length_h)]
     return CommitmentReport(len(running) * hours, len(below) * hours, len(breaches))
 
 

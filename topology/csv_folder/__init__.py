@@ -1,11 +1,12 @@
 """Reads and writes a case as a folder of CSV files. The documentation of the input formats describes the columns.
 
-layout   the files and their columns
-rows     opens the files, checks their columns, and converts cells
-series   time series, with a row for each value or a column for each element
-costs    piecewise and polynomial costs
-reading  builds the case
-writing  writes a case
+layout      the files and their columns
+rows        opens the files, checks their columns, and converts cells
+series      time series, with a row for each value or a column for each element
+costs       piecewise and polynomial costs
+commitment  the subfolder with the data of the day-ahead stage
+reading     builds the case
+writing     writes a case
 """
 
 from topology.csv_folder.layout import SERIES

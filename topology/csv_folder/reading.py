@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import get_args
 
 from topology.composites import Mix, lossy_link, mix
+from topology.csv_folder.commitment import with_commitment
 from topology.csv_folder.costs import read_costs
 from topology.csv_folder.layout import (
     LAYOUTS,
@@ -90,7 +91,8 @@ def read_csv_folder(path: Path, *, verbatim: bool = False) -> Case:
     costs = read_costs(grid, tables["costs.csv"], tables["cost_polynomials.csv"])
     stores = _stores(grid, tables["stores.csv"])
     series = series_in(folder, grid, stores)
-    return Case(grid, costs, series, (*_unread_files(folder), *folder.warnings, *problems), stores)
+    case = Case(grid, costs, series, (*_unread_files(folder), *folder.warnings, *problems), stores)
+    return with_commitment(case, path, folder.notation)
 
 
 def _stores(grid: Grid, rows: Iterable[Row]) -> tuple[StoreRow, ...]:

@@ -33,13 +33,14 @@ from topology.tables.numbers import CellError, NumberReader
 from topology.tables.table import Table, is_notes
 from topology.tables.text import Notation, keyword
 from topology.tables.times import TimeReader
-from topology.varying import QUANTITIES, series_ids
+from topology.varying import series_ids
 
 _TIME_NAMES = ("time", "timestamp", "datetime", "date_time", "snapshot", "date")
 _NAMED_ALONE = ("demand", "available")
 """The quantities of a bus and of a unit whose id is the whole name of a column."""
 _UNIT_LIKE = {"marginal_cost": "c1"} | dict.fromkeys(
-    ("demand", "available", "must_take", "rating", "reverse_rating", "link_min", "link_max"), "value_mw"
+    ("demand", "available", "must_take", "rating", "reverse_rating", "link_min", "link_max", "reserve", "minimum"),
+    "value_mw",
 )
 """For each quantity whose name does not show its unit, a column with the same unit."""
 
@@ -61,16 +62,21 @@ def with_series(case: Case, path: Path) -> Case:
 
 def series_in(folder: Folder, grid: Grid, stores: Iterable[StoreRow]) -> Series:
     """Return the time series of a case, and add their warnings to those of the folder."""
+    return series_of(folder, series_ids(grid, stores), grid.measures)
+
+
+def series_of(folder: Folder, ids: _Ids, measures: Sequence[Measure]) -> Series:
+    """Return the time series of a folder. `ids` has the valid quantities, each with the ids of its elements."""
     if SERIES not in folder.files:
         return Series()
     table = _with_usual_names(folder.table(SERIES, (*LAYOUTS[SERIES].columns, *_TIME_NAMES)))
     times = [place for place in (table.find("date"), table.position("time")) if place is not None]
-    instants, ids = _instants(folder, table, times), series_ids(grid, stores)
+    instants = _instants(folder, table, times)
     if {"element", "id", "value_mw"} & set(table.keys):
         layout = LAYOUTS[SERIES]
         folder.columns(table, layout._replace(columns=(*layout.columns, *(table.keys[place] for place in times))))
-        return _aligned(instants, _long(instants, ids, grid.measures))
-    return _aligned(instants, _wide(instants, times, ids, grid.measures))
+        return _aligned(instants, _long(instants, ids, measures))
+    return _aligned(instants, _wide(instants, times, ids, measures))
 
 
 def _with_usual_names(table: Table) -> Table:
@@ -113,7 +119,7 @@ def _long(instants: Instants, ids: _Ids, measures: Sequence[Measure]) -> _Column
     columns = {}
     for rows in rows_by_group(element_of * len(names.texts) + names.codes[:, 0]):
         element, name = quantities[element_of[rows[0]]], names.texts[names.codes[rows[0], 0]]
-        if not name and QUANTITIES[element].owner == "interval" and WHOLE_CASE not in names.texts:
+        if not name and ids[element] == {WHOLE_CASE} and WHOLE_CASE not in names.texts:
             name = WHOLE_CASE
         if name not in ids[element]:
             raise table.error(rows[0], f"id {name!r} does not exist", "correct it, or add the element that it names")

@@ -7,6 +7,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from operator import attrgetter
 from pathlib import Path
 
+from topology.csv_folder.commitment import FOLDER, commitment_tables
 from topology.csv_folder.layout import (
     LAYOUTS,
     OUTPUT_COLUMNS,
@@ -18,6 +19,7 @@ from topology.grid import (
     INSIDE,
     Branch,
     Case,
+    Commitment,
     Grid,
     Resource,
 )
@@ -70,10 +72,18 @@ def write_csv_folder(case: Case, path: Path) -> None:
     for name, rows in tables.items():
         # Runs record a hash of these files, so a case that does not need the last column keeps its earlier bytes.
         end = -1 if name == "converters.csv" and not has_minimum else None
-        with (path / name).open("w", encoding="utf-8", newline="") as stream:
-            writer = csv.writer(stream, lineterminator="\n")
-            writer.writerow(LAYOUTS[name].columns[:end])
-            writer.writerows(map(_cell_text, row[:end]) for row in rows)
+        _write(path / name, LAYOUTS[name].columns[:end], (row[:end] for row in rows))
+    if case.commitment != Commitment() or (path / FOLDER).is_dir():
+        (path / FOLDER).mkdir(exist_ok=True)
+        for name, (columns, rows) in commitment_tables(case).items():
+            _write(path / FOLDER / name, columns, rows)
+
+
+def _write(file: Path, columns: Sequence[str], rows: Iterable[Sequence[_Cell]]) -> None:
+    with file.open("w", encoding="utf-8", newline="") as stream:
+        writer = csv.writer(stream, lineterminator="\n")
+        writer.writerow(columns)
+        writer.writerows(map(_cell_text, row) for row in rows)
 
 
 def _cells(name: str, elements: Iterable[Element]) -> Iterable[Sequence[_Cell]]:

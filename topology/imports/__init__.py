@@ -7,5 +7,6 @@ cgmes                    CGMES models
 pandapower_tables        the tables in pandapower's JSON files
 pandapower_transformers  pandapower's model of transformers
 pandapower               pandapower networks
+pglib_uc                 instances of PGLib-UC
 rts_gmlc                 the source tables of RTS-GMLC
 """

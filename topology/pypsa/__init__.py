@@ -1,13 +1,14 @@
 """PyPSA networks: folders of CSV files, and netCDF files. PyPSA parses and writes them, so it has to be installed.
 
-elements   the attributes of a network's elements, as arrays over all snapshots
-snapshots  times and weights of snapshots, investment periods and scenarios
-operation  the limits and costs of anything that the market dispatches
-stores     storage units and stores
-plan       the decisions that link snapshots: storage, commitment, ramps and budgets
-buses      buses with their carriers, areas and positions
-reading    cases from PyPSA networks
-early      networks as early releases read them, for their stored runs
-pieces     the offers of a unit, as generators with one cost each
-writing    cases as PyPSA networks
+elements    the attributes of a network's elements, as arrays over all snapshots
+snapshots   times and weights of snapshots, investment periods and scenarios
+operation   the limits and costs of anything that the market dispatches
+stores      storage units and stores
+plan        the decisions that link snapshots: storage, commitment, ramps and budgets
+commitment  the rules of generators for the day-ahead stage
+buses       buses with their carriers, areas and positions
+reading     cases from PyPSA networks
+early       networks as early releases read them, for their stored runs
+pieces      the offers of a unit, as generators with one cost each
+writing     cases as PyPSA networks
 """

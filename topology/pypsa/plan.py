@@ -19,7 +19,7 @@ from topology.pypsa.elements import BRANCHES, DISPATCHED, STORES, Element, Eleme
 from topology.pypsa.operation import Operation, operation_of
 from topology.pypsa.stores import Stores
 
-STORAGE, COMMITMENT, SHIFT = "storage", "commitment", "phase shift"
+STORAGE, COMMITMENT, RAMPS, SHIFT = "storage", "commitment", "ramp limits", "phase shift"
 _RAMPS = ("ramp_limit_up", "ramp_limit_down", "ramp_limit_start_up", "ramp_limit_shut_down")
 _STORE_RULES = ("cyclic_state_of_charge", "e_cyclic", "marginal_cost", "marginal_cost_quadratic")
 _STORE_RULES_OF_CONTENT = ("cyclic_state_of_charge_per_period", "e_cyclic_per_period", "marginal_cost_storage")
@@ -45,7 +45,7 @@ def reasons_to_plan(elements: Elements, stores: Stores) -> Reasons:
         tests = {
             **{f"global constraint {budget_of[carrier]}": True for carrier in carriers if carrier in budget_of},
             STORAGE: one.kind in STORES and not stores.is_boundless(one),
-            "ramp limits": one.is_set(*_RAMPS),
+            RAMPS: one.is_set(*_RAMPS),
             "energy limits": one.is_set("e_sum_min", "e_sum_max"),
             "maintenance": bool(one.row.get("maintainable")),
             "commitment in parts": is_committable and bool(one["p_nom_mod"].any() or one.curves),

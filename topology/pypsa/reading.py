@@ -35,9 +35,10 @@ from topology.grid import (
     StoreRow,
 )
 from topology.pypsa.buses import read_buses
+from topology.pypsa.commitment import CommitmentReader, has_rules
 from topology.pypsa.elements import BRANCHES, CONVERTERS, DISPATCHED, STORES, Element, Elements, compact
 from topology.pypsa.operation import Operation, operation_of
-from topology.pypsa.plan import STORAGE, Plan, has_own_rules, reasons_to_plan, with_results
+from topology.pypsa.plan import COMMITMENT, RAMPS, STORAGE, Plan, has_own_rules, reasons_to_plan, with_results
 from topology.pypsa.snapshots import Snapshots
 from topology.pypsa.stores import Stores
 from topology.validation import counted, store_remedy, validate
@@ -118,11 +119,14 @@ class _Reader:
         self._links: dict[str, ControllableLink] = {}
         self._converters: list[Converter] = []
         self._costs: list[CostRow] = []
+        self._commitment = CommitmentReader(self._snapshots)
 
     def case(self, name: str) -> Case:
         """Return the case, with its warnings."""
         for one in self._elements.of("generators"):
-            self._add_at_bus(one, self._operation(one), "generator")
+            unit = self._add_at_bus(one, self._operation(one), "generator")
+            if not self._plan and has_rules(one):
+                self._commitment.add(one, self._units[unit])
         for one in self._elements.of(*CONVERTERS):
             self._add_link(one)
         bidding = [one for one in self._elements.of(*STORES) if not self._add_store_as_unit(one)]
@@ -142,7 +146,7 @@ class _Reader:
         )
         found, stores = validate(grid, any_converter=True), self._bidding_stores(bidding, grid)
         warnings = (*self._snapshots.notes, *self._warnings, *(counted(*one) for one in self._named.items()), *found)
-        return Case(grid, tuple(self._costs), self._snapshots.series(), warnings, stores)
+        return Case(grid, tuple(self._costs), self._snapshots.series(), warnings, stores, self._commitment.found)
 
     def _demand_mw(self) -> dict[str, FloatArray]:
         demand_mw: dict[str, FloatArray] = {}
@@ -157,6 +161,9 @@ class _Reader:
         reason = self._reasons.get((element.kind, element.name), "")
         if reason and self._plan:
             self._named[f"elements that follow {self._origin}, because of {reason}"].append(element.name)
+        elif reason in (COMMITMENT, RAMPS) and has_rules(element):
+            problem = f"only `--commitment` and the plan of `clear` and `couple` respect the {reason}"
+            self._named[problem].append(element.name)
         elif reason and (reason != STORAGE or has_own_rules(element)):
             rule = "costs and targets of stores" if reason == STORAGE else reason
             self._named[f"only the plan of `clear` and `couple` respects the {rule}"].append(element.name)
@@ -179,10 +186,11 @@ class _Reader:
             np.nan_to_num(limit_mw, posinf=self._ample_mw, neginf=-self._ample_mw), -self._most_mw, self._most_mw
         )
 
-    def _add_at_bus(self, element: Element, operation: Operation, kind: str) -> None:
+    def _add_at_bus(self, element: Element, operation: Operation, kind: str) -> str:
         bus, name = self._buses[element.text("bus")], _unique(element.name, kind, self._units)
         unit = Resource(name, bus.id, 0.0, 0.0, bus.carrier, element.text("carrier") or kind)
         self._add_unit(unit, self._in_mw(operation, element["sign"]))
+        return name
 
     def _add_unit(self, unit: Resource, operation: Operation) -> None:
         """Add a unit with the limits and costs of an operation.

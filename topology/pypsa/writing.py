@@ -219,5 +219,7 @@ def _warnings(case: Case, models: _Models) -> Iterator[str]:
         yield counted("elements left out because they are out of service", idle)
     if reserves := [one.id for one in case.stores if _values(case.table, "min_mwh", one.id, one.min_mwh).any()]:
         yield counted("stores whose min_mwh is left out", reserves)
+    if ruled := [one.id for one in case.commitment.units]:
+        yield counted("units whose rules of commitment are left out", ruled)
     if grid.measures:
         yield counted("carriers exported in MW instead of their own unit", [one.carrier for one in grid.measures])

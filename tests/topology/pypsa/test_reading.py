@@ -50,7 +50,9 @@ def test_a_dear_unit_sets_its_price(tmp_path):
 def test_without_a_plan_the_approximation_is_named(tmp_path):
     (found,) = gridaccord("couple", saved(tmp_path, "committable"), "--no-plan", "--json").json["scenarios"]
     assert found["objective"] == pytest.approx(4000)
-    assert found["warnings"] == ["only the plan of `clear` and `couple` respects the commitment: 1 (coal)"]
+    assert found["warnings"] == [
+        "only `--commitment` and the plan of `clear` and `couple` respect the commitment: 1 (coal)"
+    ]
 
 
 def test_results_are_used_only_while_they_fit_the_network(tmp_path):

@@ -1,0 +1,155 @@
+"""The day-ahead stage: the steps of one region, and all regions in one process.
+
+Regions rehearse the day, disclose, and decide in turn. Then they rehearse again with the offers of their plans. If that
+finds new limits or other losses, the plans are adjusted. Regions decide again only if adjusting is not enough.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Generator, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any, NamedTuple
+
+import numpy as np
+
+from coordinator.commitment.check import check_assets, check_plan
+from coordinator.commitment.day_program import LIMIT_DOUBT
+from coordinator.commitment.disclosure import Disclosure, RegionDay, Turn, disclose, own_plan
+from coordinator.commitment.model import CommitmentError, Plan
+from coordinator.commitment.rehearsal import KnownGrid, Rehearsal, rehearsal, rehearse
+from coordinator.commitment.turn import MessageError, dispatch_again, read_disclosures, required_reserve_w, take_turn
+from coordinator.consensus.errors import DecodeError
+from coordinator.market.coupling.session import CouplingSession
+from coordinator.market.offers import MarketRules
+
+MOST_REHEARSALS = 6
+_NOTABLE_RISE = 0.005
+"""Regions decide again if new limits or losses raise the cost by this share."""
+
+
+class Planned(NamedTuple):
+    """A region's checked plan, the last turn, and the reserve that all regions together require.
+
+    The plan `is_settled` if its rehearsal found no new limit, and the losses that were expected.
+    """
+
+    plan: Plan
+    turn: Turn
+    reserve_w: tuple[int, ...]
+    is_settled: bool
+
+
+def region_stage(
+    day: RegionDay, order: Sequence[str], rules: MarketRules
+) -> Generator[Rehearsal | bytes, Any, Planned]:
+    """Take one region through the stage. `order` names the regions that take part, in the order of their turns.
+
+    The generator yields a `Rehearsal` and then receives a `Rehearsed` for each interval. Intervals of one network must
+    have the same object as their `grid`. Or it yields bytes, which may be empty, and then receives the bytes of every
+    region by name. All regions take the same kind of step at the same time.
+
+    Raises MessageError, CommitmentError, InfeasibleError, SolverError.
+    """
+    check_assets(day.assets, rules)
+    known = KnownGrid()
+    known.learn((yield rehearsal(day, None)))
+    messages = yield disclose(day, known.networks, known.states)
+    disclosures = read_disclosures(messages, day.region, rules)
+    turn = yield from _turns(day.region, order, messages, disclosures, None, rules)
+    for _ in range(MOST_REHEARSALS - 1):
+        known.learn((yield rehearsal(day, own_plan(day, turn.encode()))))
+        messages = yield disclose(day, known.networks, known.states)
+        earlier, disclosures = disclosures, read_disclosures(messages, day.region, rules)
+        if is_settled := _is_as_expected(earlier, disclosures):
+            break
+        before, leader = turn, order[0]
+        heard = yield dispatch_again(leader, messages, turn.encode(), rules) if day.region == leader else b""
+        turn = _checked_turn(leader, heard[leader], disclosures, before, may_decide=False)
+        if turn.missing_w > before.missing_w or turn.cost_micro - before.cost_micro > _NOTABLE_RISE * abs(
+            before.cost_micro
+        ):
+            turn = yield from _turns(day.region, order, messages, disclosures, turn, rules)
+    return Planned(own_plan(day, turn.encode()), turn, required_reserve_w(disclosures), is_settled)
+
+
+def _turns(
+    own: str,
+    order: Sequence[str],
+    messages: Mapping[str, bytes],
+    disclosures: Sequence[Disclosure],
+    turn: Turn | None,
+    rules: MarketRules,
+) -> Generator[bytes, Mapping[str, bytes], Turn]:
+    for region in order:
+        heard = yield take_turn(own, messages, turn.encode() if turn else None, rules) if region == own else b""
+        turn = _checked_turn(region, heard[region], disclosures, turn, may_decide=True)
+    assert turn is not None
+    return turn
+
+
+def _checked_turn(
+    region: str, data: bytes, disclosures: Sequence[Disclosure], before: Turn | None, *, may_decide: bool
+) -> Turn:
+    """Return a turn. Raises MessageError if it changes the decision of another region, or if a plan breaks a limit."""
+    try:
+        turn = Turn.decode(data)
+        assets, on = {one.region: one.assets for one in disclosures}, {one.region: one.on for one in turn.decisions}
+        expected = {one.region: one.on for one in before.decisions} if before else {}
+        expected |= {region: on.get(region, ())} if may_decide else {}
+        if [(one.region, one.on) for one in turn.decisions] != sorted(expected.items()):
+            raise CommitmentError("it does not keep the decisions so far")
+        if [len(one) for one in on[region]] != [assets[region].count] * len(assets[region].units):
+            raise CommitmentError("it does not decide about each of its units in each interval")
+        if len(turn.plans) != (len(assets) if len(on) == len(assets) else 0):
+            raise CommitmentError("it must have a plan for each region once all have decided")
+        for name, plan in zip(on, turn.plans, strict=False):
+            check_plan(assets[name], plan)
+            if tuple(unit.on for unit in plan.units) != on[name]:
+                raise CommitmentError(f"the plan of region {name} differs from its decision")
+    except (DecodeError, CommitmentError) as error:
+        raise MessageError(region, str(error)) from None
+    return turn
+
+
+def _is_as_expected(earlier: Sequence[Disclosure], later: Sequence[Disclosure]) -> bool:
+    """Return whether no limit is new, and whether the margins of the plan cover the change of the losses."""
+    networks = earlier[0].networks
+    if [one.rows for one in networks] != [one.rows for one in later[0].networks]:
+        return False
+    for number, period in enumerate(earlier[0].periods):
+        old, new = (np.sum([one.periods[number].fixed_w for one in all_], axis=0) for all_ in (earlier, later))
+        is_balance = np.arange(len(old)) < networks[period.network].balances
+        doubt_w = sum(one.periods[number].doubt_w for one in earlier)
+        if (abs(new - old) > doubt_w * np.where(is_balance, 1, LIMIT_DOUBT)).any():
+            return False
+    return True
+
+
+@dataclass(frozen=True)
+class Stage:
+    """The outcome of each region, and the size of all disclosures and turns."""
+
+    planned: Mapping[str, Planned]
+    bytes_sent: int
+
+
+def plan_day(days: Sequence[RegionDay], sessions: Sequence[CouplingSession], rules: MarketRules) -> Stage:
+    """Take all regions through the stage in this process. `sessions` has the coupling of each interval's network."""
+    names = [day.region for day in days]
+    regions = [region_stage(day, names, rules) for day in days]
+    replies: Sequence[Any] = [None] * len(days)
+    planned, bytes_sent = {}, 0
+    while True:
+        said: list[Any] = []
+        for name, region, reply in zip(names, regions, replies, strict=True):
+            try:
+                said.append(region.send(reply))
+            except StopIteration as end:
+                planned[name] = end.value
+        if planned:
+            return Stage(planned, bytes_sent)
+        if isinstance(said[0], Rehearsal):
+            replies = rehearse(sessions, said)
+        else:
+            replies = [dict(zip(names, said, strict=True))] * len(days)
+            bytes_sent += sum(map(len, said))

@@ -1,0 +1,195 @@
+"""What each region brings to the day-ahead stage: its units and stores in integers, and all else that it expects."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
+
+from coordinator.commitment.costs import shares_micro
+from coordinator.commitment.disclosure import RegionDay
+from coordinator.commitment.model import (
+    INTERVALS_MAX,
+    MILLION,
+    NO_LIMIT_W,
+    Assets,
+    CommitmentError,
+    Output,
+    State,
+    Store,
+    Unit,
+)
+from coordinator.market.costs import offer_from_cost
+from coordinator.market.offers import MarketRules, Offer
+from gridaccord.scenario.cases import SECONDS_PER_HOUR, MarketInterval
+from gridaccord.scenario.price_caps import within_limits
+from gridaccord.scenario.stores import CaseStore
+from topology.grid import ELECTRICITY, MINIMUM, RESERVE, Case, CostRow, Resource, StoreRow, UnitRules
+from topology.units import watts
+from topology.varying import is_off, varied
+
+SECONDS_PER_DAY = 24 * SECONDS_PER_HOUR
+_LONG = 1 << 20
+"""A number of intervals that is longer than any minimum time."""
+
+
+def days(intervals: Sequence[MarketInterval]) -> list[range]:
+    """Divide intervals into days of 24 hours. A gap also begins a new day. Raises CommitmentError for mixed lengths."""
+    firsts = [0]
+    for number, one in enumerate(intervals[1:], start=1):
+        first = intervals[firsts[-1]]
+        if one.duration_s != first.duration_s:
+            problem = f"commitment needs intervals of one length, but the one at {one.time} differs"
+            raise CommitmentError(f"{problem}; give the series equal steps")
+        is_full = one.end_s - first.start_s > SECONDS_PER_DAY or number - firsts[-1] == INTERVALS_MAX
+        if is_full or one.start_s != intervals[number - 1].end_s:
+            firsts.append(number)
+    return [*map(range, firsts, [*firsts[1:], len(intervals)])]
+
+
+def committed_units(case: Case) -> dict[str, UnitRules]:
+    """Return the rules of the units that the stage plans: those with rules, a minimum power or a ramp."""
+    given = {rules.id: rules for rules in case.commitment.units}
+    varying = {name for quantity, name in case.commitment.series if quantity == MINIMUM}
+    return {
+        unit.id: given.get(unit.id) or UnitRules(unit.id, must_run=not unit.min_mw and unit.id not in varying)
+        for unit in case.grid.resources
+        if unit.in_service and unit.min_mw >= 0
+        if unit.id in given or unit.id in varying or unit.min_mw or unit.ramp_mw_per_h is not None
+    }
+
+
+def store_name(store: StoreRow) -> str:
+    """Return the name that a store of the case has in plans and in runs."""
+    return CaseStore.of(store).resource
+
+
+def region_days(
+    case: Case,
+    intervals: Sequence[MarketInterval],
+    region_of_site: Mapping[str, str],
+    offers: Sequence[Sequence[Offer]],
+    rules: MarketRules,
+) -> dict[str, RegionDay]:
+    """Return each region's inputs for the intervals of one day. Units begin in the state that the case gives.
+
+    `offers` has the expected offers of all units and loads in each interval, under the names of their resources. Those
+    of planned units are left out. Regions share the required reserve by their demand.
+
+    Raises CommitmentError, OfferError.
+    """
+    units = list(_units(case, intervals, rules))
+    stores = [(_store(row, intervals), row.bus) for row in case.stores]
+    site_of = {unit.name: site for unit, site in units} | {store.name: site for store, site in stores}
+    regions = list(dict.fromkeys(region_of_site.values()))
+    own = {
+        region: [
+            [one for one in given if one.id not in site_of and region_of_site[one.bus] == region] for given in offers
+        ]
+        for region in regions
+    }
+    reserves_w = []
+    for number, interval in enumerate(intervals):
+        demand_w = [1 + sum(max(-one.fixed_w, 0) for one in own[region][number]) for region in regions]
+        reserves_w.append(shares_micro(watts(interval.day_ahead.get(RESERVE, 0.0)), demand_w))
+    return {
+        region: RegionDay(
+            region,
+            Assets(
+                len(intervals),
+                intervals[0].duration_s,
+                tuple(unit for unit, site in units if region_of_site[site] == region),
+                tuple(store for store, site in stores if region_of_site[site] == region),
+            ),
+            {name: site for name, site in site_of.items() if region_of_site[site] == region},
+            own[region],
+            [shares[place] for shares in reserves_w],
+        )
+        for place, region in enumerate(regions)
+    }
+
+
+def _units(case: Case, intervals: Sequence[MarketInterval], market: MarketRules) -> Iterator[tuple[Unit, str]]:
+    planned, hours = committed_units(case), intervals[0].duration_s / SECONDS_PER_HOUR
+    outputs: dict[str, list[Output | None]] = {name: [] for name in planned}
+    for interval in intervals:
+        now = varied(case, interval.changes)
+        cost_of = {cost.resource: cost for cost in now.costs}
+        for unit in now.grid.resources:
+            if unit.id in planned:
+                outputs[unit.id].append(_output(unit, cost_of.get(unit.id), planned[unit.id], interval, market))
+    for unit in case.grid.resources:
+        if unit.id in planned:
+            own, rules = outputs[unit.id], planned[unit.id]
+            if unit.bus not in case.grid.bus_position or case.grid.carrier_of[unit.bus] != ELECTRICITY:
+                rules = rules._replace(max_reserve_mw=0.0)
+            forced = tuple(number for number, one in enumerate(intervals) if _is_forced(unit.id, one))
+            limited = _limited(case.grid.resource_names[unit.id], unit, rules, hours)
+            yield replace(limited, outputs=tuple(own if len(set(own)) > 1 else own[:1]), must_run_in=forced), unit.bus
+
+
+def _is_forced(unit: str, interval: MarketInterval) -> bool:
+    return bool(interval.must_take_mw.get(unit) or interval.changes.get(("committed", unit)))
+
+
+def _output(
+    unit: Resource, cost: CostRow | None, rules: UnitRules, interval: MarketInterval, market: MarketRules
+) -> Output | None:
+    least_mw = interval.must_take_mw.get(unit.id) or interval.day_ahead.get((MINIMUM, unit.id), unit.min_mw)
+    most_mw = min(unit.max_mw, interval.available_mw.get(unit.id, math.inf))
+    if is_off(unit.id, interval.changes) or (most_mw < least_mw and not _is_forced(unit.id, interval)):
+        return None
+    offer = offer_from_cost(replace(unit, min_mw=least_mw), cost, available_mw=most_mw)
+    output = Output.of(within_limits(offer, market, may_cap=True))
+    return replace(output, min_cost_micro_per_h=output.min_cost_micro_per_h + round(rules.standby_cost_per_h * MILLION))
+
+
+def _limited(name: str, unit: Resource, rules: UnitRules, hours: float) -> Unit:
+    """Return a unit without its outputs. Minimum times are rounded up, and the time before the day down."""
+
+    def count(time_h: float) -> int:
+        return min(math.ceil(round(time_h / hours, 6)), _LONG)
+
+    def limit_w(power_mw: float | None) -> int:
+        return NO_LIMIT_W if power_mw is None else min(watts(power_mw), NO_LIMIT_W)
+
+    def ramp_w(own_mw_per_h: float | None) -> int:
+        per_h = unit.ramp_mw_per_h if own_mw_per_h is None else own_mw_per_h
+        return limit_w(None if per_h is None else per_h * hours)
+
+    up_w, down_w = ramp_w(rules.ramp_up_mw_per_h), ramp_w(rules.ramp_down_mw_per_h)
+    lasted = _LONG if rules.hours_before is None else min(max(int(round(rules.hours_before / hours, 6)), 1), _LONG)
+    power_w = None if rules.power_before_mw is None or not rules.on_before else watts(rules.power_before_mw)
+    return Unit(
+        name,
+        (),
+        State(rules.on_before, lasted, None if power_w is None else (power_w, power_w)),
+        min_up=max(count(rules.min_up_h), 1),
+        min_down=max(count(rules.min_down_h), 1),
+        ramp_up_w=up_w,
+        ramp_down_w=down_w,
+        start_w=max(up_w, watts(unit.min_mw)) if rules.start_mw is None else limit_w(rules.start_mw),
+        stop_w=max(down_w, watts(unit.min_mw)) if rules.stop_mw is None else limit_w(rules.stop_mw),
+        start_costs=tuple({count(off_h): round(cost * MILLION) for off_h, cost in rules.start_costs}.items()),
+        stop_cost_micro=round(rules.stop_cost * MILLION),
+        must_run=rules.must_run,
+        max_reserve_w=limit_w(rules.max_reserve_mw),
+    )
+
+
+def _store(row: StoreRow, intervals: Sequence[MarketInterval]) -> Store:
+    """Return a store that ends the day with no less energy than the case gives it at first."""
+    rows = CaseStore.of(row, [one.changes for one in intervals]).rows or (row,) * len(intervals)
+    first, hours = rows[0], intervals[0].duration_s / SECONDS_PER_HOUR
+    for field in ("min_mwh", "max_mwh", "charge_efficiency", "discharge_efficiency", "loss_per_h"):
+        if len({getattr(one, field) for one in rows}) > 1:
+            raise CommitmentError(f"store {row.id}: {field} varies within a day; for commitment, make it constant")
+    charge_w, discharge_w, inflow_w = (
+        tuple(min(watts(getattr(one, field)), NO_LIMIT_W) for one in rows)
+        for field in ("charge_mw", "discharge_mw", "inflow_mw")
+    )
+    least_wh, most_wh, initial_wh = map(watts, (first.min_mwh, first.max_mwh, min(row.initial_mwh, first.max_mwh)))
+    shares = (first.charge_efficiency, first.discharge_efficiency, (1 - first.loss_per_h) ** hours)
+    ppm = (round(share * MILLION) for share in shares)
+    final_wh = max(initial_wh, least_wh)
+    return Store(store_name(row), least_wh, most_wh, initial_wh, final_wh, charge_w, discharge_w, inflow_w, *ppm)

@@ -1,0 +1,117 @@
+"""Plans the days of a case in this process. Each day begins in the state in which the day before ends."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from functools import cached_property
+from statistics import fmean
+from typing import NamedTuple
+
+from coordinator.commitment.bands import continued
+from coordinator.commitment.costs import day_cost_micro, side_payment_micro, switching_costs_micro
+from coordinator.commitment.disclosure import RegionDay
+from coordinator.commitment.model import MILLION, Output, Unit, UnitPlan
+from coordinator.commitment.rehearsal import planned_outputs
+from coordinator.commitment.stage import MOST_REHEARSALS, Stage, plan_day
+from coordinator.market.coupling.session import CouplingSession
+from coordinator.market.offers import MarketRules, Offer
+from gridaccord.scenario.cases import SECONDS_PER_HOUR, MarketInterval
+from gridaccord.scenario.day_ahead.inputs import days
+from topology.regions import RegionCut
+from topology.varying import Values, of_network
+
+_ROUNDING_W = 2000
+
+
+Results = Mapping[int, Mapping[str, tuple[int, float]]]
+"""The market's dispatch of each resource in W, and its price per MWh, by the start of the interval."""
+
+
+class Account(NamedTuple):
+    """The money of a unit's day, counted as often as its intervals. `cost` includes `switching_cost`."""
+
+    unit: str
+    region: str
+    cost: float
+    switching_cost: float
+    revenue: float
+    side_payment: float
+
+
+@dataclass(frozen=True)
+class PlannedDay:
+    """The inputs and plans of all regions for the intervals of one day."""
+
+    intervals: Sequence[MarketInterval]
+    inputs: Mapping[str, RegionDay]
+    stage: Stage
+
+    @cached_property
+    def outputs(self) -> dict[str, list[Output]]:
+        """What each planned unit and store offers in each interval, by the name of its resource."""
+        plans = ((day, self.stage.planned[region].plan) for region, day in self.inputs.items())
+        return {name: own for day, plan in plans for name, own in planned_outputs(day, plan).items()}
+
+    def offers(self, number: int) -> dict[str, Offer]:
+        """Return the offers of planned units and stores in an interval, by the names of their resources."""
+        site_of = {name: site for day in self.inputs.values() for name, site in day.site_of.items()}
+        return {name: own[number].offer(name, site_of[name]) for name, own in self.outputs.items()}
+
+    @property
+    def units(self) -> Iterator[tuple[str, Unit, UnitPlan]]:
+        """Each planned unit with its region and its plan."""
+        for region, day in self.inputs.items():
+            for unit, plan in zip(day.assets.units, self.stage.planned[region].plan.units, strict=True):
+                yield region, unit, plan
+
+    def accounts(self, results: Results) -> Iterator[Account]:
+        """Yield the money of each planned unit, once the market has cleared the whole day."""
+        duration_s = self.intervals[0].duration_s
+        scale = fmean(one.hours for one in self.intervals) * SECONDS_PER_HOUR / duration_s / MILLION
+        for region, unit, plan in self.units:
+            cleared = [results[one.start_s][unit.name] for one in self.intervals]
+            power_w = [power for power, _ in cleared]
+            revenue = round(sum(power * price for power, price in cleared) * duration_s / SECONDS_PER_HOUR)
+            cost = day_cost_micro(unit, plan.on, power_w, duration_s)
+            paid = side_payment_micro(unit, plan.on, power_w, duration_s, revenue)
+            switching = sum(switching_costs_micro(unit, plan.on))
+            yield Account(unit.name, region, cost * scale, switching * scale, revenue * scale, paid * scale)
+
+    @property
+    def warnings(self) -> Iterator[str]:
+        """What the plans could not achieve."""
+        planned, day = next(iter(self.stage.planned.values())), f"the day from {self.intervals[0].time or 'the start'}"
+        if (missing_w := planned.turn.missing_w) > _ROUNDING_W:
+            yield f"in {day}, the plan misses demand, a limit or the reserve by up to {missing_w / MILLION:,.3f} MW"
+        if not planned.is_settled:
+            yield f"in {day}, limits or losses still changed after {MOST_REHEARSALS} rehearsals"
+
+
+def planned_days(
+    intervals: Sequence[MarketInterval],
+    inputs_of: Callable[[int, int], Mapping[str, RegionDay]],
+    cut_with: Callable[[Values], RegionCut],
+    rules: MarketRules,
+) -> Iterator[PlannedDay]:
+    """Yield the plans of each day.
+
+    `inputs_of` takes the number of the day's first interval, and the count of its intervals. `cut_with` returns the
+    regions of the network with these values of its series.
+
+    Raises CommitmentError, OfferError, InfeasibleError, SolverError, RoundLimitError.
+    """
+    last: PlannedDay | None = None
+    for numbers in days(intervals):
+        own, inputs = intervals[numbers.start : numbers.stop], dict(inputs_of(numbers.start, len(numbers)))
+        if last is not None and last.intervals[-1].end_s == own[0].start_s:
+            for region, day in inputs.items():
+                assets = continued(day.assets, last.inputs[region].assets, last.stage.planned[region].plan)
+                inputs[region] = replace(day, assets=assets)
+        networks = [tuple(of_network(one.changes).items()) for one in own]
+        # A rehearsal only looks for limits, so the usual price caps serve every case.
+        session_of = {key: CouplingSession(cut_with(dict(key)), MarketRules()) for key in dict.fromkeys(networks)}
+        sessions = [session_of[key] for key in networks]
+        in_order = [inputs[region.name] for region in sessions[0].cut.regions]
+        last = PlannedDay(own, inputs, plan_day(in_order, sessions, rules))
+        yield last

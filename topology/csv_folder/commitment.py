@@ -1,0 +1,115 @@
+"""The subfolder `commitment` of a case: how units start, stop and ramp, and the reserve that they must hold."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import replace
+from itertools import pairwise
+from pathlib import Path
+
+import numpy as np
+
+from topology.csv_folder.layout import LAYOUTS, SERIES, Layout
+from topology.csv_folder.rows import Folder, Row, rows_of
+from topology.csv_folder.series import series_of
+from topology.errors import GridError
+from topology.grid import MINIMUM, RESERVE, Case, Commitment, Resource, UnitRules
+from topology.series import Key
+from topology.tables.text import Notation
+
+FOLDER = "commitment"
+UNITS, STARTS = "units.csv", "starts.csv"
+COMMITMENT_LAYOUTS = {
+    UNITS: Layout(UnitRules._fields[:-1], frozenset({"id"})),
+    STARTS: Layout(("unit", "off_h", "cost"), frozenset({"unit", "cost"})),
+    SERIES: LAYOUTS[SERIES],
+}
+_LARGEST = 1e9
+
+
+def with_commitment(case: Case, path: Path, notation: Notation | None = None) -> Case:
+    """Return the case with the data in the subfolder of `path`, if there is one. Raises GridError."""
+    folder = Folder(path / FOLDER, notation or Notation())
+    if not folder.files:
+        return case
+    for name in folder.files.keys() - COMMITMENT_LAYOUTS.keys():
+        folder.warnings.append(f"{FOLDER}/{name} is not read; the folder can have {', '.join(COMMITMENT_LAYOUTS)}")
+    units, found = {unit.id: unit for unit in case.grid.resources}, dict[str, UnitRules]()
+    for row in _rows(folder, UNITS, case):
+        if (name := row.known("id", units)) in found:
+            raise row.error(f"unit {name} is given twice", "keep one of the two rows")
+        found[name] = _checked(_rules(row), units[name], row)
+    for row in sorted(_rows(folder, STARTS, case), key=lambda row: row.number("off_h", 0.0)):
+        rules = found.get(name := row.known("unit", units), UnitRules(name))
+        costs = (*rules.start_costs, (row.number("off_h", 0.0), row.number("cost")))
+        found[name] = _checked(rules._replace(start_costs=costs), units[name], row)
+    commitment = Commitment(tuple(found.values()), _series(folder, case))
+    return replace(case, commitment=commitment, warnings=(*case.warnings, *sorted(folder.warnings)))
+
+
+def _rows(folder: Folder, name: str, case: Case) -> list[Row]:
+    if name not in folder.files:
+        return []
+    table = folder.table(name, COMMITMENT_LAYOUTS[name].columns)
+    return rows_of(table, folder.columns(table, COMMITMENT_LAYOUTS[name]), case.grid.measures)
+
+
+def _rules(row: Row) -> UnitRules:
+    def cell(column: str) -> float | bool | None:
+        default = UnitRules._field_defaults[column]
+        if isinstance(default, bool):
+            return row.flag(column, default)
+        return row.optional(column) if default is None else row.number(column, default)
+
+    return UnitRules._make([row.text("id"), *map(cell, UnitRules._fields[1:-1]), ()])
+
+
+def _checked(rules: UnitRules, unit: Resource, row: Row) -> UnitRules:
+    for remedy in rules_remedies(rules, unit):
+        raise row.error(f"the rules of unit {unit.id} are not valid", remedy)
+    return rules
+
+
+def rules_remedies(rules: UnitRules, unit: Resource) -> Iterator[str]:
+    """Yield what has to change in the rules of a unit."""
+    starts = [pair for off_h, cost in rules.start_costs for pair in (("off_h", off_h), ("cost", cost))]
+    for column, value in (*rules._asdict().items(), *starts):
+        if isinstance(value, float) and not 0 <= value <= _LARGEST:
+            yield f"give {column} from 0 to {_LARGEST:,.0f}"
+    if unit.min_mw < 0:
+        yield "the unit can consume power; make it a store, or give it no rules"
+    if not rules.on_before and rules.power_before_mw:
+        yield "leave power_before_mw blank, or set on_before to true"
+    if (rules.power_before_mw or 0) > unit.max_mw:
+        yield f"give a power_before_mw up to its maximum of {unit.max_mw:g} MW"
+    if any(warm[0] >= cold[0] or warm[1] > cold[1] for warm, cold in pairwise(rules.start_costs)):
+        yield "give each time off once, and start costs that do not fall with it"
+
+
+def _series(folder: Folder, case: Case) -> dict[Key, tuple[float, ...]]:
+    ids = {RESERVE[0]: frozenset(RESERVE[1:]), MINIMUM: frozenset(unit.id for unit in case.grid.resources)}
+    series, source, found = series_of(folder, ids, case.grid.measures), str(folder.path / SERIES), {}
+    if series.columns and not case.series:
+        raise GridError(source, "", "the case has no series with these times", f"add {SERIES} to the case")
+    for key, values in series.columns.items():
+        at = dict(zip(series.starts_s, values.tolist(), strict=True))
+        found[key] = tuple(at.get(start_s, np.nan) for start_s in case.table.starts_s)
+        for time, value in zip(case.table.times, found[key], strict=True):
+            if not 0 <= value <= _LARGEST:
+                problem = f"{key[0]} of {key[1]} is {'missing' if np.isnan(value) else value} at {time}"
+                raise GridError(source, "", problem, f"give 0 to {_LARGEST:,.0f} MW for each time of the case's series")
+    starts_s = case.table.starts_s
+    if any(starts_s[0] < one < starts_s[-1] for one in {*series.starts_s} - {*starts_s}):
+        raise GridError(source, "", "it has times between those of the case's series", "use the same times")
+    return found
+
+
+def commitment_tables(case: Case) -> Mapping[str, tuple[Sequence[str], Iterable[Sequence[str | float | bool | None]]]]:
+    """Return the columns and rows of each file."""
+    units, series = case.commitment.units, case.commitment.series
+    rows: dict[str, Iterable[Sequence[str | float | bool | None]]] = {
+        UNITS: [unit[:-1] for unit in units],
+        STARTS: [(unit.id, *start) for unit in units for start in unit.start_costs],
+        SERIES: [(time, *key, series[key][place]) for place, time in enumerate(case.table.times) for key in series],
+    }
+    return {name: (layout.columns, rows[name]) for name, layout in COMMITMENT_LAYOUTS.items()}
