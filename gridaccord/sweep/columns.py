@@ -68,6 +68,10 @@ FIGURES = (
     Column("lmp_weighted", _REAL, _PRICE, "demand-weighted average LMP of all regions and intervals"),
     Column("seconds", _REAL, "s", "computing time of the combination, including the central optimization"),
     Column("lmp_mean", _REAL, _PRICE, "plain mean of the columns `lmp_mean_<region>`"),
+    Column(
+        "switching_cost", _REAL, _MONEY, "cost of starts and stops. It is part of all costs, objectives and profits"
+    ),
+    Column("side_payments", _REAL, _MONEY, "payments that keep committed units from a loss. They are part of profits"),
 )
 ERROR = Column("error", _TEXT, "", "reason why the combination failed; null if it succeeded")
 LMP = Column(f"{LMP_PREFIX}<region>", _REAL, _PRICE, "demand-weighted average LMP of the region over all intervals")
@@ -85,17 +89,23 @@ def row_of(day: MarketDay) -> dict[str, JsonValue]:
         for region in all_of[0].prices
     }
     means = {region: _mean([one.mean_prices[region] for one in all_of]) for region in all_of[0].mean_prices}
+    switching = sum(one.switching_cost for one in day.accounts)
+    production += switching
+    profits = {unit: sum(one.profits[unit] * one.hours for one in all_of) for unit in all_of[0].profits}
+    for account in day.accounts:
+        profits[account.unit] += account.side_payment - account.switching_cost
+    side_payments = sum(one.side_payment for one in day.accounts)
     return {
         "intervals_run": len(all_of),
-        "objective": sum(one.objective * one.hours for one in all_of),
-        "central_objective": sum(one.central * one.hours for one in all_of),
+        "objective": sum(one.objective * one.hours for one in all_of) + switching,
+        "central_objective": sum(one.central * one.hours for one in all_of) + switching,
         "worst_gap": max(one.gap for one in all_of),
         "production_cost": production,
-        "profit": sum(one.profit * one.hours for one in all_of),
+        "profit": sum(one.profit * one.hours for one in all_of) + side_payments - switching,
         "flexed_cost": flexed,
         "stored_value": day.stored_value,
         "net_cost": production + flexed - day.stored_value,
-        "foresight_cost": None if day.foresight is None else day.foresight.cost,
+        "foresight_cost": None if day.foresight is None else day.foresight.cost + switching,
         "foresight_shed_mwh": None if day.foresight is None else day.foresight.shed_mwh,
         **energy,
         "stored_mwh": day.stored_mwh,
@@ -106,9 +116,11 @@ def row_of(day: MarketDay) -> dict[str, JsonValue]:
         "lmp_weighted": weighted_lmp(part for parts in paid.values() for part in parts),
         "seconds": day.seconds,
         "lmp_mean": _mean([*means.values()]) if means else None,
+        "switching_cost": switching,
+        "side_payments": side_payments,
         **{_MEAN_PREFIX + region: mean for region, mean in means.items()},
         **{LMP_PREFIX + region: weighted_lmp(parts) for region, parts in paid.items()},
-        **{PROFIT_PREFIX + unit: sum(one.profits[unit] * one.hours for one in all_of) for unit in all_of[0].profits},
+        **{PROFIT_PREFIX + unit: profit for unit, profit in profits.items()},
     }
 
 

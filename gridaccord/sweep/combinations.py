@@ -35,6 +35,7 @@ _MARKET = (
     "regions",
     "security",
     "losses",
+    "commitment",
     "intervals",
     *STORE_KEYS,
     "strategies",

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
+from gridaccord.study.day_ahead import COMMITTED
 from gridaccord.study.summary import RELAXED_COMMITMENT
 
 if TYPE_CHECKING:
@@ -60,13 +61,14 @@ def sweep(
     except KeyboardInterrupt:
         typer.echo(f"interrupted; continue with: gridaccord sweep {file} --resume -o {folder}", err=True)
         raise typer.Exit(_INTERRUPTED) from None
+    notes = {COMMITTED if one.scenario.commitment else RELAXED_COMMITMENT for one in plan.combinations}
     summary = {
         "sweep": plan.name,
         "combinations": len(plan.combinations),
         "kept": progress.kept,
         "failed": progress.failed,
         "worst_coupled_gap": progress.worst_gap,
-        "commitment": RELAXED_COMMITMENT,
+        "commitment": "; ".join(sorted(notes)),
         "seconds": round(time.monotonic() - started, 1),
         "columns": table.column_names,
         "table": str(folder / "results.parquet"),

@@ -32,6 +32,7 @@ from coordinator.market.refinement import refined
 from coordinator.market.sites import electric_shares
 from gridaccord.scenario.case_plan import buses_of_resources
 from gridaccord.scenario.cases import MarketInterval
+from gridaccord.scenario.day_ahead.planning import Account, planned_days
 from gridaccord.scenario.market import ScenarioMarket, market_of
 from gridaccord.scenario.scenario import Scenario
 from gridaccord.study.market import ChangingMarket, RegionalMarket
@@ -42,6 +43,7 @@ from topology.dc import DcNetwork, build_dc_network
 from topology.grid import ELECTRICITY, Branch, Case, Grid, Ratings
 from topology.regions import RegionCut, cut_network
 from topology.units import W_PER_MW
+from topology.varying import Values, varied_grid
 
 _SMALLEST_OBJECTIVE = 1.0
 """The smallest denominator for a relative gap, in money per hour. It prevents a division by almost zero."""
@@ -93,6 +95,8 @@ class MarketDay:
     stored_value: float
     foresight: Foresight | None
     seconds: float
+    accounts: tuple[Account, ...] = ()
+    """The money of each committed unit on each day."""
 
 
 def run_day(scenario: Scenario, study: Study, case: Case) -> MarketDay:
@@ -104,11 +108,22 @@ def run_day(scenario: Scenario, study: Study, case: Case) -> MarketDay:
     market, limit = market_of(scenario, case, on_chains=False), scenario.market.round_limit
     rules = market.parameters.rules
 
-    def market_on(grid: Grid) -> RegionalMarket:
+    def cut_of(grid: Grid) -> RegionCut:
         grid = replace(grid, branches=_scaled_ties(grid, market.region_of_site, study.tie_line_scale))
-        cut = cut_network(build_dc_network(grid), tuple(market.region_of_site[bus.id] for bus in grid.buses))
+        return cut_network(build_dc_network(grid), tuple(market.region_of_site[bus.id] for bus in grid.buses))
+
+    def planned_cut(values: Values) -> RegionCut:
+        cut = cut_of(varied_grid(market.case.grid, values))
+        public = cut.interconnection
+        unused = (*public.tie_names, *public.joining_links) if study.exchange is ExchangeKind.NONE else ()
+        return replace(cut, interconnection=public.without_ties(unused))
+
+    days = [*planned_days(market.intervals, market.region_days, planned_cut, rules)] if scenario.commitment else []
+    market = market.with_plans(days) if days else market
+
+    def market_on(grid: Grid) -> RegionalMarket:
         return RegionalMarket(
-            cut, seed=scenario.seed, window_per_mwh=study.window_per_mwh, round_limit=limit, rules=rules
+            cut_of(grid), seed=scenario.seed, window_per_mwh=study.window_per_mwh, round_limit=limit, rules=rules
         )
 
     regions = _Regions(market, ChangingMarket(market.case.grid, market_on))
@@ -121,6 +136,7 @@ def run_day(scenario: Scenario, study: Study, case: Case) -> MarketDay:
         regions.stored_value(prices) * market.repetitions,
         foresight(market, regions.cuts, rules, regions.resources, prices) if study.foresight else None,
         time.perf_counter() - started,
+        tuple(account for day in days for account in day.accounts(regions.results)),
     )
 
 
@@ -149,6 +165,7 @@ class _Regions:
         self._markets, cut = markets, markets.latest.cut
         self._planned = market
         self.cuts: list[RegionCut] = []
+        self.results: dict[int, dict[str, tuple[int, float]]] = {}
         self._fleets = [Resources(market.plans[region.name]) for region in cut.regions]
         self._stores = [store for region in cut.regions for store in market.plans[region.name].stores]
         self._honest = honest_offers(market.plans.values())
@@ -182,6 +199,9 @@ class _Regions:
         for fleet, rows in zip(self._fleets, schedules, strict=True):
             results = np.array([(row.power_w, row.price) for row in rows], dtype=np.int64).reshape(-1, 2)
             fleet.operate(interval, *results.T)
+        if self._planned.parameters.planned:
+            own = {row.resource: (row.power_w, per_mwh(row.price)) for rows in schedules for row in rows}
+            self.results[timed.start_s] = own
         return self._figures(timed, given, curves, cleared, schedules)
 
     def _refine(self, timed: MarketInterval, curves: Sequence[dict[str, Curve]], networks: Sequence[DcNetwork]) -> None:
