@@ -15,6 +15,7 @@ from coordinator.interval.statements.topics import Step, Topic
 from coordinator.ledger.errors import StoreError
 from coordinator.ledger.formats.records import Device
 from coordinator.node.network.node_calls import NodeCalls
+from coordinator.node.network.reading_intake import BatchMaker
 from coordinator.node.setup.errors import CallFailed, ConfigurationError, ServiceError
 from coordinator.node.setup.home import Home
 from coordinator.node.setup.log import Log
@@ -54,7 +55,8 @@ class Gateway:
             for register, connection in device.meters.items()
         ]
         self._unregistered = [meter for meter in self._meters if isinstance(meter, Meter)]
-        self._metering = Metering(self._meters, parameters, self._ledger, self._store, self._calls)
+        maker = BatchMaker(home, settings.chain)
+        self._metering = Metering(self._meters, parameters, self._ledger, self._store, self._calls, maker)
         self._offering = Offering(devices, folder, self._ledger, self._store, self._calls)
         controlled = {
             name: Controlled(device.control, device.control.connect(folder))

@@ -28,6 +28,7 @@ from coordinator.ledger.machine.meter_log import METER_EVENTS, MeterEvent, Meter
 from coordinator.ledger.machine.readings import Column, MeterBatch, Reading, SignedColumn, check_signature, sign_column
 from coordinator.ledger.machine.versions import VERSION_2, in_force
 from coordinator.node.network.node_calls import COLUMNS_PER_BATCH, NodeCalls
+from coordinator.node.network.reading_intake import BatchMaker
 from coordinator.node.setup.errors import CallFailed
 from coordinator.node.setup.log import Log
 from gridaccord.gateway.adapters.adapter import Adapter, DeviceError, MessageSource, problem_of
@@ -103,7 +104,9 @@ class Metering:
         ledger: RegionLedger,
         store: Store,
         calls: NodeCalls,
+        maker: BatchMaker | None = None,
     ) -> None:
+        self._maker = maker
         self._meters = meters
         self._parameters = parameters
         self._ledger = ledger
@@ -186,9 +189,15 @@ class Metering:
             return getattr(meter.adapter, "rollover_wh", None)
         return None if meter is None else meter.rollover_wh
 
+    def _batch(self, columns: Sequence[SignedColumn]) -> MeterBatch:
+        if self._maker is None or not self._maker.signs:
+            return MeterBatch(os.urandom(SALT_SIZE), tuple(columns))
+        known = self._ledger.devices({signed.column.device for signed in columns})
+        return self._maker.batch(columns, {name: device.public_key for name, device in known.items()}.get)
+
     async def _send(self, columns: Sequence[SignedColumn], log: Log) -> None:
         try:
-            reply = await self._calls.deliver(MeterBatch(os.urandom(SALT_SIZE), tuple(columns)))
+            reply = await self._calls.deliver(await asyncio.to_thread(self._batch, columns))
         except CallFailed as error:
             flaws = {} if error.is_transient else self._blamed(columns, error)
             if not flaws:

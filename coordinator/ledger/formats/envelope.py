@@ -35,6 +35,7 @@ class SignedType(IntEnum):
     READINGS = 2
     KEY_POSSESSION = 3
     PARTY_REQUEST = 4
+    GATEWAY_BATCH = 5
 
 
 @dataclass(frozen=True, slots=True)

@@ -11,6 +11,7 @@ invariants       checks after each block that all money adds up
 state            applies blocks
 meter_log        installations, exchanges, rollovers, corrections and removals of meters
 readings         signed meter readings, and the checks that they must pass
+gateway_batches  batches that a gateway signs once, so that validators need not verify each device
 misconduct       evidence against validators, and the penalty
 handlers         the transactions that every chain has
 block_readings   checks the batches of readings whose hashes are in a block

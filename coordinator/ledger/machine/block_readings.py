@@ -14,9 +14,17 @@ from coordinator.ledger.formats.block import Block, decode_payload
 from coordinator.ledger.formats.messages import parse
 from coordinator.ledger.formats.receipt import DONE
 from coordinator.ledger.formats.records import DEVICE, Device
+from coordinator.ledger.machine.gateway_batches import binds_signatures, vouching_owner
 from coordinator.ledger.machine.handlers import READINGS
 from coordinator.ledger.machine.meter_log import MeterFacts
-from coordinator.ledger.machine.readings import MeterBatch, PendingReadings, check_batch, reading_rules
+from coordinator.ledger.machine.readings import (
+    MeterBatch,
+    PendingReadings,
+    check_places,
+    check_signature,
+    reading_rules,
+    same_readings,
+)
 from coordinator.ledger.machine.state import Applied, LedgerState
 from protos.gridaccord.v1 import ledger_pb2 as pb
 
@@ -52,6 +60,10 @@ class Devices:
             device = self._found[name] = Device.decode(entry)
         return device
 
+    def belongs_to(self, name: str, owner: str | None) -> bool:
+        """Return whether a device is registered, and has this owner."""
+        return owner is not None and (device := self.find(name)) is not None and device.owner == owner
+
     def key(self, name: str) -> bytes | None:
         """Return a device's public key, or None if it is not registered."""
         device = self.find(name)
@@ -82,15 +94,14 @@ def check_block_readings(
         raise InvalidReadings(
             "the batches do not match the block's commitments: a batch is missing, or there is an extra one"
         )
+    devices, view, chain_id = Devices(before), before.view, block.header.chain_id
     for place, commitment in commitments:
-        check_batch(
-            batches[place],
-            commitment,
-            pending,
-            device_keys(before),
-            rules=reading_rules(before.view),
-            now_s=block.header.time_ms // 1000,
-            chain_id=block.header.chain_id,
-            scheme=scheme,
-            facts=MeterFacts(before.view),
-        )
+        batch = batches[place]
+        if not same_readings(batch.commitment, commitment):
+            raise InvalidReadings("the batch does not match the hash and summary in its transaction")
+        owner = vouching_owner(commitment, view, chain_id, scheme)
+        owner = owner if owner and binds_signatures(batch) else None
+        for signed in batch.columns:
+            if not devices.belongs_to(signed.column.device, owner):
+                check_signature(signed, devices.key(signed.column.device), chain_id, scheme)
+        check_places(batch, pending, reading_rules(view), block.header.time_ms // 1000, MeterFacts(view))

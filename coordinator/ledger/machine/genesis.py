@@ -40,6 +40,7 @@ from coordinator.ledger.formats.records import (
 )
 from coordinator.ledger.formats.state_tree import UNSALTED, StateTree
 from coordinator.ledger.machine import accounts, registry
+from coordinator.ledger.machine.gateway_batches import check_choice
 from coordinator.ledger.machine.invariants import check_books
 from coordinator.ledger.machine.readings import reading_rules
 from coordinator.ledger.machine.state import EPOCH_LENGTH, LedgerState, Machine, Module
@@ -188,6 +189,7 @@ def start(genesis: Genesis, machine: Machine) -> LedgerState:
         time_ms = _integer(content, "time_ms", 0)
         _write(view, genesis)
         reading_rules(view)
+        check_choice(view)
         block = BlockContext(genesis.chain_id, 0, 0, time_ms, _integer(content, "version", 1), machine.scheme)
         sections = _section(content, "modules")
         unknown = [name for name in sections if name not in [module.name for module in machine.modules]]

@@ -26,6 +26,7 @@ from coordinator.ledger.formats.envelope import ANY_CHAIN, PAYLOAD_MAX, Holder, 
 from coordinator.ledger.formats.messages import parse
 from coordinator.ledger.formats.records import PARAMETER
 from coordinator.ledger.machine import accounts, meter_log, misconduct, registry
+from coordinator.ledger.machine.gateway_batches import allows_gateway_batches
 from coordinator.ledger.machine.readings import BATCH_COLUMNS_MAX, BATCH_READINGS_MAX, READING_LIMITS, reading_rules
 from coordinator.ledger.machine.state import Module
 from coordinator.ledger.machine.versions import VERSION_2, in_force
@@ -176,6 +177,8 @@ def _readings(context: Context, content: bytes) -> None:
     sizes = bounded and 0 < message.columns <= message.size and message.corrections <= message.size
     if len(message.root) != _ROOT_SIZE or not sizes or not 0 <= message.start_s < message.end_s:
         raise Rejected("malformed", "the commitment to readings has an impossible root, size or time")
+    if (message.gateway or message.gateway_signature) and not allows_gateway_batches(context.view):
+        raise Rejected("malformed", "the genesis of this chain does not allow a gateway to sign a batch")
     registry.count(context.view, context.signer, READINGS, message.size)
     if message.corrections:
         registry.count(context.view, context.signer, "corrections", message.corrections)

@@ -30,9 +30,10 @@ from coordinator.consensus.errors import DecodeError
 from coordinator.consensus.signing import Scheme, Signer
 from coordinator.ledger.errors import Flaw, GenesisError, InvalidReadings, Refusal
 from coordinator.ledger.formats.codec import INT64_MAX, Int64, Record, Size, Uint32
-from coordinator.ledger.formats.envelope import Envelope, SignedType, checked_envelope, signed_bytes
+from coordinator.ledger.formats.envelope import SIGNATURE_SIZE, Envelope, SignedType, checked_envelope, signed_bytes
 from coordinator.ledger.formats.merkle import SALT_SIZE, MerkleTree, SaltTree, leaf_hash
 from coordinator.ledger.formats.messages import parse, refuse_unknown
+from coordinator.ledger.formats.transaction import NAME_MAX
 from coordinator.ledger.machine.meter_log import UNEVENTFUL, MeterFacts
 from coordinator.ledger.machine.registry import parameter
 from coordinator.ledger.machine.view import View
@@ -46,6 +47,7 @@ SENTINELS_WH = (2**31 - 1, 2**32 - 1, 2**63 - 1)
 """Values that broken meters send for "no value", such as 4294967.295 kWh."""
 _DURATION_MAX_S = 86_400
 _LEAF = struct.Struct(">qIIqq")
+_SUMMARY = ("root", "size", "columns", "start_s", "end_s", "corrections")
 
 
 @lru_cache(256)
@@ -159,10 +161,16 @@ class SignedColumn:
 
 @dataclass(frozen=True, slots=True)
 class MeterBatch:
-    """Columns of many devices, and the secret from which the salts of their readings are derived."""
+    """Columns of many devices, and the secret from which the salts of their readings are derived.
+
+    A `gateway` may sign the batch as a whole (`gateway_batches.py`). The ledger keeps that signature in the batch's
+    transaction, so a stored batch lacks it.
+    """
 
     salt_seed: bytes
     columns: tuple[SignedColumn, ...]
+    gateway: str = ""
+    gateway_signature: bytes = b""
 
     @property
     def size(self) -> int:
@@ -197,11 +205,15 @@ class MeterBatch:
             start_s=min(column.start_s for column in columns),
             end_s=max(column.end_s for column in columns),
             corrections=sum(len(column.clocks_ms) for column in columns if column.version),
+            gateway=self.gateway,
+            gateway_signature=self.gateway_signature,
         )
 
     def encode(self) -> bytes:
         """Encode as protobuf."""
-        message = pb.MeterBatch(salt_seed=self.salt_seed)
+        message = pb.MeterBatch(
+            salt_seed=self.salt_seed, gateway=self.gateway, gateway_signature=self.gateway_signature
+        )
         add, kind = message.columns.add, int(SignedType.READINGS)
         for signed in self.columns:
             add(type=kind, payload=signed.column.encode(), signature=signed.signature)
@@ -275,10 +287,17 @@ def decode_batch(data: bytes) -> MeterBatch:
         refuse_unknown(part)
         envelope = checked_envelope(part, SignedType.READINGS)
         columns.append(SignedColumn(Column.decode(envelope.payload), envelope.signature))
-    batch = MeterBatch(message.salt_seed, tuple(columns))
+    if len(message.gateway) > NAME_MAX or len(message.gateway_signature) != (SIGNATURE_SIZE if message.gateway else 0):
+        raise DecodeError(f"a gateway signs a batch with its name and a signature of {SIGNATURE_SIZE} bytes")
+    batch = MeterBatch(message.salt_seed, tuple(columns), message.gateway, message.gateway_signature)
     if not 1 <= batch.size <= BATCH_READINGS_MAX:
         raise DecodeError(f"the batch has {batch.size} readings; send 1 to {BATCH_READINGS_MAX}")
     return batch
+
+
+def same_readings(one: pb.ReadingsCommitment, other: pb.ReadingsCommitment) -> bool:
+    """Return whether two commitments are equal apart from a gateway's signature."""
+    return all(getattr(one, name) == getattr(other, name) for name in _SUMMARY)
 
 
 def flawed(code: Flaw, about: Column | Reading, problem: str) -> InvalidReadings:
@@ -499,7 +518,7 @@ def check_batch(
     The columns are added to `pending`. After an error, do not use `pending` again.
     `device_key` returns a device's key in the state before the block.
     """
-    if batch.commitment != commitment:
+    if not same_readings(batch.commitment, commitment):
         raise InvalidReadings("the batch does not match the hash and summary in its transaction")
     check_columns(batch, pending, device_key, rules=rules, now_s=now_s, chain_id=chain_id, scheme=scheme, facts=facts)
 

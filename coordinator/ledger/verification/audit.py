@@ -91,6 +91,10 @@ class AuditReport:
     """What the audit checks, if that is less than everything."""
     base_height: int = 0
     """The height at which the audit began. Every audit begins with genesis."""
+    readings_disputed: int = 0
+    """Readings for which a gateway has vouched, although their device did not sign them."""
+    disputed: Sequence[str] = ()
+    """The first 100 columns of such readings, a line each."""
 
     @property
     def valid(self) -> bool:
@@ -220,6 +224,9 @@ class _Auditor:
             self._check_boundary(genesis, state, certified)
             with _named("readings", height, "root"):
                 read, pruned = batches.check(before, block, applied)
+            if batches.readings_disputed != self.report.readings_disputed:
+                disputed = tuple(batches.disputed)
+                self.report = replace(self.report, readings_disputed=batches.readings_disputed, disputed=disputed)
             self._count(applied.receipts, read, pruned, certified)
         if uncertified is not None:
             reason = "neither this block nor a later one is finalized; the ledger is cut short"

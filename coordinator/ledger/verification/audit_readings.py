@@ -5,12 +5,15 @@ from __future__ import annotations
 import sqlite3
 from collections.abc import Mapping
 
+from coordinator.consensus.header import Header
 from coordinator.consensus.signing import Scheme
 from coordinator.ledger.errors import InvalidReadings
 from coordinator.ledger.formats.block import Block
 from coordinator.ledger.machine.block_readings import Devices, committed_batches
+from coordinator.ledger.machine.gateway_batches import binds_signatures, vouching_owner
 from coordinator.ledger.machine.meter_log import MeterLog
 from coordinator.ledger.machine.readings import (
+    Column,
     MeterBatch,
     Reading,
     check_order,
@@ -19,9 +22,12 @@ from coordinator.ledger.machine.readings import (
     check_succession,
     check_times,
     reading_rules,
+    same_readings,
 )
 from coordinator.ledger.machine.state import Applied, LedgerState
 from coordinator.ledger.storage.reading_store import StoredReadings
+
+DISPUTED_MAX = 100
 
 
 class BatchAuditor:
@@ -34,6 +40,9 @@ class BatchAuditor:
         self._devices: Devices | None = None
         self._batches = self._columns = self._readings = 0
         self._last_pruned: tuple[int, int] | None = None
+        self.readings_disputed = 0
+        self.disputed: list[str] = []
+        """The first columns that only a gateway has signed. Validators accept them, so the ledger is valid."""
         self.oldest_s: dict[int, int] = {}
         """The cutoff time for readings, by block height. It is the block's time minus `late_limit_s`.
 
@@ -53,9 +62,10 @@ class BatchAuditor:
                 self._last_pruned = (height, block.header.time_ms)
                 pruned += commitment.size
                 continue
-            if batch.commitment != commitment:
+            if not same_readings(batch.commitment, commitment):
                 raise InvalidReadings(f"the batch of transaction {place} does not match its hash on the chain")
-            self._check_columns(batch, before, block.header.time_ms // 1000)
+            owner = vouching_owner(commitment, before.view, block.header.chain_id, self._scheme)
+            self._check_columns(batch, before, block.header, owner if owner and binds_signatures(batch) else None)
             self.oldest_s[height] = block.header.time_ms // 1000 - reading_rules(before.view).late_limit_s
             verified += batch.size
             self._batches += 1
@@ -63,15 +73,27 @@ class BatchAuditor:
         self._readings += verified
         return verified, pruned
 
-    def _check_columns(self, batch: MeterBatch, before: LedgerState, now_s: int) -> None:
+    def _check_columns(self, batch: MeterBatch, before: LedgerState, header: Header, owner: str | None) -> None:
+        """Check each column by itself. A wrong signature for which `owner` vouches goes into `disputed`."""
         self._devices = self._devices or Devices(before)
         self._devices.follow(before)
         key_of, rules = self._devices.key, reading_rules(before.view)
         for signed in batch.columns:
-            check_times(signed.column, rules, now_s)
-            check_signature(signed, key_of(signed.column.device), before.header.chain_id, self._scheme)
+            check_times(signed.column, rules, header.time_ms // 1000)
+            try:
+                check_signature(signed, key_of(signed.column.device), header.chain_id, self._scheme)
+            except InvalidReadings:
+                if not self._devices.belongs_to(signed.column.device, owner):
+                    raise
+                self._dispute(signed.column, header.height, owner)
             for reading in signed.column.readings():
                 check_reading(reading, rules)
+
+    def _dispute(self, column: Column, height: int, owner: str | None) -> None:
+        self.readings_disputed += len(column.clocks_ms)
+        if len(self.disputed) < DISPUTED_MAX:
+            place = f"height {height}: {column.device}, interval at {column.start_s} s"
+            self.disputed.append(f"{place}: the gateway of {owner} vouched for a signature that is not the device's")
 
     def finish(self, state: LedgerState) -> None:
         """Raise InvalidReadings if a table has rows that belong to no block, or if a batch was pruned too early."""

@@ -4,18 +4,24 @@ A batch consists of columns, each with the readings of one device. If a single c
 whole batch and reports that column's device. The gateway therefore checks each column against the device's earlier
 readings and leaves out the columns that fail. If the node still refuses the batch, the gateway leaves out the reported
 device too. From then on, the gateway also checks that device's signatures. The signatures of other devices are normally
-checked only by the node.
+checked only by the node, unless the gateway vouches for them (`BatchMaker`).
 """
 
 from __future__ import annotations
 
+import os
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
+from pathlib import Path
 
 from coordinator.consensus.signing import Ed25519Scheme
 from coordinator.ledger.errors import InvalidReadings
 from coordinator.ledger.formats.codec import INT64_MAX
+from coordinator.ledger.formats.merkle import SALT_SIZE
+from coordinator.ledger.machine.gateway_batches import GATEWAY_BATCHES, OWNERS, gateway_batch
 from coordinator.ledger.machine.readings import (
+    MeterBatch,
     Reading,
     ReadingRules,
     SignedColumn,
@@ -23,7 +29,9 @@ from coordinator.ledger.machine.readings import (
     check_signature,
     is_plain_sequel,
 )
+from coordinator.ledger.storage.keys import load_key
 from coordinator.node.setup.errors import CallFailed
+from coordinator.node.setup.home import Home
 
 
 class _Latest:
@@ -125,6 +133,30 @@ class ReadingIntake:
 
     def _check_signature(self, signed: SignedColumn) -> None:
         check_signature(signed, self._device_key(signed.column.device), self._chain_id, self._scheme)
+
+
+class BatchMaker:
+    """Makes the batches of an organization's gateway, and signs them if the chain's genesis allows that."""
+
+    def __init__(self, home: Path, chain: str) -> None:
+        """Raises ConfigurationError if the organization's folder `home` is not usable."""
+        opened = Home(home)
+        genesis = opened.genesis(chain)
+        parameters = genesis.content["parameters"]
+        self.signs = isinstance(parameters, dict) and parameters.get(GATEWAY_BATCHES) == OWNERS
+        self._chain_id = genesis.chain_id
+        self._organization = opened.settings.organization
+        self._signer = load_key(home / "keys" / "participant.key")
+
+    def batch(self, columns: Sequence[SignedColumn], device_key: Callable[[str], bytes | None]) -> MeterBatch:
+        """Return a batch. It has no gateway's signature if a device's is wrong, so the node names that device."""
+        if self.signs:
+            with suppress(InvalidReadings):
+                scheme = Ed25519Scheme()
+                for signed in columns:
+                    check_signature(signed, device_key(signed.column.device), self._chain_id, scheme)
+                return gateway_batch(self._signer, self._organization, self._chain_id, columns)
+        return MeterBatch(os.urandom(SALT_SIZE), tuple(columns))
 
 
 def _names(error: CallFailed | str, device: str) -> bool:

@@ -11,6 +11,7 @@ import hashlib
 from collections import deque
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from functools import cached_property
 from pathlib import Path
 
 from cachetools import FIFOCache, LRUCache
@@ -23,6 +24,7 @@ from coordinator.ledger.formats.block import Block
 from coordinator.ledger.formats.records import DEVICE, PROTOCOL
 from coordinator.ledger.formats.transaction import SignedTransaction
 from coordinator.ledger.machine.block_readings import Devices, committed_batches
+from coordinator.ledger.machine.gateway_batches import binds_signatures, vouching_owner
 from coordinator.ledger.machine.handlers import READINGS
 from coordinator.ledger.machine.meter_log import METER_LOG, Life
 from coordinator.ledger.machine.readings import (
@@ -36,6 +38,7 @@ from coordinator.ledger.machine.readings import (
     check_times,
     decode_batch,
     reading_rules,
+    same_readings,
 )
 from coordinator.ledger.machine.state import Applied, LedgerState
 from coordinator.ledger.storage.database import open_database, snapshot
@@ -110,6 +113,12 @@ class _Copy:
         """The key with which each column was verified, by the column's index."""
         self.signed_under: object = _UNCHECKED
         """The registered devices at the time of the last signature check. If they change, the check is repeated."""
+        self.vouched_by: str | None = None
+        """The owner whose devices that check skipped."""
+
+    @cached_property
+    def binds_signatures(self) -> bool:
+        return binds_signatures(self.batch)
 
 
 def _digest(signed: SignedColumn) -> bytes:
@@ -149,19 +158,19 @@ class BatchChecks:
         if self.copy(wanted, state) is not None:
             return
         copy = _Copy(decode_batch(encoded))
-        if copy.commitment != wanted.commitment:
+        if not same_readings(copy.commitment, wanted.commitment):
             raise InvalidReadings(_ANOTHER)
-        self._check_signatures(copy, state)
+        self._check_signatures(copy, wanted, state)
         self._file.put(wanted.root, encoded, state.header.height)
         self._decoded[copy.commitment.root] = copy
 
     def copy(self, wanted: Wanted, state: LedgerState) -> MeterBatch | None:
         """Return a stored batch if it is signed by devices registered in `state`. Otherwise return None."""
         copy = self._load(wanted.root)
-        if copy is None or copy.commitment != wanted.commitment:
+        if copy is None or not same_readings(copy.commitment, wanted.commitment):
             return None
         try:
-            self._check_signatures(copy, state)
+            self._check_signatures(copy, wanted, state)
         except InvalidReadings:
             return None
         return copy.batch
@@ -177,22 +186,27 @@ class BatchChecks:
         self.drop([root for root in self._file.before(height) if root not in in_use])
         return self._file.sizes()
 
-    def _check_signatures(self, copy: _Copy, state: LedgerState) -> None:
+    def _check_signatures(self, copy: _Copy, wanted: Wanted, state: LedgerState) -> None:
         """Verify the batch's signatures with the device keys in `state`. Raises InvalidReadings.
 
-        The result is remembered as long as the devices do not change.
+        A gateway's signature counts only if it is in `wanted`, which is what the chain records. The result is
+        remembered as long as the devices do not change.
         """
         known = state.tree.part(DEVICE)
-        if copy.signed_under is known:
+        owner = vouching_owner(wanted.commitment, state.view, state.header.chain_id, self._scheme)
+        owner = owner if owner and copy.binds_signatures else None
+        if copy.signed_under is known and copy.vouched_by in (None, owner):
             return
         self._devices.follow(state)
         refused = self._refused or None
         for number, signed in enumerate(copy.batch.columns):
+            if self._devices.belongs_to(signed.column.device, owner):
+                continue
             key = self._devices.key(signed.column.device)
             if key is None or key != (copy.signed_by.get(number) or (refused and refused.pop(_digest(signed), None))):
                 check_signature(signed, key, state.header.chain_id, self._scheme)
             copy.signed_by[number] = key
-        copy.signed_under = known
+        copy.signed_under, copy.vouched_by = known, owner
 
     def _load(self, root: bytes) -> _Copy | None:
         copy = self._decoded.get(root)
@@ -211,9 +225,11 @@ class BatchChecks:
         Raises DecodeError, InvalidReadings.
         """
         copy = _Copy(decode_batch(encoded))
+        if vouching_owner(copy.commitment, state.view, state.header.chain_id, self._scheme) is None:
+            copy.commitment.gateway, copy.commitment.gateway_signature = "", b""
         try:
             with snapshot(self._connection):
-                self._check(copy, self._roots(above), state, now_s)
+                self._check(copy, Wanted(copy.commitment), self._roots(above), state, now_s)
         except InvalidReadings:
             self._refused.update((_digest(copy.batch.columns[number]), key) for number, key in copy.signed_by.items())
             raise
@@ -227,7 +243,7 @@ class BatchChecks:
         if copy is None:
             raise InvalidReadings("the batch waited too long and was dropped; submit it again", Refusal(Flaw.TRY_AGAIN))
         with snapshot(self._connection):
-            self._check(copy, self._roots(above), state, now_s)
+            self._check(copy, wanted, self._roots(above), state, now_s)
 
     def check_block(self, above: Sequence[Above], before: LedgerState, block: Block, applied: Applied) -> None:
         """Check a block's batches against earlier readings. Raises InvalidReadings if one is missing or invalid.
@@ -238,9 +254,9 @@ class BatchChecks:
             below = self._roots(above)
             for _, commitment in committed_batches(block, applied):
                 copy = self._load(commitment.root)
-                if copy is None or copy.commitment != commitment:
+                if copy is None or not same_readings(copy.commitment, commitment):
                     raise InvalidReadings(_ANOTHER)
-                self._check(copy, below, before, block.header.time_ms // 1000)
+                self._check(copy, Wanted(commitment), below, before, block.header.time_ms // 1000)
                 below.append(commitment.root)
 
     def select(
@@ -271,15 +287,15 @@ class BatchChecks:
 
     def _holds(self, wanted: Wanted, below: Sequence[bytes], parent: LedgerState, now_s: int) -> bool:
         copy = self._load(wanted.root)
-        if copy is None or copy.commitment != wanted.commitment:
+        if copy is None or not same_readings(copy.commitment, wanted.commitment):
             return False
         try:
-            self._check(copy, below, parent, now_s)
+            self._check(copy, wanted, below, parent, now_s)
         except InvalidReadings:
             return False
         return True
 
-    def _check(self, copy: _Copy, below: Sequence[bytes], state: LedgerState, now_s: int) -> None:
+    def _check(self, copy: _Copy, wanted: Wanted, below: Sequence[bytes], state: LedgerState, now_s: int) -> None:
         """Check a batch against the ledger file and the batches before it. Raises InvalidReadings.
 
         The order of readings is checked separately for each device, so only earlier batches that share a device with
@@ -289,7 +305,7 @@ class BatchChecks:
         (committed,) = self._connection.execute("SELECT max(height) FROM reading_batches").fetchone()
         related = tuple(root for root in below if not copy.devices.isdisjoint(self._needed(root).devices))
         rules, place = reading_rules(state.view), (committed, related)
-        self._check_signatures(copy, state)
+        self._check_signatures(copy, wanted, state)
         facts = self._meters = self._meters.following(state)
         if copy.holds_under is not facts:
             copy.holds_after.clear()

@@ -55,6 +55,8 @@ class LedgerChecks:
         report = self._audits[chain.name].result()
         finding = "" if report.finding is None else str(report.finding)
         self.audits.add_condition(report.valid, None, "", chain.name, finding)
+        for line in report.disputed:
+            self.audits.add_condition(False, None, "", chain.name, line)
         common = min(copy.height for copy in copies.values())
         agreeing = []
         for name, copy in copies.items():

@@ -141,28 +141,36 @@ class Limit(_message.Message):
     def __init__(self, name: _Optional[str] = ..., value: _Optional[int] = ...) -> None: ...
 
 class ReadingsCommitment(_message.Message):
-    __slots__ = ("root", "size", "columns", "start_s", "end_s", "corrections")
+    __slots__ = ("root", "size", "columns", "start_s", "end_s", "corrections", "gateway", "gateway_signature")
     ROOT_FIELD_NUMBER: _ClassVar[int]
     SIZE_FIELD_NUMBER: _ClassVar[int]
     COLUMNS_FIELD_NUMBER: _ClassVar[int]
     START_S_FIELD_NUMBER: _ClassVar[int]
     END_S_FIELD_NUMBER: _ClassVar[int]
     CORRECTIONS_FIELD_NUMBER: _ClassVar[int]
+    GATEWAY_FIELD_NUMBER: _ClassVar[int]
+    GATEWAY_SIGNATURE_FIELD_NUMBER: _ClassVar[int]
     root: bytes
     size: int
     columns: int
     start_s: int
     end_s: int
     corrections: int
-    def __init__(self, root: _Optional[bytes] = ..., size: _Optional[int] = ..., columns: _Optional[int] = ..., start_s: _Optional[int] = ..., end_s: _Optional[int] = ..., corrections: _Optional[int] = ...) -> None: ...
+    gateway: str
+    gateway_signature: bytes
+    def __init__(self, root: _Optional[bytes] = ..., size: _Optional[int] = ..., columns: _Optional[int] = ..., start_s: _Optional[int] = ..., end_s: _Optional[int] = ..., corrections: _Optional[int] = ..., gateway: _Optional[str] = ..., gateway_signature: _Optional[bytes] = ...) -> None: ...
 
 class MeterBatch(_message.Message):
-    __slots__ = ("salt_seed", "columns")
+    __slots__ = ("salt_seed", "columns", "gateway", "gateway_signature")
     SALT_SEED_FIELD_NUMBER: _ClassVar[int]
     COLUMNS_FIELD_NUMBER: _ClassVar[int]
+    GATEWAY_FIELD_NUMBER: _ClassVar[int]
+    GATEWAY_SIGNATURE_FIELD_NUMBER: _ClassVar[int]
     salt_seed: bytes
     columns: _containers.RepeatedCompositeFieldContainer[Envelope]
-    def __init__(self, salt_seed: _Optional[bytes] = ..., columns: _Optional[_Iterable[_Union[Envelope, _Mapping]]] = ...) -> None: ...
+    gateway: str
+    gateway_signature: bytes
+    def __init__(self, salt_seed: _Optional[bytes] = ..., columns: _Optional[_Iterable[_Union[Envelope, _Mapping]]] = ..., gateway: _Optional[str] = ..., gateway_signature: _Optional[bytes] = ...) -> None: ...
 
 class EventProof(_message.Message):
     __slots__ = ("certificate", "certified", "history", "header", "receipt", "inclusion", "receipts", "event")

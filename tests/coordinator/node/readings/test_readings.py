@@ -54,7 +54,7 @@ UNCHECKING = """
 import typer
 from gridaccord.cli.consortium.serve import serve
 from coordinator.node.readings.checks import BatchChecks
-BatchChecks._check = lambda self, copy, below, state, now_s: None
+BatchChecks._check = lambda *arguments: None
 typer.run(serve)
 """
 
