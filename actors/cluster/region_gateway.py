@@ -7,7 +7,6 @@ devices verify it. Every step is safe to repeat, so an interrupted gateway simpl
 from __future__ import annotations
 
 import asyncio
-import os
 import time
 from collections.abc import AsyncIterator, Sequence
 from dataclasses import dataclass, field, replace
@@ -35,7 +34,7 @@ from coordinator.ledger.formats.receipt import Receipt
 from coordinator.ledger.machine.readings import MeterBatch, SignedColumn, decode_batch
 from coordinator.market.sites import electric_shares
 from coordinator.node.network.node_calls import COLUMNS_PER_BATCH, NodeCalls, event_proof
-from coordinator.node.network.reading_intake import ReadingIntake, RefusedReading
+from coordinator.node.network.reading_intake import BatchMaker, ReadingIntake, RefusedReading
 from coordinator.node.setup.errors import CallFailed, ServiceError
 from coordinator.node.setup.home import GRID, Home
 from protos.gridaccord.v1 import service_pb2 as pb
@@ -160,6 +159,7 @@ class RegionGateway:
         self._calls = NodeCalls(home, region, _STANDSTILL_S)
         self._fleets = tuple(fleets)
         self._intake = ReadingIntake(self._calls.genesis.chain_id, meter_keys.get)
+        self._maker, self._meter_key = BatchMaker(home, region), meter_keys.get
         shares = electric_shares(read_region(Home(home).chain_folder(region) / GRID).network)
         section: Any = self._calls.genesis.content["modules"]
         self._electric_shares = {name: shares[one.bus] for name, one in read_resources(section[NAME], NAME)}
@@ -326,7 +326,7 @@ class RegionGateway:
         refused: list[RefusedReading] = []
         while columns:
             try:
-                reply = await self._calls.deliver(MeterBatch(os.urandom(16), columns))
+                reply = await self._calls.deliver(self._maker.batch(columns, self._meter_key))
             except CallFailed as error:
                 # Each attempt has fewer columns than the last one, so the loop ends.
                 blamed = self._intake.blamed(columns, error)

@@ -10,6 +10,7 @@ from actors.fleet.plan import BATTERY, LOAD, drawn
 from coordinator.consensus.signing import Ed25519Signer
 from coordinator.escrow.protocol.types import REGION_BYTES_MAX
 from coordinator.interval.conduct.meter_names import parse_register_name
+from coordinator.ledger.machine.gateway_batches import GATEWAY_BATCHES, OWNERS
 from coordinator.market.fixed_point import PRICE_BITS
 from coordinator.market.offers import MICRO
 from coordinator.node.setup.consortium import (
@@ -181,7 +182,7 @@ def write_consortium(
             ),
             limits={market.asset: _LIMIT},
             devices=tuple(_devices(meters[region], {one.name: one.owner for one in homes}, owners[region])),
-            parameters=any_time,
+            parameters=any_time | ({GATEWAY_BATCHES: OWNERS} if scenario.devices.gateway_batches else {}),
         )
         for region in regions
     )

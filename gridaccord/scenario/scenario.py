@@ -63,6 +63,8 @@ class Devices(Strict):
     """Share of the demand at each bus that customers give up when energy is expensive."""
     fleets: Annotated[int, Field(ge=1, le=1024)] = 1
     """Number of processes for the devices of each region."""
+    gateway_batches: bool = False
+    """Whether a region's gateway verifies its meters' signatures and signs each batch, so that validators need not."""
 
 
 class LoadProfile(Strict):

@@ -107,6 +107,9 @@ def _show(report: AuditReport, seconds: float, *, trusted: bool) -> None:
     }
     for name, value in pairs.items():
         typer.echo(f"{name:<12}  {value}")
+    if report.disputed:
+        typer.echo(f"{'disputed':<12}  {report.readings_disputed:,} readings lack their device's signature:")
+        typer.echo("\n".join(f"  {line}" for line in report.disputed))
 
 
 def _rate(number: int, unit: str, seconds: float) -> str:
