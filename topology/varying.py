@@ -121,6 +121,25 @@ def series_warnings(series: Series) -> Iterator[str]:
         yield f"times have unequal steps: intervals last {lengths} minutes{skipped}; the series `duration` sets lengths"
 
 
+def extreme_intervals(series: Series) -> list[int]:
+    """Return the numbers of the first interval and of those in which a value is highest or lowest.
+
+    If any interval breaks a limit of offers or demand, one of these does. A unit's values count only while it runs.
+    The series must be complete.
+    """
+    found, columns = {0}, series.columns
+    for (element, name), values in columns.items():
+        runs = np.ones(len(values), dtype=bool)
+        if QUANTITIES[element].owner == "unit":
+            for switch in ("unit_in_service", "committed"):
+                runs &= columns.get((switch, name), 1) != 0
+        numbers = np.flatnonzero(runs)
+        missing_mw = values - columns.get(("available", name), 0) if element == "must_take" else values
+        for one in (values[runs], missing_mw[runs]) if len(numbers) else ():
+            found |= {int(numbers[one.argmin()]), int(numbers[one.argmax()])}
+    return sorted(found)
+
+
 def of_network(values: Values) -> dict[Key, float]:
     """Return the values that change the network, as opposed to offers and demand."""
     return {key: value for key, value in values.items() if QUANTITIES[key[0]].changes_network}
