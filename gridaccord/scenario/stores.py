@@ -23,6 +23,7 @@ from actors.fleet.strategies import UserObject
 from coordinator.interval.statements.topics import Interval
 from coordinator.node.setup.home import Name, Strict
 from coordinator.node.setup.setting_errors import CLASS_FORM
+from gridaccord.scenario.packing import packed
 from topology.dc import DcNetwork
 from topology.grid import ELECTRICITY, Measure, StoreRow, resource_name
 from topology.units import W_PER_MW
@@ -326,6 +327,11 @@ class OwnClass(Strict):
     """Arguments for `__init__` of the class."""
     code: str | None = None
     """Source code of the module. You can omit this key: the run fills it in from the module's file."""
+
+    @model_validator(mode="before")
+    @classmethod
+    def _with_class_of_program(cls, given: object) -> object:
+        return packed(given)
 
     def class_for(self, unit: str, **more: object) -> PlannedStrategy:
         """Return the class to instantiate for one unit or store, and its arguments."""

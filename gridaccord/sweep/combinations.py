@@ -12,23 +12,25 @@ from __future__ import annotations
 
 import hashlib
 import json
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from itertools import product
+from math import prod
 from pathlib import Path
-from typing import Annotated
+from typing import Annotated, Any
 
 from pydantic import Field, JsonValue, ValidationError
 
 from coordinator.node.setup.errors import ConfigurationError
 from coordinator.node.setup.home import Strict, read_settings
 from coordinator.node.setup.setting_errors import explain
+from gridaccord.scenario.packing import class_path, plain
 from gridaccord.scenario.scenario import STORE_KEYS, Scenario, read_scenario, resolved_paths
 from gridaccord.sweep.exchange import ExchangeKind
 from gridaccord_base.identities import counted_settings
 
 COMBINATIONS_MAX = 100_000
-_STUDY = "study"
+_STUDY, _CLASS = "study", ".class"
 _MARKET = (
     "case",
     "load_profile",
@@ -120,27 +122,44 @@ def read_sweep(path: Path) -> Sweep:
 def make_sweep(
     name: str,
     scenario: Scenario,
-    parameters: Mapping[str, tuple[JsonValue, ...] | list[JsonValue]],
-    seeds: tuple[int, ...] | list[int] | None = None,
+    parameters: Mapping[str, Iterable[Any]],
+    seeds: Iterable[int] | None = None,
     *,
     base: Path = Path(),
 ) -> Sweep:
     """Return a sweep with every combination of the values and seeds. Paths in values are relative to `base`.
 
+    Values may be NumPy arrays or ranges. The `class` of a strategy or store may be a class or object of the program.
     Raises ConfigurationError, which names the wrong key.
     """
     for key in parameters:
         _check_key(key, scenario)
-    points = list(product(*parameters.values(), seeds if seeds is not None else (scenario.seed,)))
-    if len(points) > COMBINATIONS_MAX:
-        raise ConfigurationError(f"sweep {name} has {len(points)} combinations; give at most {COMBINATIONS_MAX}")
+    axes = [_values(*one) for one in (*parameters.items(), ("seeds", (scenario.seed,) if seeds is None else seeds))]
+    if (count := prod(map(len, axes))) > COMBINATIONS_MAX:
+        raise ConfigurationError(f"sweep {name} has {count} combinations; give at most {COMBINATIONS_MAX}")
     made = []
-    for *values, seed in points:
+    for *values, seed in product(*axes):
         given = dict(zip(parameters, values, strict=True))
         made.append(_combination(scenario, {**given, "seed": seed}, base))
     if len({f"{one.scenario!r} {one.study!r}" for one in made}) != len(made):
         raise ConfigurationError(f"sweep {name}: a combination occurs twice; give each value once")
     return Sweep(name, tuple(parameters), tuple(made))
+
+
+def _values(key: str, given: Iterable[Any]) -> list[Any]:
+    values = [] if isinstance(given, str) or not isinstance(given, Iterable) else list(given)
+    if not values:
+        raise ConfigurationError(f"sweep: {key}: {given!r} is not a list of values; give a list with at least one")
+    return values if key.endswith(_CLASS) else [plain(value) for value in values]
+
+
+def _labelled(value: Any) -> JsonValue:
+    """Return a value for the table of a sweep, where classes and objects have their names."""
+    if isinstance(value, dict):
+        return {key: _labelled(item) for key, item in value.items()}
+    if isinstance(value, list):
+        return [_labelled(item) for item in value]
+    return value if value is None or isinstance(value, str | int | float) else class_path(value)
 
 
 def _check_key(key: str, scenario: Scenario) -> None:
@@ -159,11 +178,13 @@ def _check_key(key: str, scenario: Scenario) -> None:
     raise ConfigurationError(f"sweep: {key}: this key does not change the market; {remedy}")
 
 
-def _combination(scenario: Scenario, point: Mapping[str, JsonValue], base: Path) -> Combination:
+def _combination(scenario: Scenario, given: Mapping[str, Any], base: Path) -> Combination:
     document = scenario.model_dump(mode="json") | {_STUDY: Study().model_dump(mode="json")}
-    for key, value in point.items():
+    for key, value in given.items():
         _put(document, key, value)
-    study = document.pop(_STUDY)
+        if key.endswith(_CLASS) and str(value).startswith("__main__:"):
+            _put(document, key.removesuffix(_CLASS) + ".code", None)
+    study, point = document.pop(_STUDY), {key: _labelled(value) for key, value in given.items()}
     try:
         made = Combination(point, Scenario.model_validate(document), Study.model_validate(study))
     except ValidationError as error:
