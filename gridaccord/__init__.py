@@ -5,7 +5,9 @@ study/     couples the regions of a case, without chains or devices
 runner/    runs a scenario, interval after interval
 results/   tables and checks from the ledgers of a run
 report/    the report of a run, as a web page
+compare/   the results of several runs, side by side
 sweep/     runs a scenario with many combinations of parameters
+simulation/  simulates a market in memory, with pricing rules and for learning agents
 meter_files/  reads files of meter readings
 gateway/   connects meters and devices to a node
 readings/  imports meter files, and writes the logs of meters
@@ -24,12 +26,22 @@ from gridaccord_base import aliases
 from gridaccord_base.errors import GridAccordError
 
 __all__ = [
+    "Auction",
+    "Battery",
     "Case",
     "GridAccordError",
+    "Limits",
     "RunListener",
     "RunResult",
     "Scenario",
+    "Settlement",
+    "Store",
+    "Strategy",
+    "Study",
+    "StudyResult",
+    "Zonal",
     "copy_example",
+    "example",
     "make_sweep",
     "read_case",
     "read_scenario",
@@ -39,11 +51,21 @@ __all__ = [
 ]
 
 _HOMES = {
+    "Auction": "gridaccord.simulation.pricing",
+    "Battery": "gridaccord.scenario.stores",
     "Case": "topology.grid",
+    "Limits": "actors.fleet.plan",
     "RunListener": "gridaccord.api.running",
     "RunResult": "gridaccord.api.running",
     "Scenario": "gridaccord.scenario.scenario",
+    "Settlement": "gridaccord.simulation.pricing",
+    "Store": "gridaccord.scenario.stores",
+    "Strategy": "actors.fleet.strategies",
+    "Study": "gridaccord.api.studies",
+    "StudyResult": "gridaccord.simulation.result",
+    "Zonal": "gridaccord.simulation.pricing",
     "copy_example": "gridaccord.api.examples",
+    "example": "gridaccord.api.studies",
     "make_sweep": "gridaccord.sweep.combinations",
     "read_case": "gridaccord.api.files",
     "read_scenario": "gridaccord.api.files",
@@ -65,11 +87,17 @@ aliases.install()
 import_module("gridaccord.sweep").__class__ = _SweepPackage
 
 if TYPE_CHECKING:
+    from actors.fleet.plan import Limits
+    from actors.fleet.strategies import Strategy
     from gridaccord.api.examples import copy_example
     from gridaccord.api.files import read_case, read_scenario, read_tables
     from gridaccord.api.running import RunListener, RunResult, run
+    from gridaccord.api.studies import Study, example
     from gridaccord.api.sweeping import sweep
     from gridaccord.scenario.scenario import Scenario
+    from gridaccord.scenario.stores import Battery, Store
+    from gridaccord.simulation.pricing import Auction, Settlement, Zonal
+    from gridaccord.simulation.result import StudyResult
     from gridaccord.sweep.combinations import make_sweep
     from topology.grid import Case
 else:

@@ -4,4 +4,6 @@ examples  the examples that come with the package
 files     reads cases, scenarios and the tables of runs
 running   runs a scenario to a verified report
 sweeping  runs a sweep
+sources   cases from PyPSA networks and data frames
+studies   simulates a market in memory, or runs it with the same objects
 """

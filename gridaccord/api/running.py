@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import re
 import signal
 import sys
 import threading
@@ -19,6 +20,7 @@ from gridaccord.runner.locking import locked_folder
 from gridaccord.scenario.scenario import Scenario
 
 if TYPE_CHECKING:
+    import pandas as pd
     import pyarrow as pa
 
     from actors.cluster.backend import Backend
@@ -46,6 +48,23 @@ class RunResult:
     def tables(self) -> dict[str, pa.Table]:
         """The tables of the run by name, read from its folder."""
         return read_tables(self.folder)
+
+    @property
+    def prices(self) -> pd.DataFrame:
+        """The LMP per MWh, with a row for each interval and a column for each bus, as in a `StudyResult`."""
+        return self._by_interval("prices", "bus", "lmp_eur_per_mwh")
+
+    @property
+    def dispatch(self) -> pd.DataFrame:
+        """The injection of each resource in MW. Units have their ids, without the prefix `unit-`."""
+        frame = self._by_interval("dispatch", "resource", "power_mw")
+        ids = {name: re.sub("^(unit|converter)-", "", name) for name in frame.columns}
+        return frame.rename(columns={name: unit for name, unit in ids.items() if unit not in ids})
+
+    def _by_interval(self, table: str, column: str, value: str) -> pd.DataFrame:
+        rows: pd.DataFrame = self.tables[table].to_pandas()
+        rows["interval"] = rows["interval"].dt.as_unit("s")
+        return rows.pivot(index="interval", columns=column, values=value)[rows[column].unique()]
 
 
 class RunListener:

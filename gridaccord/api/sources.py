@@ -1,0 +1,62 @@
+"""Turns the source of a study into a case: a PyPSA network, or data frames with the columns of a case's CSV files."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import replace
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+import pandas as pd
+
+from coordinator.node.setup.errors import ConfigurationError
+from topology.case_files import read_case
+from topology.csv_folder.layout import LAYOUTS, SERIES
+from topology.errors import GridError, suggestion
+from topology.grid import Case
+from topology.plausibility import check_plausibility
+from topology.pypsa.reading import case_of_network
+
+_FRAMES = "data frames"
+_TABLES = tuple(name.removesuffix(".csv") for name in LAYOUTS)
+_WITH_DEFAULT = {
+    "system": f"key,value\nbase_mva,100\nname,{_FRAMES}\n",
+    "branches": ",".join(sorted(LAYOUTS["branches.csv"].required)) + "\n",
+}
+
+
+def case_of(source: object) -> Case:
+    """Return the case of an object in memory. Raises ConfigurationError, GridError."""
+    if isinstance(source, Case):
+        return source
+    if isinstance(source, Mapping):
+        return _case_of_frames(source)
+    if any(kind.__module__.startswith("pypsa.") for kind in type(source).__mro__):
+        name = str(getattr(source, "name", "") or "PyPSA network")
+        return check_plausibility(case_of_network(source, name), name)
+    remedy = "give a path, a Scenario, a Case, a PyPSA network, or a dictionary of data frames"
+    raise ConfigurationError(f"a study cannot begin with a {type(source).__name__}; {remedy}")
+
+
+def _case_of_frames(frames: Mapping[str, object]) -> Case:
+    """Pass the frames through the reader of CSV files, so that they get the same checks and messages."""
+    with TemporaryDirectory() as folder:
+        for name, text in (_WITH_DEFAULT | {name: _as_csv(name, frame) for name, frame in frames.items()}).items():
+            (Path(folder) / f"{name}.csv").write_text(text, encoding="utf-8")
+        try:
+            case = read_case(Path(folder))
+        except GridError as error:
+            raise ConfigurationError(str(error).replace(folder, _FRAMES)) from None
+    return replace(case, warnings=tuple(warning.replace(folder, _FRAMES) for warning in case.warnings))
+
+
+def _as_csv(name: str, frame: object) -> str:
+    if name not in _TABLES:
+        raise ConfigurationError(f"{_FRAMES}: there is no table {name}{suggestion(str(name), _TABLES)}")
+    if not isinstance(frame, pd.DataFrame):
+        raise ConfigurationError(f"{_FRAMES}: {name} is a {type(frame).__name__}; give a pandas DataFrame")
+    if isinstance(frame.columns, pd.MultiIndex):
+        frame = frame.set_axis([":".join(map(str, levels)) for levels in frame.columns], axis="columns")
+    key = LAYOUTS[f"{name}.csv"].columns[0]
+    is_key = isinstance(frame.index, pd.DatetimeIndex) or f"{name}.csv" != SERIES
+    return frame.to_csv(index=key not in frame.columns and is_key, index_label=key)

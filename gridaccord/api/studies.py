@@ -1,0 +1,235 @@
+"""A study: a market that a program simulates in memory, gives to learning agents, or runs on chains."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import warnings
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager, nullcontext
+from functools import partial
+from math import gcd, isclose
+from os import PathLike
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+from pydantic import ValidationError
+
+from coordinator.node.setup.errors import ConfigurationError
+from coordinator.node.setup.setting_errors import explain
+from gridaccord.api.examples import EXAMPLES, example_folder
+from gridaccord.api.files import AnyPath, new_results_folder, read_case, read_scenario
+from gridaccord.api.running import RunListener, RunResult, run
+from gridaccord.api.sources import case_of
+from gridaccord.scenario.cases import SECONDS_PER_HOUR
+from gridaccord.scenario.packing import plain
+from gridaccord.scenario.scenario import STORE_KEYS, Scenario, resolved_paths
+from gridaccord.scenario.stores import OwnStore, Store
+from gridaccord.simulation.pricing import PricingRule, nodal, pricing_rule, rule_name
+from gridaccord.simulation.result import StudyResult, finished
+from gridaccord.simulation.simulation import Setting, Simulation, named_strategies
+from topology.csv_folder import write_csv_folder
+from topology.errors import suggestion
+from topology.grid import Case
+
+if TYPE_CHECKING:
+    from gridaccord.simulation.environment import MarketEnv
+
+_UNDATED = "2000-01-01T00:00:00+00:00"
+_MOST_UNDATED_HOURS = 87_840
+_KEY_OF_STORE = {Scenario.model_fields[key].annotation.__args__[0]: key for key in STORE_KEYS}  # type: ignore[union-attr]
+
+
+class StudyWarning(UserWarning):
+    """A simulation leaves out or approximates a part of its input."""
+
+
+class Study:
+    """A grid with its devices and intervals. `scenario` has all its settings, and `case` the grid."""
+
+    def __init__(
+        self, source: object, *, hours: float | None = None, stores: Sequence[Store] = (), **keys: Any
+    ) -> None:
+        """`source` is the path of a scenario or a case, a `Scenario`, a `Case`, a PyPSA network, or data frames.
+
+        The study covers the first `hours`. It adds `stores` to the devices. Any key of a scenario, such as `seed=2`,
+        replaces the source's value. Raises GridAccordError.
+        """
+        if isinstance(source, str | PathLike) and Path(source).suffix.lower() in (".yaml", ".yml"):
+            source = read_scenario(source)
+        self._has_files = isinstance(source, Scenario | str | PathLike)
+        if "case" in keys:
+            raise ConfigurationError("case: give the case as the first argument of Study")
+        if isinstance(source, Scenario):
+            self.case, document = read_case(source.case), source.model_dump(mode="json")
+        else:
+            self.case = read_case(source) if isinstance(source, str | PathLike) else case_of(source)
+            path = Path(source).resolve() if isinstance(source, str | PathLike) else Path(self.case.grid.name)
+            document = {"name": self.case.grid.name, "case": path, "devices": {"flexible_share": 0.0}}
+        for key, value in plain(keys).items():
+            is_section = isinstance(value, dict) and isinstance(document.get(key), dict)
+            document[key] = document[key] | value if is_section else value
+        for store in stores:
+            key, entry = _store_entry(store)
+            document[key] = [*document.get(key, ()), entry]
+        self.scenario = resolved_paths(_for_hours(document, self.case, hours), Path(), keys)
+        self._latest: Mapping[str, object] = {}
+
+    def __repr__(self) -> str:
+        grid = self.case.grid
+        return f"<Study {self.scenario.name!r}: {len(grid.buses)} buses, {len(grid.resources)} units>"
+
+    def simulate(
+        self,
+        strategies: Mapping[str, object] | None = None,
+        pricing: str | PricingRule = "nodal",
+        *,
+        coupled: bool = False,
+    ) -> StudyResult:
+        """Simulate the market in this process, and return data frames. Raises GridAccordError.
+
+        `strategies` maps the ids of units and the names of stores to objects or classes. Each one gets its own copy.
+        `pricing` is `nodal`, `zonal`, `pay-as-bid`, or a function from an `Auction` to a `Settlement`.
+        With `coupled`, the regions clear each interval as in a run. This is slower, and decides ties as a run does.
+        """
+        given, rule = named_strategies(strategies or {}), pricing_rule(pricing)
+        setting = self._setting(given, None)
+        self._warn(setting)
+        result = finished(Simulation(setting, given, rule, coupled=coupled))
+        self._latest = given
+        return result
+
+    def environment(
+        self,
+        agents: Sequence[str] | None = None,
+        pricing: str | PricingRule = "nodal",
+        *,
+        strategies: Mapping[str, object] | None = None,
+        max_mark_up: float = 100.0,
+    ) -> MarketEnv:
+        """Return a PettingZoo `ParallelEnv` whose `agents` are units, stores or regions. Raises GridAccordError.
+
+        By default, each unit and store is an agent. An action is a mark-up per MWh, up to `max_mark_up` either way.
+        """
+        try:
+            from gridaccord.simulation.environment import MarketEnv
+        except ModuleNotFoundError as error:
+            remedy = "install it with `pip install 'gridaccord[learning]'`"
+            raise ConfigurationError(f"an environment needs the library {error.name}; {remedy}") from None
+        given = named_strategies(strategies or {})
+        return MarketEnv(partial(self._setting, given), agents, given, pricing_rule(pricing), max_mark_up)
+
+    def run(
+        self,
+        strategies: Mapping[str, object] | None = None,
+        pricing: str | PricingRule = "nodal",
+        *,
+        output: AnyPath | None = None,
+        address: str | None = None,
+        in_process: bool = False,
+        listener: RunListener | None = None,
+    ) -> RunResult:
+        """Run the market on chains, with validators and meters, as `gridaccord.run` does. Raises GridAccordError.
+
+        Without `strategies`, those of the latest `simulate` start anew; `{}` means none. `address="auto"` uses the Ray
+        cluster that is running. If there is none, the run warns, and starts its own on this machine.
+        """
+        if (rule := pricing_rule(pricing)) is not nodal:
+            remedy = "use `simulate` for this rule, or run with nodal pricing"
+            raise ConfigurationError(f"pricing {rule_name(rule)}: a chain can verify only nodal prices; {remedy}")
+        given = self._latest if strategies is None else named_strategies(strategies)
+        document = self.scenario.model_dump(mode="json")
+        kept = [one | {"units": [unit for unit in one["units"] if unit not in given]} for one in document["strategies"]]
+        added = [{"units": [unit], "class": made} for unit, made in given.items()]
+        document["strategies"] = [*(one for one in kept if one["units"]), *added]
+        if address is not None and not in_process:
+            document["cluster"]["address"] = _reachable(address)
+        scenario = _validated(document)
+        folder = new_results_folder(scenario.name) if output is None else Path(output)
+        with nullcontext(scenario.case) if self._has_files else _stored_beside(self.case, folder) as case:
+            return run(scenario.model_copy(update={"case": case}), folder, in_process=in_process, listener=listener)
+
+    def _setting(self, strategies: Mapping[str, object], seed: int | None) -> Setting:
+        scenario = self.scenario if seed is None else self.scenario.model_copy(update={"seed": seed})
+        return Setting(scenario, self.case, strategies)
+
+    def _warn(self, setting: Setting) -> None:
+        keys = [key for key in ("faults", "contracts", "communities") if getattr(self.scenario, key)]
+        for text in (*setting.market.warnings, *(f"`{key}` have no effect without chains; use `run`" for key in keys)):
+            warnings.warn(f"{self.scenario.name}: {text}", StudyWarning, stacklevel=3)
+
+
+def example(name: str, **arguments: Any) -> Study:
+    """Return the study of an example that comes with the package. `arguments` are those of `Study`.
+
+    The first word of an example's name is enough, such as `rts`. Raises GridAccordError.
+    """
+    markets = [key for key, one in EXAMPLES.items() if one.command in ("run", "couple")]
+    found = [key for key in markets if name in (key, key.partition("_")[0])]
+    if len(found) != 1:
+        raise ConfigurationError(f"there is no example study {name}{suggestion(name, found or markets)}")
+    return Study(example_folder(found[0]) / EXAMPLES[found[0]].file, **arguments)
+
+
+def _store_entry(store: Store) -> tuple[str, dict[str, object]]:
+    """Return the key of a scenario that lists such stores, and the entry of this one."""
+    if not isinstance(store, Store):
+        raise ConfigurationError(f"stores: {store!r} is not a Store; give an object such as Battery(name=..., bus=...)")
+    if type(store) in _KEY_OF_STORE:
+        return _KEY_OF_STORE[type(store)], store.model_dump(mode="json")
+    return _KEY_OF_STORE[OwnStore], {**store.model_dump(include={*Store.model_fields}), "class": store}
+
+
+def _validated(document: Mapping[str, object]) -> Scenario:
+    try:
+        return Scenario.model_validate(document)
+    except ValidationError as error:
+        raise ConfigurationError(explain(error, Scenario, document)) from None
+
+
+def _for_hours(document: Mapping[str, object], case: Case, hours: float | None) -> Scenario:
+    """Return the scenario with the intervals of its first hours. A case without series has a constant demand."""
+    scenario = _validated(document)
+    profile = scenario.load_profile
+    length_s = 60 * profile.minutes if profile else gcd(*case.table.durations_s) or SECONDS_PER_HOUR
+    known = len(profile.factors) if profile else sum(case.table.durations_s) // length_s
+    is_undated = profile is None and not case.series
+    count = (scenario.intervals or 1) if hours is None else hours * SECONDS_PER_HOUR / length_s
+    most = _MOST_UNDATED_HOURS if is_undated else known
+    if hours is not None and not (1 <= count <= most and isclose(count, round(count))):
+        remedy = f"give a multiple of {length_s / SECONDS_PER_HOUR:g}, up to {most * length_s / SECONDS_PER_HOUR:g}"
+        raise ConfigurationError(f"hours: {scenario.name} does not have {hours:g} hours; {remedy}")
+    if is_undated:
+        flat = {"start": _UNDATED, "factors": [1.0] * round(min(count, most))}
+        scenario = _validated(scenario.model_dump() | {"load_profile": flat})
+    return scenario if hours is None else scenario.model_copy(update={"intervals": round(count)})
+
+
+@contextmanager
+def _stored_beside(case: Case, run_folder: Path) -> Iterator[Path]:
+    """Write a case beside the folder of its run. Reports and resumed runs read it from there, if the run begins."""
+    folder = run_folder.resolve().with_name(f"{run_folder.resolve().name}-case")
+    for taken in (one for one in (run_folder, folder) if one.exists() and any(one.iterdir())):
+        raise FileExistsError(f"{taken}: not empty; give another folder as `output`")
+    try:
+        write_csv_folder(case, folder)
+        yield folder
+    finally:
+        if not (run_folder / "scenario.yaml").exists():
+            shutil.rmtree(folder, ignore_errors=True)
+
+
+def _reachable(address: str) -> str:
+    """Return the address, or that of a new local cluster if `auto` finds none and RAY_ADDRESS names none."""
+    from actors.cluster.connection import OWN_CLUSTER, connected
+
+    if address == "auto" and not os.environ.get("RAY_ADDRESS"):
+        try:
+            with connected(address):
+                return address
+        except ConnectionError:
+            warnings.warn(
+                "no Ray cluster is running, so the run starts one on this machine", StudyWarning, stacklevel=3
+            )
+            return OWN_CLUSTER
+    return address

@@ -1,0 +1,114 @@
+"""The offers of all resources in one interval, as arrays. Power is in W, and prices are in micro-units per MWh."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+from functools import cached_property
+
+import numpy as np
+
+from coordinator.interval.statements.schedules import Curve
+from coordinator.market.offers import MICRO, MarketRules, Step
+from topology.arrays import FloatArray, IntArray
+from topology.units import W_PER_MW
+
+
+@dataclass(frozen=True)
+class Book:
+    """`fixed_w` and `fixed_cost_micro_per_h` have an entry for each resource, and the other arrays for each step.
+
+    `owner` is the resource of each step. A resource's steps follow each other in order of price. Steps may be empty.
+    """
+
+    fixed_w: IntArray
+    fixed_cost_micro_per_h: IntArray
+    owner: IntArray
+    width_w: IntArray
+    price_micro_per_mwh: IntArray
+
+    def by_resource(self, of_steps: FloatArray | IntArray) -> FloatArray:
+        """Return the sum over each resource's steps."""
+        return np.asarray(np.bincount(self.owner, of_steps, len(self.fixed_w)), dtype=np.float64)
+
+    @cached_property
+    def offered_w(self) -> FloatArray:
+        """The width of each resource's steps together."""
+        return self.by_resource(self.width_w)
+
+    @cached_property
+    def begin_w(self) -> FloatArray:
+        """The power of the resource at which each step begins."""
+        before = np.cumsum(self.offered_w) - self.offered_w
+        return np.asarray(np.cumsum(self.width_w) - self.width_w + (self.fixed_w - before)[self.owner])
+
+    def accepted_w(self, power_w: FloatArray) -> FloatArray:
+        """Return the part of each step that is used if the resources run at this power."""
+        return np.minimum(np.maximum(power_w[self.owner] - self.begin_w, 0), self.width_w)
+
+    def steps_cost_per_h(self, low_w: FloatArray, high_w: FloatArray) -> FloatArray:
+        """Return the cost of each resource for a change of its power, at the prices of its steps."""
+        moved_w = self.accepted_w(high_w) - self.accepted_w(low_w)
+        return self.by_resource(moved_w * self.price_micro_per_mwh) / (W_PER_MW * MICRO)
+
+    def cost_per_h(self, power_w: FloatArray) -> FloatArray:
+        """Return the cost of each resource's injection, as `actors.fleet.production.production_cost` defines it."""
+        fixed = np.where(self.fixed_w >= 0, self.fixed_cost_micro_per_h, 0) / MICRO
+        return fixed + self.steps_cost_per_h(np.zeros_like(power_w), np.maximum(power_w, 0))
+
+    def value_per_h(self, power_w: FloatArray) -> FloatArray:
+        """Return what each resource bids for its withdrawal. Demand without a price limit does not count."""
+        return self.steps_cost_per_h(np.minimum(power_w, 0), np.zeros_like(power_w))
+
+    def marked_up(self, mark_up_per_mwh: FloatArray, rules: MarketRules) -> Book:
+        """Return the book with an amount added to each resource's prices, within the market's floor and cap."""
+        price = self.price_micro_per_mwh + np.rint(mark_up_per_mwh * MICRO).astype(np.int64)[self.owner]
+        limited = price.clip(rules.price_floor_micro_per_mwh, rules.price_cap_micro_per_mwh)
+        return replace(self, price_micro_per_mwh=limited)
+
+    def curves(self) -> list[Curve]:
+        """Return the offer of each resource."""
+        steps: list[list[Step]] = [[] for _ in self.fixed_w]
+        rows = zip(self.owner.tolist(), self.width_w.tolist(), self.price_micro_per_mwh.tolist(), strict=True)
+        for owner, width_w, price in rows:
+            if width_w:
+                steps[owner].append(Step(width_w, price))
+        return list(map(Curve, self.fixed_w.tolist(), map(tuple, steps), self.fixed_cost_micro_per_h.tolist()))
+
+
+@dataclass(frozen=True)
+class Columns:
+    """The variables of a clearing: each injects between 0 and `width_w`, on top of its resource's `lowest_w`.
+
+    They are the steps of a book, then a step to curtail each fixed injection, then a step to shed each fixed demand.
+    """
+
+    lowest_w: IntArray
+    owner: IntArray
+    width_w: FloatArray
+    price_per_mwh: FloatArray
+
+    @staticmethod
+    def of(book: Book, rules: MarketRules) -> Columns:
+        resources, lost = np.arange(len(book.fixed_w)), rules.value_of_lost_load_micro_per_mwh
+        sheddable_w = np.maximum(-book.fixed_w - book.offered_w, 0)
+        return Columns(
+            np.minimum(book.fixed_w, 0),
+            np.concatenate([book.owner, resources, resources]),
+            np.concatenate([book.width_w, np.maximum(book.fixed_w, 0), sheddable_w]),
+            np.concatenate([book.price_micro_per_mwh, np.repeat([-lost, lost], len(resources))]) / MICRO,
+        )
+
+    def power_w(self, accepted_w: FloatArray) -> FloatArray:
+        """Return the power of each resource."""
+        return np.asarray(self.lowest_w + np.bincount(self.owner, accepted_w, len(self.lowest_w)), dtype=np.float64)
+
+
+def accepted_columns_w(book: Book, power_w: FloatArray) -> FloatArray:
+    """Return the values of the `Columns` of a book at which its resources have this power."""
+    injected_w = np.minimum(np.maximum(power_w, 0), np.maximum(book.fixed_w, 0))
+    return np.concatenate([book.accepted_w(power_w), injected_w, shed_w(book, power_w)])
+
+
+def shed_w(book: Book, power_w: FloatArray) -> FloatArray:
+    """Return the demand of each resource that is not served, although it has no price limit."""
+    return np.asarray(np.maximum(power_w - book.fixed_w - book.offered_w, 0))

@@ -1,0 +1,161 @@
+"""The simulation as a PettingZoo environment. Agents are units, stores or whole regions, and a step is an interval.
+
+An agent's action is a mark-up per MWh for each of its units and stores, which is added to all prices of their offers.
+A store with a positive mark-up buys more and sells less. The reward is the profit of the interval under the pricing
+rule. For a region, it also counts what its loads pay, and the value of their flexible demand.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from typing import Any, ClassVar
+
+import numpy as np
+from gymnasium.spaces import Box
+from numpy.typing import ArrayLike, NDArray
+from pettingzoo import ParallelEnv
+
+from coordinator.market.offers import MICRO
+from coordinator.node.setup.errors import ConfigurationError
+from gridaccord.simulation.pricing import PricingRule
+from gridaccord.simulation.simulation import Outcome, Setting, Simulation
+from topology.arrays import IntArray
+from topology.errors import suggestion
+from topology.units import W_PER_MW
+
+MARKET_FEATURES = ("hour_utc", "demand_mw")
+"""An observation begins with these values of the next interval."""
+RESOURCE_FEATURES = ("available_mw", "cost_per_mwh", "stored_mwh", "last_price", "last_power_mw")
+"""These values follow for each of the agent's units and stores. The cost is the mean price of its honest offer."""
+_SECONDS_PER_HOUR, _HOURS_PER_DAY = 3600, 24
+_Vector = NDArray[np.float32]
+_Infos = dict[str, dict[str, Any]]
+
+
+class MarketEnv(ParallelEnv):  # type: ignore[misc]
+    """An episode has all intervals of a study. `resources` lists the units and stores that each agent controls."""
+
+    metadata: ClassVar[dict[str, Any]] = {"name": "gridaccord_market_v0", "render_modes": []}
+    render_mode = None
+
+    def __init__(
+        self,
+        setting_of: Callable[[int | None], Setting],
+        agents: Sequence[str] | None,
+        strategies: Mapping[str, object],
+        rule: PricingRule,
+        max_mark_up: float,
+    ) -> None:
+        """`setting_of` takes a seed, or None for that of the scenario. Raises ConfigurationError."""
+        if not 0 < max_mark_up < np.inf:
+            raise ConfigurationError(f"max_mark_up: {max_mark_up} is not allowed; give a positive price per MWh")
+        self._setting_of, self._strategies, self._rule = setting_of, strategies, rule
+        self._setting = setting = setting_of(None)
+        self._owned = _owned(setting, agents)
+        bids = setting.is_unit | setting.is_store
+        self._steered = {agent: places[bids[places]] for agent, places in self._owned.items()}
+        self.resources = {agent: [setting.resources[one] for one in own] for agent, own in self._steered.items()}
+        self.possible_agents = list(self._owned)
+        self.agents: list[str] = []
+        self.action_spaces = {
+            agent: Box(-max_mark_up, max_mark_up, (len(own),), np.float32) for agent, own in self._steered.items()
+        }
+        self.observation_spaces = {
+            agent: Box(-np.inf, np.inf, (len(MARKET_FEATURES) + len(RESOURCE_FEATURES) * len(own),), np.float32)
+            for agent, own in self._steered.items()
+        }
+
+    def observation_space(self, agent: str) -> Box:
+        return self.observation_spaces[agent]
+
+    def action_space(self, agent: str) -> Box:
+        return self.action_spaces[agent]
+
+    def reset(self, seed: int | None = None, options: object = None) -> tuple[dict[str, _Vector], _Infos]:
+        """Begin an episode. `seed` replaces that of the scenario from now on."""
+        if seed is not None and seed != self._setting.scenario.seed:
+            self._setting = self._setting_of(int(seed))
+        self._simulation = Simulation(self._setting, self._strategies, self._rule)
+        self.agents = list(self.possible_agents)
+        return self._observations(None), {agent: {} for agent in self.agents}
+
+    def step(
+        self, actions: Mapping[str, ArrayLike]
+    ) -> tuple[dict[str, _Vector], dict[str, float], dict[str, bool], dict[str, bool], _Infos]:
+        """Run an interval. Actions are clipped to their space, and an agent without one offers honestly."""
+        if not self.agents:
+            raise ConfigurationError("no episode is running; call reset first")
+        mark_up = np.zeros(len(self._setting.resources))
+        for agent, action in actions.items():
+            values = self._checked(agent, action)
+            mark_up[self._steered[agent]] = values
+        hours = self._setting.market.intervals[self._simulation.number].hours
+        outcome = self._simulation.step(mark_up)
+        profit, is_over = outcome.profit * hours, self._simulation.is_over
+        rewards = {agent: float(profit[places].sum()) for agent, places in self._owned.items()}
+        infos = {
+            one: {"price": outcome.price_paid[at], "power_mw": outcome.power_mw[at]}
+            for one, at in self._steered.items()
+        }
+        self.agents = [] if is_over else self.agents
+        return (
+            self._observations(outcome),
+            rewards,
+            dict.fromkeys(rewards, False),
+            dict.fromkeys(rewards, is_over),
+            infos,
+        )
+
+    def render(self) -> None:
+        """Do nothing: the environment has no picture."""
+
+    def _checked(self, agent: str, action: ArrayLike) -> NDArray[np.float64]:
+        if agent not in self._steered:
+            raise ConfigurationError(f"there is no agent {agent}{suggestion(str(agent), self._steered)}")
+        values, space = np.asarray(action, dtype=np.float64), self.action_spaces[agent]
+        if values.shape not in ((), space.shape) or not np.isfinite(values).all():
+            raise ConfigurationError(f"action of {agent}: give {space.shape[0]} finite mark-ups, or one for all")
+        return np.asarray(values.clip(space.low, space.high))
+
+    def _observations(self, last: Outcome | None) -> dict[str, _Vector]:
+        setting, simulation = self._setting, self._simulation
+        features, demand_mw = np.zeros((len(setting.resources), len(RESOURCE_FEATURES))), 0.0
+        if not simulation.is_over:
+            book = simulation.honest_offers()
+            demand_mw = -float(book.fixed_w[~(setting.is_unit | setting.is_store)].sum()) / W_PER_MW
+            features[:, 0] = np.maximum(book.fixed_w + book.offered_w, 0) / W_PER_MW
+            asked = book.by_resource(book.width_w * (book.price_micro_per_mwh / MICRO))
+            features[:, 1] = asked / np.maximum(book.offered_w, 1)
+        features[setting.is_store, 2] = simulation.stored_mwh
+        if last is not None:
+            features[:, 3], features[:, 4] = last.price_paid, last.power_mw
+        first = setting.market.intervals[0]
+        hour = (first.start_s + simulation.number * first.duration_s) / _SECONDS_PER_HOUR % _HOURS_PER_DAY
+        return {
+            agent: np.concatenate([(hour, demand_mw), features[own].ravel()], dtype=np.float32)
+            for agent, own in self._steered.items()
+        }
+
+
+def _owned(setting: Setting, agents: Sequence[str] | None) -> dict[str, IntArray]:
+    """Return the places of each agent's resources. By default, every unit and store is an agent."""
+    place = {name: number for number, name in enumerate(setting.tables.names)}
+    single = {unit: np.array([place[name]]) for unit, name in setting.bidding.items()}
+    region_of = np.array([setting.market.region_of_site[site] for site in setting.tables.sites])
+    regions = {name: np.flatnonzero(region_of == name) for name in setting.market.owners}
+    known = regions | {f"region {name}": places for name, places in regions.items()} | single
+    chosen = list(single) if agents is None else [agents] if isinstance(agents, str) else [*map(str, agents)]
+    if not chosen:
+        raise ConfigurationError("agents: the list is empty; name units, stores or regions")
+    holder: dict[int, str] = {}
+    for agent in chosen:
+        if agent not in known:
+            raise ConfigurationError(f"agents: there is no unit, store or region {agent}{suggestion(agent, known)}")
+        if not (setting.is_unit | setting.is_store)[known[agent]].any():
+            raise ConfigurationError(f"agents: region {agent} has no unit or store to control; leave it out")
+        for number in known[agent].tolist():
+            if number in holder:
+                problem = f"{setting.resources[number]} belongs to both {holder[number]} and {agent}"
+                raise ConfigurationError(f"agents: {problem}; leave one out")
+            holder[number] = agent
+    return {agent: known[agent] for agent in chosen}
