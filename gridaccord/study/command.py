@@ -27,6 +27,7 @@ from topology.grid import outage_list
 from topology.plausibility import convention_warnings
 from topology.pypsa.reading import NETCDF
 from topology.pypsa.writing import write_pypsa
+from topology.varying import extreme_intervals
 
 
 class ConventionName(StrEnum):
@@ -108,7 +109,8 @@ def validate(case: CasePath, as_json: AsJson = False, quiet: Quiet = False) -> N
         _progress(f"reading {path}", quiet)
         content = read_case(path)
         intervals = market_intervals(content, str(path))
-        check_case(content, intervals)
+        extremes = extreme_intervals(content.table.completed(str(path))) if content.series else [0]
+        check_case(content, [intervals[number] for number in extremes])
         facts = display.case_facts(content, len(intervals) if content.series else 0)
         warnings = [*content.warnings, *convention_warnings(content.grid)]
         if not as_json:
