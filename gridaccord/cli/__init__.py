@@ -41,6 +41,7 @@ COMMANDS = {
     "run": (PLAN, "gridaccord.cli.run"),
     "report": (PLAN, "gridaccord.report.command"),
     "sweep": (RESEARCH, "gridaccord.sweep.command"),
+    "compare": (RESEARCH, "gridaccord.compare.command"),
     "simulate": (RESEARCH, "gridaccord.cli.simulate"),
     "init": (OPERATE, "gridaccord.cli.consortium.serve"),
     "serve": (OPERATE, "gridaccord.cli.consortium.serve"),

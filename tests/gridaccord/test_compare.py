@@ -1,0 +1,79 @@
+"""`gridaccord compare` shows the figures of the tables, in the terminal and in a browser."""
+
+import re
+import shutil
+
+import pyarrow.compute as pc
+import pyarrow.parquet as pq
+import pytest
+
+from tests.gridaccord.support import gridaccord
+from tests.gridaccord.test_report import in_a_browser, opened
+
+NAME = "<img src=x> {{charts.js}}"
+
+
+def change(run, table, edit):
+    file = run / "tables" / f"{table}.parquet"
+    pq.write_table(edit(pq.read_table(file)), file)
+
+
+def plus(column, amount):
+    return lambda table: table.set_column(table.column_names.index(column), column, pc.add(table[column], amount))
+
+
+@pytest.fixture(scope="module")
+def runs(small_run, tmp_path_factory):
+    """Return a run of three hours, a copy with higher costs and prices, and a copy that is shorter and has failed."""
+    folder = tmp_path_factory.mktemp("compared")
+    base, dearer, short = (folder / name for name in ("base", NAME, "short"))
+    shutil.copytree(small_run, base)
+    assert gridaccord("report", base, "--quiet").code == 0
+    for copy in (dearer, short):
+        shutil.copytree(base / "tables", copy / "tables")
+    change(dearer, "intervals", plus("production_cost_eur_per_h", 1000))
+    change(dearer, "regions", plus("lmp_weighted_eur_per_mwh", 2))
+    change(short, "intervals", lambda table: table[:2])
+    change(short, "checks", plus("failures", 1))
+    return base, dearer, short
+
+
+def test_figures_are_those_of_the_tables(runs, tmp_path):
+    found = gridaccord("compare", *runs[:2], "-o", tmp_path / "page.html", "--json").json
+    base, dearer = found["runs"]["base"], found["runs"][NAME]
+    regions = pq.read_table(runs[0] / "tables" / "regions.parquet").to_pandas()
+    paid = (regions.lmp_weighted_eur_per_mwh * regions.demand_mw).sum()
+    assert (base["verified"], base["hours"], base["uncoupled_hours"], found["warnings"]) == (True, 3, 1, [])
+    assert base["lmp_weighted"] == pytest.approx(paid / regions.demand_mw.sum())
+    assert dearer["lmp_weighted_2"] - base["lmp_weighted_2"] == pytest.approx(2)
+
+
+def test_the_table_shows_changes_and_warns_of_unequal_runs(runs, tmp_path):
+    shown = gridaccord("compare", *runs, "-o", tmp_path / "page.html")
+    assert re.search(r"production cost +EUR +[\d,]+ +[\d,]+ +\+3,000 ", shown.out)
+    assert re.search("verified +yes +yes +no", shown.out)
+    assert "short has other intervals than base" in shown.err
+
+
+@in_a_browser
+def test_a_browser_shows_the_page_and_names_stay_text(runs, tmp_path):
+    assert gridaccord("compare", *runs, "-o", tmp_path / "page.html").code == 0
+    text, complaints = opened(tmp_path / "page.html", tmp_path / "browser")
+    assert complaints == []
+    assert "<img" not in text
+    assert "&lt;img src=x&gt; {{charts.js}}</th>" in text
+    assert "<small>+3,000</small>" in text
+    assert text.count('stroke-width="2.2"') == 6
+
+
+def test_mistakes_are_named_and_other_files_are_kept(runs, tmp_path):
+    mine = tmp_path / "mine.html"
+    mine.write_text("mine")
+    for arguments, message in (
+        (runs[:1], "two or more runs"),
+        ((runs[0], tmp_path), "tables are missing"),
+        ((*runs, "-o", mine), "is not a comparison"),
+    ):
+        shown = gridaccord("compare", *arguments)
+        assert (shown.code, message in shown.err) == (1, True)
+    assert mine.read_text() == "mine"
