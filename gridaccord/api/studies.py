@@ -155,7 +155,8 @@ class Study:
 
     def _warn(self, setting: Setting) -> None:
         keys = [key for key in ("faults", "contracts", "communities") if getattr(self.scenario, key)]
-        for text in (*setting.market.warnings, *(f"`{key}` have no effect without chains; use `run`" for key in keys)):
+        unused = [f"`{key}` have no effect without chains; use `run`" for key in keys]
+        for text in (*setting.market.warnings, *(text for day in setting.days for text in day.warnings), *unused):
             warnings.warn(f"{self.scenario.name}: {text}", StudyWarning, stacklevel=3)
 
 

@@ -8,6 +8,7 @@ program      a linear program that is solved again for each interval
 clearing     the optimal dispatch and its LMPs
 zones        the market of price zones, which ignores the lines inside them
 pricing      the rules that turn a dispatch into payments
+commitment   the day-ahead plans of units, and their side payments
 simulation   offers, clearing and payments, one interval after another
 result       the data frames of a simulation
 environment  the simulation as a PettingZoo environment

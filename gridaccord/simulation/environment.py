@@ -89,9 +89,8 @@ class MarketEnv(ParallelEnv):  # type: ignore[misc]
         for agent, action in actions.items():
             values = self._checked(agent, action)
             mark_up[self._steered[agent]] = values
-        hours = self._setting.market.intervals[self._simulation.number].hours
         outcome = self._simulation.step(mark_up)
-        profit, is_over = outcome.profit * hours, self._simulation.is_over
+        profit, is_over = outcome.profit, self._simulation.is_over
         rewards = {agent: float(profit[places].sum()) for agent, places in self._owned.items()}
         infos = {
             one: {"price": outcome.price_paid[at], "power_mw": outcome.power_mw[at]}
@@ -126,7 +125,7 @@ class MarketEnv(ParallelEnv):  # type: ignore[misc]
             features[:, 0] = np.maximum(book.fixed_w + book.offered_w, 0) / W_PER_MW
             asked = book.by_resource(book.width_w * (book.price_micro_per_mwh / MICRO))
             features[:, 1] = asked / np.maximum(book.offered_w, 1)
-        features[setting.is_store, 2] = simulation.stored_mwh
+        features[setting.bids_as_store, 2] = simulation.stored_mwh
         if last is not None:
             features[:, 3], features[:, 4] = last.price_paid, last.power_mw
         first = setting.market.intervals[0]

@@ -14,7 +14,7 @@ from typing import NamedTuple
 import numpy as np
 
 from actors.fleet.bidders import Bidder, Store, Strategic
-from actors.fleet.plan import CONVERTER, LOAD, PER_MILLE, FleetPlan, PlannedStrategy
+from actors.fleet.plan import CONVERTER, LOAD, PER_MILLE, STORES, FleetPlan, PlannedStrategy
 from coordinator.interval.statements.schedules import Curve
 from coordinator.market.offers import MICRO, Step
 from gridaccord.scenario.case_plan import buses_of_resources, case_intervals, forecast_of
@@ -65,7 +65,9 @@ class OfferTables:
         """`strategic` has the ids of the units with a strategy. Raises OfferError."""
         self.market = market
         case, parameters, first = market.case, market.parameters, market.intervals[0]
+        planned = {name for offers in parameters.planned.values() for name in offers}
         units, names = [one for one in case.grid.resources if one.in_service], case.grid.resource_names
+        units = [one for one in units if names[one.id] not in planned]
         self._series: dict[str, set[str]] = {}
         for element, owner in {key for one in market.intervals for key in one.changes}:
             if QUANTITIES[element].owner == "unit":
@@ -76,6 +78,8 @@ class OfferTables:
         rows = {names[unit]: row for unit, row in found.items() if row and unit not in strategic}
         self.curves = {names[unit]: self._curves_of(row) for unit, row in found.items() if row and unit in strategic}
         self.curves |= self._other_units([one for one in units if found[one.id] is None])
+        of_plans = (one for plan in market.plans.values() for one in plan.resources)
+        self.curves |= {one.name: one.curves for one in of_plans if one.name in planned}
         self.curves |= {home.resource.name: home.resource.curves for home in parameters.homes}
         rows |= dict(self._load_rows())
         self.names = (*rows, *self.curves, *(site.store.name for site in parameters.stores))
@@ -171,7 +175,7 @@ class OfferTables:
         market, names = self.market, self.names[: -len(self.market.parameters.stores)]
         network, prices = build_dc_network(market.case.grid), None
         if len(network.markets) == 1:
-            is_unit = np.array([not name.startswith(CONVERTER) for name in names])
+            is_unit = np.array([not name.startswith((CONVERTER, *STORES)) for name in names])
             is_load = np.array([name.startswith(LOAD) for name in names])
             usual = tuple(_unlimited_price(book, is_unit, is_load) for book in self._honest_books())
             prices = dict.fromkeys(self.names[len(names) :], usual)

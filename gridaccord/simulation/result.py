@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
 import numpy as np
 import pandas as pd
+from rich.console import Console
+from rich.progress import track
 
 from gridaccord.scenario.cases import run_intervals
 from gridaccord.scenario.horizon import of_one_length
@@ -14,8 +17,9 @@ from gridaccord.simulation.simulation import Setting, Simulation
 from topology.arrays import FloatArray
 from topology.grid import INSIDE
 
-_PER_HOUR = ("payment", "cost", "profit", "extra", "flexed_cost", "shed_mw")
-_KEPT = ("lmp", "prices", "flow_mw", "power_mw", "redispatch_mw", "stored_mwh", *_PER_HOUR)
+_INTERVALS_WITH_PROGRESS = 1000
+_SUMMED = ("payment", "cost", "profit", "extra", "flexed_cost", "shed_mwh")
+_KEPT = ("lmp", "prices", "flow_mw", "power_mw", "redispatch_mw", "stored_mwh", *_SUMMED)
 
 
 @dataclass(frozen=True, eq=False)
@@ -41,7 +45,7 @@ class StudyResult:
     profits: pd.DataFrame = field(repr=False)
     """The payments of each unit and store, less its true cost."""
     stored: pd.DataFrame = field(repr=False)
-    """The energy in each store at the end of the interval, in MWh."""
+    """The energy in each store that bids for itself, at the end of the interval, in MWh."""
     strategies: Mapping[str, object] = field(repr=False)
     """Each unit's copy of its strategy, with all that it has learned."""
 
@@ -50,13 +54,14 @@ def finished(simulation: Simulation) -> StudyResult:
     """Run all intervals of a new simulation. Raises the errors of `Simulation.step`."""
     setting, intervals = simulation.setting, simulation.setting.market.intervals
     found: dict[str, FloatArray] = {}
-    for number, interval in enumerate(intervals):
+    is_quiet = len(intervals) < _INTERVALS_WITH_PROGRESS or not sys.stderr.isatty()
+    for number in track(range(len(intervals)), "simulating", console=Console(stderr=True), disable=is_quiet):
         outcome = simulation.step()
         for key in _KEPT:
             values = getattr(outcome, key)
             if not number:
                 found[key] = np.empty((len(intervals), *np.shape(values)))
-            found[key][number] = values * interval.hours if key in _PER_HOUR else values
+            found[key][number] = values
     grid, index, resources = setting.market.case.grid, _starts(setting), np.array(setting.resources, dtype=object)
     sells, is_shown = setting.is_unit | setting.is_store, np.array([bus.carrier != INSIDE for bus in grid.buses])
     buses = [bus.id for bus in grid.buses if bus.carrier != INSIDE]
@@ -76,7 +81,7 @@ def finished(simulation: Simulation) -> StudyResult:
         payments=frame(found["payment"], resources),
         costs=frame(found["cost"][:, sells], resources[sells]),
         profits=frame(found["profit"][:, sells], resources[sells]),
-        stored=frame(found["stored_mwh"], resources[setting.is_store]),
+        stored=frame(found["stored_mwh"], resources[setting.bids_as_store]),
         strategies=simulation.strategies,
     )
 
@@ -95,7 +100,7 @@ def _totals(setting: Setting, found: Mapping[str, FloatArray]) -> pd.Series[floa
     totals = {
         "production_cost": found["cost"].sum(),
         "flexed_cost": found["flexed_cost"].sum(),
-        "shed_mwh": found["shed_mw"].sum(),
+        "shed_mwh": found["shed_mwh"].sum(),
         "consumer_payments": -paid[~(setting.is_unit | setting.is_store)].sum(),
         "unit_profits": profit[setting.is_unit].sum(),
         "store_profits": profit[setting.is_store].sum(),

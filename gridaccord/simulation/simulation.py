@@ -11,7 +11,7 @@ from functools import cached_property
 import numpy as np
 
 from actors.fleet.errors import FleetError
-from actors.fleet.plan import PlannedStrategy
+from actors.fleet.plan import STORES, PlannedStrategy
 from actors.fleet.strategies import LiveStrategy
 from coordinator.interval.statements.topics import Interval
 from coordinator.market.fixed_point import PRICE_BITS
@@ -21,6 +21,7 @@ from gridaccord.scenario.market import market_of
 from gridaccord.scenario.scenario import Scenario
 from gridaccord.simulation.book import Book, shed_w
 from gridaccord.simulation.clearing import CoupledClearing, DirectClearing, Dispatch
+from gridaccord.simulation.commitment import DayAccounts, days_of
 from gridaccord.simulation.offers import Bidders, OfferTables
 from gridaccord.simulation.pricing import Auction, PricingRule, Venue, settled
 from gridaccord.study.market import RegionalMarket
@@ -52,7 +53,9 @@ class Setting:
         Raises ConfigurationError, GridError, OfferError, FleetError.
         """
         self.scenario = scenario
-        self.market = market = market_of(scenario, case, on_chains=False, with_plans=False)
+        market = market_of(scenario, case, on_chains=False, with_plans=scenario.commitment)
+        self.days = days_of(market) if scenario.commitment else []
+        self.market = market = market.with_plans(self.days) if self.days else market
         grid, stores = market.case.grid, [site.store for site in market.parameters.stores]
         self.units = {unit.id: grid.resource_names[unit.id] for unit in grid.resources if unit.in_service}
         self.bidding = self.units | {store.name: store.name for store in stores}
@@ -67,18 +70,19 @@ class Setting:
         ids = {name: unit for unit, name in self.units.items() if unit not in taken}
         self.resources = tuple(ids.get(name, name) for name in self.tables.names)
         self.site = np.array([grid.site_position[site] for site in self.tables.sites], dtype=np.int64)
-        self.is_unit, self.is_store = (
-            np.isin(self.tables.names, list(names)) for names in (self.units.values(), (one.name for one in stores))
-        )
+        self.is_unit = np.isin(self.tables.names, list(self.units.values()))
+        self.is_store = np.array([name.startswith(STORES) for name in self.tables.names])
+        self.bids_as_store = np.isin(self.tables.names, [store.name for store in stores])
         fuel = {store.name: store.fuel_micro_per_mwh or 0 for store in stores}
         self.fuel_per_mwh = np.array([fuel.get(name, 0) / MICRO for name in self.tables.names])
 
 
 @dataclass(frozen=True, slots=True)
 class Outcome:
-    """The result of an interval. Money is per hour. `lmp` and `prices` are by bus, and `flow_mw` by branch and link.
+    """The result of an interval. Money is that of the whole interval.
 
-    The other arrays have an entry for each resource. `value` is the true worth of its withdrawal, as far as it bids.
+    `lmp` and `prices` are by bus, and `flow_mw` by branch and link. The other arrays have an entry for each resource.
+    `value` is the true worth of its withdrawal, as far as it bids.
     """
 
     lmp: FloatArray
@@ -92,7 +96,7 @@ class Outcome:
     price_paid: FloatArray
     extra: float
     flexed_cost: float
-    shed_mw: float
+    shed_mwh: float
     stored_mwh: FloatArray
 
     @property
@@ -137,6 +141,7 @@ class Simulation:
         }
         by_name = {setting.bidding[unit]: one for unit, one in (setting.strategies | live).items()}
         self._bidders, self._rule, self._is_coupled = Bidders(setting.tables, by_name), rule, coupled
+        self._accounts = DayAccounts(setting.days, setting.tables.names)
         self._network = _Network(setting, of_network(setting.market.intervals[0].changes))
 
     @property
@@ -174,19 +179,22 @@ class Simulation:
         flow_mw = np.zeros(len(network.in_service))
         flow_mw[network.in_service] = np.concatenate([cleared.flow_w, cleared.link_w]) / W_PER_MW
         is_store, lowest_w = setting.is_store, np.minimum(honest.fixed_w, 0).astype(np.float64)
+        paid_per_h, hours = price_paid * power_mw + extra, timed.hours
+        switching_cost, side_payment = self._accounts.due(timed, power_w, paid_per_h)
         return Outcome(
             lmp=cleared.lmp,
             prices=prices,
             flow_mw=flow_mw,
             power_mw=power_mw,
             redispatch_mw=redispatch_mw,
-            payment=price_paid * power_mw + extra,
-            cost=np.where(is_store, setting.fuel_per_mwh * power_mw, honest.cost_per_h(power_w)),
-            value=np.where(is_store, 0.0, honest.value_per_h(power_w)),
+            payment=paid_per_h * hours + side_payment,
+            cost=np.where(is_store, setting.fuel_per_mwh * power_mw, honest.cost_per_h(power_w)) * hours
+            + switching_cost,
+            value=np.where(is_store, 0.0, honest.value_per_h(power_w)) * hours,
             price_paid=price_paid,
-            extra=float(extra.sum()),
-            flexed_cost=float(honest.steps_cost_per_h(lowest_w, np.minimum(power_w, 0))[~is_store].sum()),
-            shed_mw=float(shed_w(book, power_w)[~is_store].sum()) / W_PER_MW,
+            extra=float(extra.sum() * hours + side_payment.sum()),
+            flexed_cost=float(honest.steps_cost_per_h(lowest_w, np.minimum(power_w, 0))[~is_store].sum()) * hours,
+            shed_mwh=float(shed_w(book, power_w)[~is_store].sum()) * hours / W_PER_MW,
             stored_mwh=self.stored_mwh,
         )
 

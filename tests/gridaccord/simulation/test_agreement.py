@@ -13,6 +13,7 @@ from gridaccord.sweep.columns import row_of
 from gridaccord.sweep.combinations import Study
 from gridaccord.sweep.market_day import run_day
 from tests.gridaccord.simulation.support import TIMES, Markup, frames
+from tests.gridaccord.test_commitment import COST, case_folder
 from topology.grid import CostRow
 from topology.pypsa.reading import pypsa_library
 
@@ -69,6 +70,17 @@ def test_prices_are_those_of_the_coupling_and_totals_those_of_a_sweep(name):
     for result in (coupled,) if name in ("strategies", "community") else (coupled, direct):
         totals = result.totals[["production_cost", "flexed_cost", "shed_mwh", "unit_profits"]].tolist()
         assert totals == pytest.approx(wanted, rel=1e-5, abs=0.01)
+
+
+@pytest.mark.parametrize("has_store", [False, True])
+def test_committed_units_have_the_costs_and_side_payments_of_a_sweep(has_store, tmp_path):
+    store = {"stores.csv": "id,bus,max_mwh,charge_mw,discharge_mw\nlake,east-bus,20,10,10\n"}
+    study = ga.Study(case_folder(tmp_path, store if has_store else {}), commitment=True)
+    row = row_of(run_day(study.scenario, Study(foresight=False), study.case))
+    totals = study.simulate().totals[["production_cost", "extra_payments", "unit_profits"]].tolist()
+    assert totals == pytest.approx([row["production_cost"], row["side_payments"], row["profit"]], abs=0.01)
+    assert has_store or totals[0] == pytest.approx(COST)
+    assert study.simulate(pricing="pay-as-bid").profits["gas"].sum() == pytest.approx(0, abs=0.01)
 
 
 @pytest.mark.parametrize("seed", range(4))
