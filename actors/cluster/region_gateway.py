@@ -20,11 +20,12 @@ from actors.fleet.orders import Reason, Refusal, make_order
 from coordinator.economy.contracts import NAME as CONTRACTS
 from coordinator.economy.contracts import blocks_to_pay
 from coordinator.interval.chain.hub_books import NAME as HUB
-from coordinator.interval.chain.region import DISPATCH_EVENT, NAME, OUTAGE, TARGET
+from coordinator.interval.chain.region import DISPATCH_EVENT, GRID_CHANGE, NAME, OUTAGE, TARGET
 from coordinator.interval.chain.region.sealing import OPEN, SEAL
 from coordinator.interval.chain.region_records import read_resources
 from coordinator.interval.conduct.meter_names import INJECTED
 from coordinator.interval.statements.decisions import Agreed, decode_hub_message
+from coordinator.interval.statements.grids import GridChange
 from coordinator.interval.statements.outages import Outage
 from coordinator.interval.statements.schedules import Schedule
 from coordinator.interval.statements.sealed import SealedOffers
@@ -187,6 +188,10 @@ class RegionGateway:
             outages += [Outage(tie, until_s, False) for tie in ties]
         for outage in outages:
             await self._submit(OUTAGE, outage.encode())
+
+    async def change_grid(self, change: GridChange) -> None:
+        """Announce a change of the region's grid. Raises IntervalRefused, CallFailed."""
+        await self._submit(GRID_CHANGE, change.encode())
 
     def _ties(self) -> list[str]:
         """Return the tie-lines and links for which this organization owns the local end."""

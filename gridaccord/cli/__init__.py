@@ -46,6 +46,7 @@ COMMANDS = {
     "init": (OPERATE, "gridaccord.cli.consortium.serve"),
     "serve": (OPERATE, "gridaccord.cli.consortium.serve"),
     "status": (OPERATE, "gridaccord.cli.consortium.serve"),
+    "grid": (OPERATE, "gridaccord.cli.consortium.grid"),
     "backup": (OPERATE, "gridaccord.backup.command"),
     "restore": (OPERATE, "gridaccord.backup.command"),
     "migrate": (OPERATE, "gridaccord.cli.consortium.migrate"),

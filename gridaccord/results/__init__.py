@@ -2,10 +2,10 @@
 
 errors            the exception for a folder that does not hold a readable run
 run_ledgers       finds the ledgers of a run
+ledger_blocks     the blocks of a ledger
 run_grid          the ledgers of a run, together with its grid
 tables            the columns of all tables
 events            the events of a run as a table
-ledger_blocks     the blocks of a ledger
 hub_history       reads the messages, results and settlements of each interval from the hub's chain
 region_history    reads the offers, schedules and bills of each interval from a region's chain
 whole_grid        the grid of all regions together

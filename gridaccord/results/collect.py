@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
@@ -27,7 +27,7 @@ from gridaccord.results.economy_rows import certificate_rows, contract_rows, res
 from gridaccord.results.errors import RunError
 from gridaccord.results.events import PHASES, Event, case_times, fault_rows, phase_seconds, read_events
 from gridaccord.results.hub_history import EndedInterval, HubHistory, read_hub_history
-from gridaccord.results.interval_outcome import GridStudy, IntervalOutcome
+from gridaccord.results.interval_outcome import ChangedStudy, GridStudy, IntervalOutcome
 from gridaccord.results.ledger_blocks import read_blocks, validator_names
 from gridaccord.results.production import Costs, offers_at_cost, production_rows, sites_of, true_costs
 from gridaccord.results.region_history import Bill, RegionHistory, read_region_history
@@ -60,6 +60,18 @@ class RunRecord:
     outcomes: dict[Interval, IntervalOutcome]
     events: list[Event]
 
+    def at(self, ended: EndedInterval, *, as_coupled: bool = False) -> RunRecord:
+        """Return the record with the grid of an interval as its `study`, which is otherwise the grid of genesis.
+
+        With `as_coupled`, the grid and the outcome lack the changes that did not reach the hub.
+        """
+        if not self.folder.changes:
+            return self
+        found = ChangedStudy.of(self.folder, self.study.grid, ended, self.regions)
+        if as_coupled and found.coupled is not found.real and (outcome := found.coupled.outcome(ended, found.regions)):
+            return replace(self, study=found.coupled, regions=found.regions, outcomes={ended.interval: outcome})
+        return replace(self, study=found.real, regions=found.regions)
+
 
 def read_run(run: Path) -> RunRecord:
     """Read the ledgers of a run as they are now. The run may still be going on. Raises RunError."""
@@ -70,6 +82,8 @@ def read_run(run: Path) -> RunRecord:
     regions = tuple(read_region_history(chain) for chain in folder.regions)
     hub = read_hub_history(folder)
     found = ((ended.interval, study.outcome(ended, regions)) for ended in hub.ended)
+    if folder.changes:
+        found = ((one.interval, ChangedStudy.of(folder, study.grid, one, regions).outcome(one)) for one in hub.ended)
     outcomes = {interval: outcome for interval, outcome in found if outcome is not None}
     return RunRecord(folder, study, hub, regions, outcomes, read_events(run))
 
@@ -128,16 +142,19 @@ def table_rows(record: RunRecord) -> dict[str, list[Row]]:
     for chain, region, grid in zip(record.folder.regions, record.regions, record.folder.grids, strict=True):
         registers_wh = read_registers(chain)
         rows["suspects"] += suspect_rows(registers_wh, region)
-        rows["misfits"] += misfit_rows(registers_wh, region, grid, record.folder.public.interconnection, record.hub)
+        rows["misfits"] += misfit_rows(
+            registers_wh, region, grid, record.folder.public.interconnection, record.hub, record.folder
+        )
     cleared = {row[:3] for row in rows["misfits"] if row[-1] is Blame.OTHER_END}
     for ended in record.hub.ended:
         rows["dispatch"] += (row for region in record.regions for row in _dispatch_rows(region, ended.interval, costs))
         outcome = record.outcomes.get(ended.interval)
         if outcome is not None:
-            rows["regions"] += _region_rows(record, outcome)
-            rows["prices"] += _price_rows(record, outcome)
-            rows["flows"] += _flow_rows(record, outcome)
-            rows["tie_lines"] += _tie_rows(record, ended, outcome, cleared)
+            then = record.at(ended)
+            rows["regions"] += _region_rows(then, outcome)
+            rows["prices"] += _price_rows(then, outcome)
+            rows["flows"] += _flow_rows(then, outcome)
+            rows["tie_lines"] += _tie_rows(then, ended, outcome, cleared)
     return rows | _rows_of_carriers(record, costs or {})
 
 
@@ -146,11 +163,13 @@ def _rows_of_carriers(record: RunRecord, costs: Costs) -> dict[str, list[Row]]:
     grid = record.study.grid
     if grid.network.markets == (ELECTRICITY,) and not grid.network.conversions.ids:
         return rows
-    for interval, outcome in record.outcomes.items():
-        for region, own in zip(record.regions, grid.regions, strict=True):
+    for ended in (ended for ended in record.hub.ended if ended.interval in record.outcomes):
+        interval, then = ended.interval, record.at(ended)
+        grid, outcome = then.study.grid, record.outcomes[interval]
+        for region, own in zip(then.regions, grid.regions, strict=True):
             rows["carriers"] += carrier_rows(region, own, outcome)
             rows["balances"] += balance_rows(region, own, outcome)
-        variants = coupling_rows(grid, sites_of(record.regions), offers_at_cost(record.regions, interval, costs))
+        variants = coupling_rows(grid, sites_of(then.regions), offers_at_cost(then.regions, interval, costs))
         rows["coupling"] += ((_start_ms(interval), *row) for row in variants)
     return rows
 

@@ -22,9 +22,11 @@ from coordinator.interval.chain.hub_books import Ended, HubIntervals, Parameters
 from coordinator.interval.chain.hub_exchange import EXCHANGE_EVENT, AmountsDue, Exchanges
 from coordinator.interval.chain.hub_shipments import channel, shipments_nonce, unnetted_micro
 from coordinator.interval.chain.hub_totals import Unbilled, unbilled_in
+from coordinator.interval.party.changed_public import changed_public
 from coordinator.interval.party.hub_duty import HubDuty
 from coordinator.interval.party.transcript import Transcript
 from coordinator.interval.statements.decisions import Agreed, HubMessage, decode_hub_message
+from coordinator.interval.statements.grids import Summaries
 from coordinator.interval.statements.schedules import Metered, TieMeters
 from coordinator.interval.statements.shipments import Batch, Shipment
 from coordinator.interval.statements.signed import STATEMENT, Statement
@@ -32,6 +34,7 @@ from coordinator.interval.statements.topics import Interval, Step, Topic, exchan
 from coordinator.ledger.formats.receipt import Event, Receipt
 from coordinator.market.coupling.agreement import PublicOutcome
 from coordinator.market.coupling.excluded_region import ExcludedRegion
+from coordinator.market.coupling.public import PublicNetwork
 from coordinator.market.coupling.wire import from_fine
 from coordinator.node.setup.interval_files import hub_knowledge
 from gridaccord.results.errors import RunError
@@ -73,6 +76,7 @@ class EndedInterval:
     """An interval that the hub has ended.
 
     `excluded` lists the excluded regions by number. `ties_out` names the tie-lines that were out of service.
+    `summaries` are what the hub knew of grids that had changed.
     """
 
     interval: Interval
@@ -81,6 +85,11 @@ class EndedInterval:
     agreement: Agreement | None
     time_ms: int
     ties_out: tuple[str, ...]
+    summaries: Summaries = ()
+
+    def public(self, first: PublicNetwork) -> PublicNetwork:
+        """Return the interval's public network with all tie-lines, given that of genesis."""
+        return changed_public(first, self.summaries).network
 
 
 class Purpose(StrEnum):
@@ -167,7 +176,11 @@ def read_hub_history(run: RunLedgers) -> HubHistory:
         transcript.add([(entry.block, applied.receipts)])
         duty.follow(applied.state.view)
         record.shipments.follow(books)
+        known = len(record.ended)
         reader.add_block(replace(entry, receipts=applied.receipts), books.chains(), books.ties_out)
+        record.ended[known:] = [
+            replace(one, summaries=books.grids.summaries(one.interval.start_s)) for one in record.ended[known:]
+        ]
     return record
 
 

@@ -9,12 +9,15 @@ If a region cleared its own market, this module repeats that clearing to get the
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 import numpy as np
 
 from actors.fleet.production import per_mwh
+from coordinator.interval.party.changed_public import changed_public, is_same_model
 from coordinator.interval.party.dispatch import offered
+from coordinator.interval.statements.grids import AS_AT_GENESIS, GridSummary
+from coordinator.interval.statements.schedules import Curve
 from coordinator.interval.statements.topics import Interval
 from coordinator.market.alone import ClearedAlone, clear_alone
 from coordinator.market.coupling.agreement import PublicOutcome
@@ -23,7 +26,8 @@ from coordinator.market.offers import MICRO, MarketRules
 from coordinator.market.sites import injection_at_buses
 from gridaccord.results.hub_history import EndedInterval
 from gridaccord.results.region_history import RegionHistory, ScheduleSet
-from gridaccord.results.whole_grid import TIE, WholeGrid
+from gridaccord.results.run_grid import RunLedgers
+from gridaccord.results.whole_grid import TIE, WholeGrid, as_published, join_changed
 from topology.arrays import FloatArray, IntArray
 from topology.dc import DcNetwork, PowerTransferFactors
 
@@ -205,3 +209,63 @@ class GridStudy:
     def is_tie(self, branch: int) -> bool:
         """Return whether a branch connects two regions."""
         return int(self.grid.region_of_branch[branch]) == TIE
+
+
+@dataclass(frozen=True, slots=True)
+class ChangedStudy:
+    """The grid of one interval in a run whose grids change.
+
+    `coupled` is the grid with which the hub computed. It differs from `real` if a region's change did not reach the
+    hub. In `regions`, a resource whose bus does not exist yet offers nothing at the first bus, as for the validators.
+    """
+
+    real: GridStudy
+    coupled: GridStudy
+    regions: tuple[RegionHistory, ...]
+
+    @staticmethod
+    def of(run: RunLedgers, first: WholeGrid, ended: EndedInterval, regions: Sequence[RegionHistory]) -> ChangedStudy:
+        """Return the grid of an interval. `first` is the grid of genesis. Raises RunError."""
+        versions = [run.version(number, ended.interval) for number in range(len(regions))]
+        grids, known = [version.known.grid for version in versions], changed_public(run.public, ended.summaries)
+        stated = {number: summary for number, summary in ended.summaries if number not in known.unusable}
+        seen = list(grids)
+        for number, version in enumerate(versions):
+            own = GridSummary.decode(version.summary).equivalent
+            if not is_same_model(own or run.public.equivalents[number], known.network.equivalents[number]):
+                seen[number] = as_published(grids[number], known.network)
+                stated[number] = replace(GridSummary.decode(stated.get(number, AS_AT_GENESIS)), equivalent=own).encode()
+        coupled = real = GridStudy(join_changed(first, known.network.interconnection, seen))
+        if any(one is not other for one, other in zip(seen, grids, strict=True)):
+            public = changed_public(run.public, tuple(sorted(stated.items()))).network
+            real = GridStudy(join_changed(first, public.interconnection, grids))
+        connected = (_connected(one, grid.network, ended.interval) for one, grid in zip(regions, grids, strict=True))
+        return ChangedStudy(real, coupled, tuple(connected))
+
+    def outcome(self, ended: EndedInterval) -> IntervalOutcome | None:
+        """Return the outcome on the real grid, or None while a region has no schedule."""
+        agreed, agreement, real = self.coupled.outcome(ended, self.regions), ended.agreement, self.real.grid
+        if self.real is self.coupled or agreed is None:
+            return agreed
+        if agreement is not None:
+            no_prices = replace(agreement.outcome, boundary_price=np.zeros_like(real.boundary_bus))
+            sizes = {number: len(real.regions[number].boundary) for number in agreement.held_w}
+            held_w = {k: np.pad(agreement.held_w[k], (0, size))[:size] for k, size in sizes.items()}
+            ended = replace(ended, agreement=replace(agreement, outcome=no_prices, held_w=held_w))
+        found = self.real.outcome(ended, self.regions)
+        assert found is not None, "both grids have the same schedules"
+        for own, seen in zip(real.regions, self.coupled.grid.regions, strict=True):
+            for name in () if own.index in found.alone else ("price", "derived_price", "energy"):
+                getattr(found, name)[own.buses] = getattr(agreed, name)[seen.buses[: len(own.buses)]]
+        return found
+
+
+def _connected(region: RegionHistory, network: DcNetwork, interval: Interval) -> RegionHistory:
+    sites = {*network.site_ids}
+    moved = {
+        name: replace(one, bus=network.bus_ids[0]) for name, one in region.resources.items() if one.bus not in sites
+    }
+    if not moved:
+        return region
+    offers = {name: Curve(0, ()) if name in moved else one for name, one in region.offers.get(interval, {}).items()}
+    return replace(region, resources={**region.resources, **moved}, offers=region.offers | {interval: offers})

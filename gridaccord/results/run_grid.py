@@ -5,21 +5,30 @@ Everything is read from the folder of one organization: the hub's chain and the 
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
 from coordinator.interval.chain.hub_books import HubIntervals
+from coordinator.interval.chain.region import GRID_CHANGE, GRID_EVENT, RegionIntervals
+from coordinator.interval.party.own_grid import OwnGrid, Version, without_secret
+from coordinator.interval.statements.grids import Announced, GridChange, Planned, changes_at
+from coordinator.interval.statements.topics import Interval
 from coordinator.market.coupling.public import PublicNetwork
 from coordinator.node.setup.home import GRID
 from coordinator.node.setup.interval_files import read_public
-from gridaccord.results.run_ledgers import ChainFile, chains_folder, complete_chains
+from gridaccord.results.ledger_blocks import read_blocks
+from gridaccord.results.run_ledgers import ChainFile, chains_folder, complete_chains, open_view
 from topology.region_files import check_same_cut, read_region
 from topology.regions import RegionGrid
 
 
 @dataclass(frozen=True, slots=True)
 class RunLedgers:
-    """The chains of one organization in a run, and the grid. `regions` are in the order of the interconnection."""
+    """The chains of one organization in a run, and the grid. `regions` are in the order of the interconnection.
+
+    `public` and `grids` are those of genesis. `changes` has an entry for each region, unless no grid has changed.
+    """
 
     path: Path
     organization: str
@@ -27,19 +36,44 @@ class RunLedgers:
     regions: tuple[ChainFile, ...]
     public: PublicNetwork
     grids: tuple[RegionGrid, ...]
+    changes: tuple[tuple[OwnGrid, tuple[Planned, ...]], ...] = ()
 
     @property
     def chains(self) -> tuple[ChainFile, ...]:
         """The hub's chain, then those of the regions."""
         return self.hub, *self.regions
 
+    def version(self, number: int, interval: Interval) -> Version:
+        """Return a region's grid in an interval, as its validators derive it. The run must have `changes`."""
+        own, planned = self.changes[number]
+        return own.version(changes_at(planned, interval.start_s))
+
+    def grid_in(self, number: int, interval: Interval) -> RegionGrid:
+        """Return a region's grid in an interval."""
+        return self.version(number, interval).known.grid if self.changes else self.grids[number]
+
 
 def open_run(run: Path) -> RunLedgers:
     """Return the ledgers and the grid of a run. Raises RunError if no organization has every chain."""
     found = complete_chains(run)
     folder = chains_folder(run, found.organization)
-    public = read_public(folder / found.hub.name, HubIntervals.of(found.hub.view()).parameters.topology)
+    parameters = HubIntervals.of(found.hub.view()).parameters
+    public = read_public(folder / found.hub.name, parameters.topology)
     grids = tuple(read_region(folder / chain.name / GRID) for chain in found.regions)
     for grid in grids:
         check_same_cut(grid, public.interconnection, str(folder / grid.name / GRID))
-    return RunLedgers(run, found.organization, found.hub, found.regions, public, grids)
+    planned, asset = [tuple(_planned(chain)) for chain in found.regions], parameters.asset
+    changes = tuple((without_secret(grid, public, asset), own) for grid, own in zip(grids, planned, strict=True))
+    return RunLedgers(run, found.organization, found.hub, found.regions, public, grids, changes if any(planned) else ())
+
+
+def _planned(chain: ChainFile) -> Iterator[Planned]:
+    """Yield all changes of a region's grid. They come from the blocks, because the state forgets old ones."""
+    with open_view(chain.path) as view:
+        if not RegionIntervals.of(view).grids.count:
+            return
+    for block in read_blocks(chain):
+        for transaction, receipt in block.done():
+            if transaction.kind == GRID_CHANGE:
+                (event,) = (event for event in receipt.events if event.kind == GRID_EVENT)
+                yield Planned(Announced.decode(event.payload), GridChange.decode(transaction.content))

@@ -22,7 +22,8 @@ def settled(public: PublicNetwork, ended: EndedInterval) -> InterregionalSettlem
     """Return what the regions owe each other for an interval, or None if the interval was not coupled."""
     if ended.agreement is None:
         return None
-    return settle(public.without_ties(ended.ties_out), ended.agreement.outcome, ended.interval.duration_s)
+    network = ended.public(public).without_ties(ended.ties_out)
+    return settle(network, ended.agreement.outcome, ended.interval.duration_s)
 
 
 def tie_rents(public: PublicNetwork, ended: EndedInterval) -> dict[str, int]:

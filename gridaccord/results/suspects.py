@@ -12,6 +12,7 @@ from coordinator.interval.metering.slow_meters import Tolerances, find_slow_mete
 from coordinator.interval.metering.suspicion import bus_readings
 from gridaccord.results.hub_history import HubHistory
 from gridaccord.results.region_history import RegionHistory
+from gridaccord.results.run_grid import RunLedgers
 from gridaccord.results.run_ledgers import ChainFile
 from gridaccord.results.tables import Row
 from topology.regions import Interconnection, RegionGrid
@@ -22,9 +23,14 @@ RegistersWh = Mapping[int, Mapping[str, int]]
 
 
 def misfit_rows(
-    registers_wh: RegistersWh, region: RegionHistory, grid: RegionGrid, public: Interconnection, hub: HubHistory
+    registers_wh: RegistersWh,
+    region: RegionHistory,
+    grid: RegionGrid,
+    public: Interconnection,
+    hub: HubHistory,
+    run: RunLedgers | None = None,
 ) -> Iterator[Row]:
-    """Yield the rows of the table `misfits` for a region."""
+    """Yield the rows of the table `misfits` for a region. With `run`, each interval has the grid of its time."""
     for unbilled in hub.unbilled:
         if unbilled.region == region.name:
             missing_mwh = None if unbilled.missing_wh is None else unbilled.missing_wh / _WH_PER_MWH
@@ -39,6 +45,7 @@ def misfit_rows(
         increase_wh = {name: after[name] - before[name] for name in before.keys() & after.keys()}
         stated = hub.tie_meters.get(interval, {})
         far_wh = {row.resource: row.energy_wh for name in stated.keys() - {region.name} for row in stated[name]}
+        check.use_grid(grid if run is None else run.grid_in(grid.index, interval), region.view)
         for one in check.misfits(interval, increase_wh, far_wh):
             found = (one.missing_wh / _WH_PER_MWH, one.significance, one.blame)
             yield (1000 * interval.start_s, region.name, one.place, one.bus, *found)

@@ -2,13 +2,18 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Collection, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 import numpy as np
 
+from coordinator.interval.party.changed_grid import NEW
+from coordinator.market.coupling.public import PublicNetwork
+from coordinator.market.coupling.wire import from_fine, integers
+from gridaccord.results.errors import RunError
 from topology.arrays import IntArray
-from topology.dc import Conversions, DcNetwork
+from topology.dc import UNLIMITED_W, Conversions, DcNetwork, Security
 from topology.regions import Interconnection, RegionGrid
 
 TIE = -1
@@ -74,6 +79,55 @@ def join(public: Interconnection, regions: Sequence[RegionGrid]) -> WholeGrid:
         measures=regions[0].network.measures,
     )
     return WholeGrid(network, region_of_bus, region_of_branch, tuple(regions), public, ties)
+
+
+def join_changed(first: WholeGrid, public: Interconnection, regions: Sequence[RegionGrid]) -> WholeGrid:
+    """Return the grid of regions that have changed since `first`. New elements come last. Raises RunError."""
+    buses = _ranks([region.buses for region in regions])
+    branches = _ranks([*(region.branches for region in regions), first.tie_branches])
+    whole = join(public, [replace(one, buses=buses[one.index], branches=branches[one.index]) for one in regions])
+    for kind, names in (("bus", whole.network.site_ids), ("branch", whole.network.branch_ids)):
+        for name, count in Counter(names).most_common(1):
+            if count > 1:
+                raise RunError(f"two regions have a {kind} {name}; a report on all regions needs different names")
+    return whole
+
+
+def _ranks(positions: Sequence[IntArray]) -> list[IntArray]:
+    """Return positions in the same order, but without gaps and without two that are equal."""
+    ranks = np.argsort(np.argsort(np.concatenate(positions), kind="stable"))
+    return np.split(ranks, np.cumsum([len(part) for part in positions])[:-1])
+
+
+def as_published(region: RegionGrid, public: PublicNetwork) -> RegionGrid:
+    """Return a region as the hub sees it: its only branches are those of its boundary equivalent, without limits."""
+    own, names = region.network, public.interconnection.boundary_ids[public.interconnection.boundary_of(region.index)]
+    place = {bus: place for place, bus in enumerate(dict.fromkeys((*own.bus_ids, *names)))}
+    boundary, added = integers(place[bus] for bus in names), len(place) - own.bus_count
+    susceptance = -np.rint(np.triu(from_fine(public.laplacians_fine[region.index]), 1)).astype(np.int64)
+    near, far = np.nonzero(susceptance)
+    ids = tuple(
+        f"equivalent of {region.name} ({names[one]}-{names[other]})" for one, other in zip(near, far, strict=True)
+    )
+    none, unlimited = np.zeros(len(ids), dtype=np.int64), np.full(len(ids), UNLIMITED_W)
+    network = replace(
+        own,
+        bus_ids=tuple(place),
+        carriers=own.carriers + own.carriers[:1] * added,
+        angle_scales=own.angle_scales + own.angle_scales[:1] * added,
+        branch_ids=ids,
+        branch_labels=ids,
+        from_bus=boundary[near],
+        to_bus=boundary[far],
+        susceptance_w_per_rad=susceptance[near, far],
+        shift_flow_w=none,
+        flow_min_w=-unlimited,
+        flow_max_w=unlimited,
+        security=None if own.security is None else Security(none != 0, -unlimited, unlimited),
+        resistance=None if own.resistance is None else none,
+    )
+    buses = np.pad(region.buses, (0, added), constant_values=NEW)
+    return replace(region, network=network, boundary=boundary, buses=buses, branches=none + NEW)
 
 
 def _texts(

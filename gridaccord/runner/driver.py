@@ -10,6 +10,7 @@ from dataclasses import asdict, dataclass
 from actors.cluster.backend import Backend, Part
 from actors.cluster.machines.homes import elsewhere, set_hosts
 from actors.cluster.region_gateway import RegionGateway, RegionInterval
+from coordinator.interval.statements.grids import GridChange
 from coordinator.interval.statements.topics import Interval
 from coordinator.node.setup.errors import ServiceError
 from gridaccord.runner.events import Events
@@ -38,6 +39,8 @@ class Run:
     """Warnings about the case, one line each."""
     outages: tuple[Fault, ...] = ()
     """The outages in the series of the case."""
+    grid_changes: tuple[tuple[str, GridChange], ...] = ()
+    """The other changes of the network, each with the region that announces it."""
 
 
 class Driver:
@@ -96,6 +99,7 @@ class Driver:
         self._report_lasting_faults(number)
         await self._network.enter(number)
         await self._announce_outages(number + 1)
+        await self._announce_grid_changes(number)
         active = [region for region in self._regions if region not in silent]
         work = [asyncio.ensure_future(self._regions[name].run_interval(interval, heights[name])) for name in active]
         try:
@@ -132,6 +136,13 @@ class Driver:
             if fault.kind in OUTAGES and fault.region is not None and number in starts:
                 until_s = starts.get(number + fault.intervals)
                 await self._regions[fault.region].open_ties(starts[number], until_s, fault.line)
+
+    async def _announce_grid_changes(self, number: int) -> None:
+        """Announce the changes that begin in the next interval. Those of the first interval cannot come earlier."""
+        starts_s = [one.start_s for one in self._run.intervals[number + 1 if number else 0 : number + 2]]
+        for region, change in self._run.grid_changes:
+            if change.from_s in starts_s:
+                await self._regions[region].change_grid(change)
 
     def _report_lasting_faults(self, number: int) -> None:
         for fault in self._run.scenario.faults:

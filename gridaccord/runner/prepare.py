@@ -17,6 +17,7 @@ from gridaccord.runner.run_folder import RUNNING, RunFolder
 from gridaccord.runner.run_market import store_market, stored_market
 from gridaccord.scenario.case_plan import case_intervals
 from gridaccord.scenario.consortium import write_consortium
+from gridaccord.scenario.grid_changes import grid_changes
 from gridaccord.scenario.market import ScenarioMarket, market_of, stores_of
 from gridaccord.scenario.scenario import FaultKind, Scenario, meters_ties
 from topology.case_files import read_case
@@ -39,6 +40,7 @@ def prepare(scenario: Scenario, folder: RunFolder, *, resume: bool) -> Run:
     _check_faults(scenario, market)
     check_network_faults(scenario)
     _check_silence(scenario, len(market.regions), len(market.intervals))
+    changes = grid_changes(market.case.grid, market.region_of_site, market.intervals, scenario.faults)
     ties = {region: _metered_ties(scenario, market, region) for region in market.regions}
     plans = {region: replace(plan, ties=ties[region]) for region, plan in market.plans.items()}
     keys = {region: dict(device_keys(plan)) for region, plan in plans.items()}
@@ -59,6 +61,7 @@ def prepare(scenario: Scenario, folder: RunFolder, *, resume: bool) -> Run:
         tuple(_part(scenario, folder, market.owners[name], plan, keys[name]) for name, plan in plans.items()),
         market.warnings,
         market.outages,
+        grid_changes=changes,
     )
 
 
@@ -76,13 +79,16 @@ def _check_faults(scenario: Scenario, market: ScenarioMarket) -> None:
             raise ConfigurationError(f"faults[{number}].interval: {problem}; start the fault earlier, or remove it")
         ties = _joining(market, fault.region, market.case.grid.branches)
         if fault.kind is FaultKind.LINE_OUTAGE:
-            ties += _joining(market, fault.region, market.case.grid.links)
+            lines: list[Branch | ControllableLink] = [*market.case.grid.branches, *market.case.grid.links]
+            ends = ((one.id, (one.from_bus, one.to_bus)) for one in lines if one.in_service)
+            ties = [name for name, buses in ends if fault.region in map(market.region_of_site.get, buses)]
         if fault.line is not None and ties.count(fault.line) > 1:
-            raise ConfigurationError(f"faults[{number}].line: {fault.line} is both a tie-line and a link; rename one")
+            raise ConfigurationError(f"faults[{number}].line: {fault.line} is both a branch and a link; rename one")
+        kind = "line" if fault.kind is FaultKind.LINE_OUTAGE else "tie-line"
         for key, given, known, problem in (
             ("region", fault.region, market.regions, f"there is no region {fault.region}"),
             ("validators", fault.validators, scenario.organizations, f"there is no organization {fault.validators}"),
-            ("line", fault.line, ties, f"region {fault.region} has no tie-line {fault.line}"),
+            ("line", fault.line, ties, f"region {fault.region} has no {kind} {fault.line}"),
         ):
             if given is not None and given not in known:
                 raise ConfigurationError(f"faults[{number}].{key}: {problem}{suggestion(given, known)}")

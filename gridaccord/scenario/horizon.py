@@ -1,6 +1,6 @@
 """Fits the intervals of a case to devices and to chains.
 
-Devices need intervals of one length. Chains also fix the network at their start, apart from outages between regions.
+Devices need intervals of one length. Chains fix converters and the set of tie-lines at their start.
 """
 
 from __future__ import annotations
@@ -75,24 +75,33 @@ def check_devices(case: Case, source: str) -> None:
             raise _refusal(source, key, "a store that bids for itself needs one value", "make it constant")
 
 
+def switches_between_regions(grid: Grid, region_of_site: Mapping[str, str]) -> dict[Key, Branch | ControllableLink]:
+    """Return the tie-lines and the links between regions, by the series that takes them out of service."""
+    lines: dict[Key, Branch | ControllableLink] = {("branch_in_service", one.id): one for one in grid.branches}
+    lines |= {("link_in_service", one.id): one for one in grid.links}
+    return {key: one for key, one in lines.items() if region_of_site[one.from_bus] != region_of_site[one.to_bus]}
+
+
 def announced_outages(
     grid: Grid, region_of_site: Mapping[str, str], intervals: Sequence[MarketInterval], source: str
 ) -> tuple[Fault, ...]:
-    """Return the outages that regions have to announce, so that the chains follow the series.
+    """Return the outages between regions that regions have to announce, so that the chains follow the series.
 
-    Raises ConfigurationError, which names the series, for any other change of the network, and for weights.
+    Raises ConfigurationError, which names the series, for weights, and for changes that chains cannot follow.
     """
     elsewhere, found = "use `couple` or `sweep`", []
     if not all(isclose(one.hours * SECONDS_PER_HOUR, one.duration_s) for one in intervals):
         raise _refusal(source, WEIGHT, "chains settle each interval for its real length", elsewhere)
-    lines: dict[Key, Branch | ControllableLink] = {("branch_in_service", one.id): one for one in grid.branches}
-    lines |= {("link_in_service", one.id): one for one in grid.links}
+    lines = switches_between_regions(grid, region_of_site)
     for key in of_network(intervals[0].changes):
         values, line = [one.changes[key] for one in intervals], lines.get(key)
-        if all(varied_grid(grid, {key: value}) == grid for value in set(values)):
+        reason = _why_constant(grid, key, values, lines)
+        if (reason or line) and all(varied_grid(grid, {key: value}) == grid for value in set(values)):
             continue
-        if line is None or not line.in_service or region_of_site[line.from_bus] == region_of_site[line.to_bus]:
-            raise _refusal(source, key, "chains keep one network, except for outages between regions", elsewhere)
+        if reason:
+            raise _refusal(source, key, reason, elsewhere)
+        if line is None:
+            continue
         if not values[0]:
             raise _refusal(source, key, "an outage in the first interval cannot be announced ahead", elsewhere)
         for works, numbers in groupby(range(len(values)), key=values.__getitem__):
@@ -102,6 +111,25 @@ def announced_outages(
                     Fault(kind=FaultKind.LINE_OUTAGE, interval=out[0], intervals=len(out), region=region, line=line.id)
                 )
     return tuple(found)
+
+
+def _why_constant(
+    grid: Grid, key: Key, values: Sequence[float], between: Mapping[Key, Branch | ControllableLink]
+) -> str:
+    """Return why chains cannot follow a series of the network, or an empty string if they can."""
+    quantity, name = key
+    if QUANTITIES[quantity].owner == "converter":
+        return "chains keep the efficiencies of converters"
+    if key in between and not between[key].in_service:
+        return "chains cannot add a line between regions"
+    if quantity in ("reactance", "shift") and ("branch_in_service", name) in between:
+        return "chains keep the impedance and the phase shift of a tie-line"
+    if quantity in ("link_min", "link_max"):
+        changed = (varied_grid(grid, {key: value}).links for value in (min(values), max(values)))
+        pairs = (pair for links in changed for pair in zip(grid.links, links, strict=True))
+        if any(old.to_bus in grid.link_ends and new.max_mw > old.max_mw for old, new in pairs):
+            return "a link with losses cannot exceed its constant limit on chains"
+    return ""
 
 
 def _refusal(source: str, key: Key, reason: str, remedy: str) -> ConfigurationError:

@@ -100,7 +100,7 @@ class FaultKind(StrEnum):
     The region still takes part in the coupling, but cannot import or export.
     """
     LINE_OUTAGE = "line_outage"
-    """One tie-line or link is out of service. A region at one of its ends announces this one interval ahead."""
+    """One branch or link is out of service. A region at one of its ends announces this one interval ahead."""
     BYZANTINE = "byzantine"
     """An organization's validators sign contradicting votes from this interval on."""
     FALSE_BILLS = "false_bills"
@@ -135,7 +135,7 @@ class Fault(Strict):
     region: str | None = None
     """The region that the fault affects."""
     line: str | None = None
-    """The id of the affected tie-line or link. One of its ends must be in `region`."""
+    """The id of the affected branch or link. One of its ends must be in `region`."""
     share: Share | None = None
     """Share of household meters that the fault affects."""
     factor: Share | None = None

@@ -48,7 +48,14 @@ LONG_WALKS = [
     ["guides/contracts"],
     ["guides/community"],
     ["guides/pay-between-regions"],
-    ["guides/market-interval", "guides/openadr", "guides/readings", "guides/origin", "guides/meters"],
+    [
+        "guides/market-interval",
+        "guides/openadr",
+        "guides/readings",
+        "guides/origin",
+        "guides/meters",
+        "guides/change-grid",
+    ],
     ["guides/gateway"],
 ]
 """Pages that are read one after another, in the same folder."""

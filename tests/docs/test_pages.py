@@ -14,6 +14,7 @@ from coordinator.node.setup.consortium import Consortium
 from coordinator.node.setup.contract_file import ContractFile
 from coordinator.node.setup.errors import ConfigurationError
 from coordinator.node.setup.home import read_settings
+from gridaccord.cli.consortium.grid_file import ChangeFile
 from gridaccord.gateway.settings import GatewaySettings
 from gridaccord.scenario.scenario import Scenario
 from gridaccord.sweep.combinations import SweepFile
@@ -36,6 +37,7 @@ READERS: tuple[tuple[type[BaseModel], dict[str, str]], ...] = (
     (Scenario, {"name": "x", "case": "x"}),
     (SweepFile, {"name": "x", "scenario": "x"}),
     (ContractFile, {"contracts": "[]"}),
+    (ChangeFile, {}),
     (GatewaySettings, {"home": "x", "chain": "x", "devices": "{x: {}}"}),
     (Consortium, {"name": "x", "organizations": "[{name: x, address: 'x:1'}]", "chains": "[{name: x}]"}),
 )

@@ -106,6 +106,16 @@ class GridCheck:
     _usual_wh: dict[str, int] = field(default_factory=dict)
     _groups: dict[str, dict[str, int]] = field(default_factory=dict)
 
+    def use_grid(self, grid: RegionGrid, view: View) -> None:
+        """Use another version of the grid from now on. If its islands differ, their losses are learned anew."""
+        if grid is not self.grid:
+            if not np.array_equal(grid.network.components, self.grid.network.components):
+                self._calibrations = {key: one for key, one in self._calibrations.items() if isinstance(key[0], str)}
+            self.grid = grid
+            for cached in ("_factors", "_closed_islands"):
+                vars(self).pop(cached, None)
+            self.read_meters(view)
+
     def read_meters(self, view: View) -> None:
         """Load the meters and resources from the region's chain."""
         buses = {name: one.bus for name, one in RegionIntervals.of(view).resources().items()}

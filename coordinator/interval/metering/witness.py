@@ -18,13 +18,16 @@ from coordinator.ledger.machine.view import View
 from topology.regions import Interconnection, RegionGrid
 
 _INTERVALS_KEPT = 8
+GridIn = Callable[[View, Interval], RegionGrid]
 IncreasesWh = Callable[[Sequence[str], Interval], Mapping[str, int]]
 
 
 class Witness:
     """Checks one region's readings on this node. It does nothing unless genesis has rules for suspected meters."""
 
-    def __init__(self, view: View, grid: RegionGrid, public: Interconnection) -> None:
+    def __init__(self, view: View, grid: RegionGrid, public: Interconnection, grid_in: GridIn | None = None) -> None:
+        """`grid_in` returns the grid of an interval. Without it, `grid` holds in all intervals."""
+        self._grid_in = grid_in or (lambda _view, _interval: grid)
         books = RegionIntervals.of(view)
         rules = books.suspects.rules
         self._check = None if rules is None else GridCheck(grid, public, rules)
@@ -61,6 +64,7 @@ class Witness:
         if before is None or not all(view.tree.shares(before, prefix) for prefix in (DEVICE, RESOURCES_PREFIX)):
             check.read_meters(view)
         for interval in sorted(self._due):
+            check.use_grid(self._grid_in(view, interval), view)
             found = check.misfits(interval, increases_wh(check.devices, interval), self._far_wh.get(interval, {}))
             yield from ((interval, one) for one in found if (one.place, one.blame) not in self._reported[interval])
             self._reported[interval] |= {(one.place, one.blame) for one in found}

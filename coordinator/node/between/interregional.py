@@ -87,8 +87,9 @@ class Interregional:
             if host is not None and has_intervals(host.genesis):
                 folder = self._home.chain_folder(host.genesis.name)
                 known = region_knowledge(host.durable_state.view, public, folder)
-                witness = Witness(host.durable_state.view, known.grid, public.interconnection)
-                seats.append(RegionSeat(self._side(region.chain_id), RegionDuty(known, transcript), witness))
+                own = RegionDuty(known, transcript)
+                witness = Witness(host.durable_state.view, known.grid, public.interconnection, own.grid_in)
+                seats.append(RegionSeat(self._side(region.chain_id), own, witness))
         is_seated = hub.host.genesis.chain_id in self._hosts
         duty = HubDuty(hub_knowledge(view, public), transcript) if is_seated else None
         return IntervalEngine(

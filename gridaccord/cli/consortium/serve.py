@@ -365,7 +365,11 @@ def chain_of(home: Home, name: str) -> str:
 
 
 def check_bus(home: Home, chain: str, bus: str) -> None:
-    """Raise ConfigurationError unless a region has this bus or converter. The chain itself does not know the grid."""
+    """Raise ConfigurationError unless a region has this bus or converter, or has announced it.
+
+    The chain itself does not know the grid.
+    """
+    from coordinator.interval.chain.region import RegionIntervals
     from coordinator.node.setup.home import GRID
     from topology.errors import suggestion
     from topology.region_files import read_region
@@ -373,7 +377,8 @@ def check_bus(home: Home, chain: str, bus: str) -> None:
     path = home.chain_folder(chain) / GRID
     if not path.exists():
         raise ConfigurationError(f"{home.path} has no grid of {chain}; use --chain to name a region that you validate")
-    sites = read_region(path).network.site_ids
+    changes = {one.change.name: one.change for one in RegionIntervals.of(view_of(home, chain)).grids.planned()}
+    sites = (*read_region(path).network.site_ids, *(bus for one in changes.values() for bus in one.buses))
     if bus not in sites:
         raise ConfigurationError(f"region {chain} has no bus {bus}{suggestion(bus, sites)}")
 

@@ -17,6 +17,8 @@ from gridaccord.results.interval_outcome import IntervalOutcome
 from gridaccord.results.tables import AC_TABLES, FOLDER, Row, write_tables
 from gridaccord.runner.run_folder import RunFolder
 from gridaccord.runner.run_market import stored_case
+from gridaccord.scenario.cases import MarketInterval, market_intervals
+from gridaccord.scenario.horizon import without_series
 from gridaccord.scenario.scenario import read_scenario
 from topology.ac.power_flow import Dispatch, ac_flow
 from topology.ac.powsybl import AcFlow, NoSolutionError, library
@@ -24,6 +26,7 @@ from topology.ac.reactive import ReactiveData, read_reactive
 from topology.case_files import read_case
 from topology.grid import Grid
 from topology.units import W_PER_MW
+from topology.varying import varied_grid
 
 _TOLERANCE = 1e-4
 """A voltage or a loading may exceed its limit by this much, per unit."""
@@ -60,19 +63,21 @@ def check_ac_inputs(case: Path) -> None:
 
 def write_ac_check(record: RunRecord, show_progress: Callable[[str], None]) -> dict[str, int]:
     """Write the AC tables of a run, and return the number of rows of each. Raises GridAccordError."""
-    run, whole = record.folder.path, record.study.grid
-    grid, data = _inputs(record)
+    run = record.folder.path
+    first, data, intervals = _inputs(record)
     rows: dict[str, list[Row]] = {table.name: [] for table in AC_TABLES}
-    rows["ac_assumptions"] += [(line,) for line in (*data.assumptions(grid), _METHOD)]
+    rows["ac_assumptions"] += [(line,) for line in (*data.assumptions(first), _METHOD)]
     scheduled = [ended for ended in record.hub.ended if ended.interval in record.outcomes]
     for number, ended in enumerate(scheduled):
         if number % _INTERVALS_PER_LINE == 0:
             show_progress(f"solving the AC power flow of interval {number + 1} of {len(scheduled)}")
-        start_ms = ended.interval.start_s * 1000
+        start_ms, then = ended.interval.start_s * 1000, record.at(ended)
+        begun = (one.changes for one in reversed(intervals) if one.start_s <= ended.interval.start_s)
+        grid, whole = varied_grid(first, next(begun, {})), then.study.grid
         closed = {*whole.network.without_branches(whole.branches_of(ended.ties_out)).branch_ids}
         switched = replace(grid, branches=tuple(replace(one, in_service=one.id in closed) for one in grid.branches))
         try:
-            flow = ac_flow(switched, data, _dispatch(record, grid, record.outcomes[ended.interval]))
+            flow = ac_flow(switched, data, _dispatch(then, grid, record.outcomes[ended.interval]))
         except NoSolutionError as error:
             rows["ac_intervals"].append((start_ms, False, str(error), *[None] * 6))
             continue
@@ -85,14 +90,15 @@ def write_ac_check(record: RunRecord, show_progress: Callable[[str], None]) -> d
     return counts
 
 
-def _inputs(record: RunRecord) -> tuple[Grid, ReactiveData]:
-    """Ledgers hold only the DC model, so impedances come from the case."""
+def _inputs(record: RunRecord) -> tuple[Grid, ReactiveData, tuple[MarketInterval, ...]]:
+    """Ledgers hold only the DC model, so impedances come from the case, and from its series if they vary."""
     run, network = record.folder.path, record.study.grid.network
     folder, file = RunFolder(run), run / "scenario.yaml"
     if not file.is_file():
         raise RunError(f"{run}: the AC check needs scenario.yaml and its case; give the folder of a run")
     scenario = read_scenario(file)
-    grid = stored_case(folder, scenario).grid
+    case = without_series(stored_case(folder, scenario), scenario.ignore_series)
+    grid = case.grid
     data = read_reactive(scenario.case, grid)
     if record.folder.hub.is_format_2:
         closed = {one.id for one in grid.branches if one.in_service}
@@ -104,7 +110,7 @@ def _inputs(record: RunRecord) -> tuple[Grid, ReactiveData]:
         raise RunError(
             f"{scenario.case}: the case or the scenario has changed since the run; restore it for the AC check"
         )
-    return grid, data
+    return grid, data, market_intervals(case, str(scenario.case)) if record.folder.changes else ()
 
 
 def _dispatch(record: RunRecord, grid: Grid, outcome: IntervalOutcome) -> Dispatch:

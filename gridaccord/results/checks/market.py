@@ -66,7 +66,8 @@ class MarketChecks:
     """The market checks of one run. `run` goes through its intervals."""
 
     def __init__(self, record: RunRecord) -> None:
-        self._record = record
+        self._run = self._record = record
+        """The run, and the run with the grid of the part that is being checked."""
         self.coupled = Check("coupled", 0.0, "")
         self.optimum = Check("optimum", _RELATIVE, "relative to the objective")
         self.cost = Check("schedule_cost", _RELATIVE, "relative to the objective")
@@ -90,9 +91,10 @@ class MarketChecks:
             now = silent.get(ended.interval.start_s * 1000, frozenset())
             self._coupled(ended, now | before)
             before = now
-            outcome = self._record.outcomes.get(ended.interval)
-            if outcome is not None:
-                for part in _parts(self._record, ended, outcome):
+            for as_coupled in (True, False) if ended.interval in self._run.outcomes else ():
+                self._record = self._run.at(ended, as_coupled=as_coupled)
+                outcome = self._record.outcomes[ended.interval]
+                for part in (_coupled_part if as_coupled else _parts_alone)(self._record, ended, outcome):
                     self._part(part, outcome)
 
     def _coupled(self, ended: EndedInterval, silent: Collection[str]) -> None:
@@ -222,10 +224,13 @@ def regret_eur_per_h(curve: Curve, power_w: int, price_eur_per_mwh: float) -> fl
     return regret
 
 
-def _parts(record: RunRecord, ended: EndedInterval, outcome: IntervalOutcome) -> Iterator[Part]:
+def _coupled_part(record: RunRecord, ended: EndedInterval, outcome: IntervalOutcome) -> Iterator[Part]:
     together = [number for number in range(len(record.regions)) if number not in outcome.alone]
     if together:
         yield _coupled(record, ended, outcome, together)
+
+
+def _parts_alone(record: RunRecord, _ended: EndedInterval, outcome: IntervalOutcome) -> Iterator[Part]:
     for number, boundary_w in outcome.alone.items():
         own, region = record.study.grid.regions[number], record.regions[number]
         delivered_w = np.zeros(own.network.bus_count, dtype=np.int64)

@@ -77,7 +77,7 @@ class MoneyChecks:
         agreement, interval = ended.agreement, ended.interval
         if agreement is None:
             return
-        public = self._record.folder.public
+        public = ended.public(self._record.folder.public)
         regions, owners = transfers_micro(public, agreement.outcome, ended.ties_out, interval.duration_s)
         for item in agreement.agreed.regions:
             self.transfers.add_deviation(abs(regions[item.name] - item.amount), interval, item.name, "transfer")
@@ -119,7 +119,7 @@ class MoneyChecks:
         ended = next(ended for ended in hub.ended if ended.interval == interval)
         assert hub.tie_rules is not None, "metered exchange needs rules"
         assert ended.agreement is not None, "metered exchange needs an agreement"
-        schedules = tie_schedules(self._record.folder.public, ended.agreement.outcome, ended.ties_out)
+        schedules = tie_schedules(ended.public(self._record.folder.public), ended.agreement.outcome, ended.ties_out)
         uncovered = [hub.parameters.regions[number] for number in found.uncovered]
         stated = hub.tie_meters.get(interval, {})
         due = exchange_micro(hub.tie_rules, schedules, stated, uncovered, interval.duration_s)

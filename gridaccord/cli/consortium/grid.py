@@ -1,0 +1,265 @@
+"""`gridaccord grid`: the operator of a region changes its grid while the market runs."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator, Sequence
+from dataclasses import asdict
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from coordinator.consensus.errors import DecodeError
+from coordinator.interval.chain.hub_books import NAME as HUB
+from coordinator.interval.chain.hub_books import HubIntervals
+from coordinator.interval.chain.region import GRID_CHANGE, RegionIntervals
+from coordinator.interval.party.changed_grid import ChangedGrid, changed_grid
+from coordinator.interval.party.own_grid import Version, without_secret
+from coordinator.interval.statements.grids import FOREVER_S, Announced, GridChange, Limits, Planned, changes_at
+from coordinator.ledger.machine.versions import VERSION_2, in_force
+from coordinator.node.setup.errors import ConfigurationError
+from coordinator.node.setup.home import GRID, Home, read_settings
+from coordinator.node.setup.interval_files import read_public
+from gridaccord.cli.consortium.grid_file import ChangeFile
+from gridaccord.cli.consortium.serve import Address, AsJson, HomePath, carry_out, view_of, with_client
+from topology.dc import UNLIMITED_W
+from topology.errors import suggestion
+from topology.region_files import read_region
+from topology.units import W_PER_MW
+
+if TYPE_CHECKING:
+    from coordinator.node.network.client import Client
+
+_BUSES_SHOWN = 5
+
+
+def grid() -> None:
+    """Change a region's grid while the market runs: outages, ratings, new lines and new buses."""
+
+
+commands = typer.Typer(callback=grid, no_args_is_help=True, add_completion=False)
+RegionName = Annotated[str, typer.Option("--chain", help="The region. Default: the only one whose grid you operate.")]
+
+
+@commands.command()
+def change(
+    home: HomePath,
+    file: Annotated[Path, typer.Argument(metavar="CHANGE", help="A YAML file with buses, branches or links.")],
+    replace: Annotated[bool, typer.Option("--replace", help="Replace the change that has the same name.")] = False,
+    check: Annotated[bool, typer.Option("--check", help="Only check the change, and show what it would do.")] = False,
+    chain: RegionName = "",
+    address: Address = "",
+) -> None:
+    """Announce a change to the region's validators. Other regions learn only its effect at the boundary."""
+    given, region = read_settings(file, ChangeFile), _Region(Home(home), chain)
+    try:
+        if (given.name in region.names) != replace:
+            remedy = "leave out --replace" if replace else "choose another name, or add --replace"
+            raise ConfigurationError(f"name: there is {'no' if replace else 'already a'} change {given.name}; {remedy}")
+        wanted = region.change_of(given)
+        warnings = region.check(wanted)
+    except (ConfigurationError, DecodeError) as error:
+        raise ConfigurationError(f"{file}: {error}") from None
+    if not check:
+        region.announce(wanted, address)
+    typer.echo("\n".join(_described(wanted)))
+    for warning in warnings:
+        typer.echo(f"warning: {warning}", err=True)
+
+
+@commands.command()
+def withdraw(
+    home: HomePath,
+    name: Annotated[str, typer.Argument(metavar="NAME", help="The name of a change.")],
+    chain: RegionName = "",
+    address: Address = "",
+) -> None:
+    """End or cancel a change, in all intervals whose gate is still open."""
+    region = _Region(Home(home), chain)
+    if name not in region.names:
+        raise ConfigurationError(f"region {region.name} has no change {name}{suggestion(name, region.names)}")
+    nothing = GridChange(name, region.open_s)
+    warnings = region.check(nothing)
+    region.announce(nothing, address)
+    typer.echo(f"{name}: withdrawn from {_time(nothing.from_s)}")
+    for warning in warnings:
+        typer.echo(f"warning: {warning}", err=True)
+
+
+@commands.command()
+def show(home: HomePath, chain: RegionName = "", as_json: AsJson = False) -> None:
+    """Show the changes that are in force or planned, and those that the validators will skip."""
+    region = _Region(Home(home), chain)
+    changes = list(region.names.values())
+    skipped = list(
+        dict.fromkeys(one for at_s in region.moments(region.planned) for one in region.version(at_s).skipped)
+    )
+    if as_json:
+        rows = [asdict(one) | {"until_s": None if one.until_s == FOREVER_S else one.until_s} for one in changes]
+        typer.echo(json.dumps({"region": region.name, "open_s": region.open_s, "changes": rows, "skipped": skipped}))
+        return
+    lines = [f"region {region.name}: the first open interval starts at {_time(region.open_s)}"]
+    lines += [line for one in changes for line in _described(one)] or ["no changes"]
+    typer.echo("\n".join((*lines, *(f"skipped: {reason}" for reason in skipped))))
+
+
+class _Region:
+    """A region's grid and its changes, from the folder of one of its validators."""
+
+    def __init__(self, home: Home, chain: str) -> None:
+        """Raises ConfigurationError, GridError."""
+        self._home, self.name = home, _region_name(home, chain)
+        chains = (one.name for one in (*home.settings.chains, *home.settings.follows))
+        hub = next((name for name in chains if home.genesis(name).has_module(HUB)), None)
+        if hub is None:
+            raise ConfigurationError(f"{home.path}: the node neither validates nor follows the hub; use another node")
+        self._views = {name: view_of(home, name) for name in (self.name, hub)}
+        self._books = books = RegionIntervals.of(self._views[self.name])
+        self._public = read_public(home.chain_folder(hub), HubIntervals.of(self._views[hub]).parameters.topology)
+        self._first = read_region(home.chain_folder(self.name) / GRID)
+        self._own = without_secret(self._first, self._public, books.parameters.asset)
+        self.open_s, self.planned = books.first_open_s, books.grids.planned()
+        latest = {one.change.name: one.change for one in self.planned}
+        self.names = {name: one for name, one in latest.items() if one.until_s > self.open_s and not one.is_empty}
+        """The changes that are in force or planned."""
+
+    def moments(self, planned: Sequence[Planned]) -> list[int]:
+        """Return the times at which the grid can change, from the first open interval on."""
+        times_s = {time_s for one in planned for time_s in (one.change.from_s, one.change.until_s)}
+        return [self.open_s, *sorted(time_s for time_s in times_s if self.open_s < time_s < FOREVER_S)]
+
+    def version(self, start_s: int, planned: Sequence[Planned] | None = None) -> Version:
+        """Return the grid of an interval as the validators derive it."""
+        return self._own.version(changes_at(self.planned if planned is None else planned, start_s))
+
+    def change_of(self, given: ChangeFile) -> GridChange:
+        """Return the change in a file. Raises ConfigurationError, GridError, DecodeError."""
+        from_s = self.open_s if given.start is None else self._start_s("from", given.start)
+        until_s = FOREVER_S if given.until is None else self._start_s("until", given.until)
+        if from_s < self.open_s and given.name not in self.names:
+            raise ConfigurationError(f"from: that interval's gate is closed; give {_time(self.open_s)} or later")
+        from_s = max(from_s, self.open_s)
+        if until_s <= from_s:
+            raise ConfigurationError(
+                f"until: the change would be over before it begins; give a time after {_time(from_s)}"
+            )
+        others = [one for one in changes_at(self.planned, from_s) if one.name != given.name]
+        before = changed_grid(self._first, self._public.interconnection, others)
+        self._check_names(given, before)
+        branches = given.branch_changes(before, self._public.interconnection)
+        links = tuple((one.id, one.limits) for one in given.links)
+        return GridChange(given.name, from_s, until_s, given.buses, branches, links)
+
+    def _start_s(self, key: str, time: datetime) -> int:
+        parameters = self._books.parameters
+        if late_s := (time.timestamp() - parameters.opens_s) % parameters.duration_s:
+            before_s = round(time.timestamp() - late_s)
+            remedy = f"give {_time(before_s)} or {_time(before_s + parameters.duration_s)}"
+            raise ConfigurationError(f"{key}: no interval starts at this time; {remedy}")
+        return round(time.timestamp())
+
+    def _check_names(self, given: ChangeFile, before: ChangedGrid) -> None:
+        """Raise ConfigurationError if another region of this node has a new name. One report must show both."""
+        new_branches = {one.id for one in given.branches if one.from_bus is not None}
+        for other in {*_regions(self._home)} - {self.name}:
+            network = read_region(self._home.chain_folder(other) / GRID).network
+            changes = [one.change for one in RegionIntervals.of(view_of(self._home, other)).grids.planned()]
+            buses = {*network.site_ids, *(bus for one in changes for bus in one.buses)}
+            branches = {*network.branch_ids, *(branch.id for one in changes for branch in one.branches if branch.model)}
+            for kind, taken in (("bus", buses & {*given.buses}), ("branch", branches & new_branches - {*before.lines})):
+                if taken:
+                    raise ConfigurationError(f"region {other} has a {kind} {min(taken)} too; choose another name")
+
+    def check(self, wanted: GridChange) -> list[str]:
+        """Return warnings about a change. Raises ConfigurationError if validators would skip it, or another one."""
+        operator, me = self._books.parameters.operator, self._home.settings.organization
+        if operator != me:
+            raise ConfigurationError(f"{operator or 'nobody'} operates the grid of {self.name}; only it can change it")
+        for name in (name for name, view in self._views.items() if not in_force(view, VERSION_2)):
+            raise ConfigurationError(
+                f"chain {name} has protocol version 1; raise it with `gridaccord signal ... version`"
+            )
+        planned, warnings = (*self.planned, Planned(Announced(0, self.open_s), wanted)), dict[str, int]()
+        for at_s in self.moments(planned):
+            before, after = self.version(at_s), self.version(at_s, planned)
+            for reason in (one for one in after.skipped if one not in before.skipped):
+                raise ConfigurationError(f"from {_time(at_s)}: {reason}")
+            for warning in {*self._cut_off(after)} - {*self._cut_off(before)}:
+                warnings.setdefault(warning, at_s)
+        ties = {*self._public.interconnection.tie_ids}
+        both = [f"tie-line {one.id} gets the lower rating of its two ends" for one in wanted.branches if one.id in ties]
+        return [*(f"from {_time(at_s)}, {warning}" for warning, at_s in sorted(warnings.items())), *both]
+
+    def _cut_off(self, version: Version) -> Iterator[str]:
+        """Describe each island, and the resources without a bus."""
+        own, network = version.known.grid, version.known.grid.network
+        for reference in own.boundary[len(self._first.boundary) :]:
+            buses = [
+                bus
+                for bus, part in zip(network.bus_ids, network.components, strict=True)
+                if part == network.components[reference]
+            ]
+            shown = ", ".join(buses[:_BUSES_SHOWN]) + (", ..." if len(buses) > _BUSES_SHOWN else "")
+            yield f"no line leads to {shown}; this island must balance itself, and the hub learns the name {buses[0]}"
+        sites = {*network.site_ids}
+        for name, resource in self._books.resources().items():
+            if resource.bus not in sites:
+                yield f"{name} has no bus {resource.bus}, so its schedule is 0"
+
+    def announce(self, wanted: GridChange, address: str) -> None:
+        """Submit a change. Warn if a gate has closed meanwhile. Raises CallFailed."""
+
+        async def send(client: Client, opened: Home) -> None:
+            await carry_out(client, opened, self.name, GRID_CHANGE, wanted.encode())
+
+        with_client(self._home.path, address, "gateway", send)
+        planned = RegionIntervals.of(view_of(self._home, self.name)).grids.planned()
+        open_s = max((one.announced.open_s for one in planned if one.change == wanted), default=0)
+        if open_s > wanted.from_s:
+            typer.echo(f"warning: a gate has closed meanwhile; nothing changes before {_time(open_s)}", err=True)
+
+
+def _regions(home: Home) -> list[str]:
+    return [chain.name for chain in home.settings.chains if (home.chain_folder(chain.name) / GRID).exists()]
+
+
+def _region_name(home: Home, chain: str) -> str:
+    regions, me = _regions(home), home.settings.organization
+    if chain and chain not in regions:
+        raise ConfigurationError(f"{home.path}: the node validates no region {chain}{suggestion(chain, regions)}")
+    if chain or len(regions) == 1:
+        return chain or regions[0]
+    operated = [name for name in regions if RegionIntervals.of(view_of(home, name)).parameters.operator == me]
+    if len(operated) != 1:
+        raise ConfigurationError(
+            f"{home.path}: name a region with --chain; the node has {', '.join(regions) or 'none'}"
+        )
+    return operated[0]
+
+
+def _time(time_s: int) -> str:
+    try:
+        return datetime.fromtimestamp(time_s, UTC).isoformat().replace("+00:00", "Z")
+    except (OverflowError, ValueError, OSError):
+        return f"{time_s} s"
+
+
+def _described(one: GridChange) -> Iterator[str]:
+    yield f"{one.name}: from {_time(one.from_s)}" + ("" if one.until_s == FOREVER_S else f" until {_time(one.until_s)}")
+    yield from (f"  bus {bus}: new" for bus in one.buses)
+    for branch in one.branches:
+        model, facts = branch.model, []
+        if branch.in_service is not None:
+            facts.append("in service" if branch.in_service else "out of service")
+        if model is not None:
+            facts.append(f"{model.from_bus} to {model.to_bus}, {model.susceptance_w_per_rad / W_PER_MW:,.0f} MW/rad")
+        yield f"  branch {branch.id}: {', '.join(facts + ([_range(branch.limits)] if branch.limits else []))}"
+    yield from (f"  link {name}: {_range(limits)}" for name, limits in one.links)
+
+
+def _range(limits: Limits) -> str:
+    ends_w = limits.min_w, limits.max_w, limits.emergency_min_w, limits.emergency_max_w
+    low, high, *after = ("unlimited" if abs(end) >= UNLIMITED_W else f"{end / W_PER_MW:,g}" for end in ends_w)
+    return f"{low} to {high} MW" + ("" if after == [low, high] else f" ({after[0]} to {after[1]} after an outage)")

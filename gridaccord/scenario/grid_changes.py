@@ -1,0 +1,79 @@
+"""Turns the series and faults of a run into the changes that the regions' operators announce on their chains."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from itertools import groupby
+
+from coordinator.interval.party.changed_grid import lines_of
+from coordinator.interval.statements.grids import BranchChange, GridChange, Limits
+from gridaccord.scenario.cases import MarketInterval
+from gridaccord.scenario.horizon import switches_between_regions
+from gridaccord.scenario.scenario import Fault, FaultKind
+from topology.dc import DcNetwork, build_dc_network
+from topology.grid import Grid
+from topology.varying import of_network, varied_grid
+
+
+def grid_changes(
+    grid: Grid, region_of_site: Mapping[str, str], intervals: Sequence[MarketInterval], faults: Sequence[Fault]
+) -> tuple[tuple[str, GridChange], ...]:
+    """Return the changes, each with its region. Outages between regions are not among them. Raises GridError."""
+    between = switches_between_regions(grid, region_of_site)
+    outages = [fault for fault in faults if fault.kind is FaultKind.LINE_OUTAGE]
+
+    def values_in(numbered: tuple[int, MarketInterval]) -> dict[tuple[str, str], float]:
+        number, interval = numbered
+        out = {fault.line for fault in outages if fault.lasts(number)}
+        values = of_network(interval.changes)
+        values |= {("branch_in_service", one.id): 0.0 for one in grid.branches if one.id in out}
+        values |= {("link_in_service", one.id): 0.0 for one in grid.links if one.id in out}
+        return {key: value for key, value in values.items() if key not in between}
+
+    first, found = None, list[tuple[str, GridChange]]()
+    for values, group in groupby(enumerate(intervals), values_in):
+        if not values:
+            continue
+        same, first = [interval for _, interval in group], first or build_dc_network(grid)
+        network = build_dc_network(varied_grid(grid, values))
+        branches, links = (
+            [*_branch_changes(first, network, region_of_site)],
+            [*_link_changes(first, network, region_of_site)],
+        )
+        for region in dict.fromkeys(region for region, _ in (*branches, *links)):
+            change = GridChange(
+                same[0].time,
+                same[0].start_s,
+                same[-1].end_s,
+                branches=tuple(one for owner, one in branches if owner == region),
+                links=tuple(one for owner, one in links if owner == region),
+            )
+            found.append((region, change))
+    return tuple(found)
+
+
+def _branch_changes(
+    first: DcNetwork, network: DcNetwork, region_of: Mapping[str, str]
+) -> Iterator[tuple[str, BranchChange]]:
+    before, after = lines_of(first), lines_of(network)
+    for name, line in (before | after).items():
+        old, regions = (
+            before.get(name),
+            dict.fromkeys(region_of[bus] for bus in (line.model.from_bus, line.model.to_bus)),
+        )
+        limits = None if old and old.limits == line.limits else line.limits
+        model = None if len(regions) > 1 or (old and old.model == line.model) else line.model
+        change = BranchChange(name, None, limits, model) if name in after else BranchChange(name, in_service=False)
+        if change != BranchChange(name):
+            yield from ((region, change) for region in regions)
+
+
+def _link_changes(
+    first: DcNetwork, network: DcNetwork, region_of: Mapping[str, str]
+) -> Iterator[tuple[str, tuple[str, Limits]]]:
+    for link, name in enumerate(network.link_ids):
+        before, after = ((int(one.link_min_w[link]), int(one.link_max_w[link])) for one in (first, network))
+        if before != after:
+            ends = (network.bus_ids[end[link]] for end in (network.link_from, network.link_to))
+            regions = dict.fromkeys(region_of[bus] for bus in ends)
+            yield from ((region, (name, Limits(*after, *after))) for region in regions)
