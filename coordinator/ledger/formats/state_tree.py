@@ -216,10 +216,24 @@ def tree_of(entries: Iterable[tuple[bytes, bytes]], secret: bytes = b"") -> Stat
 
     Its root matches the chain's state root only if `secret` is the chain's secret.
     """
-    tree = StateTree(secret=secret)
-    for key, value in entries:
-        tree = tree.set(key, value)
-    return tree
+    # In sorted order, each key joins the path from the root to the previous key, so no node needs to be copied.
+    path: list[_Inner] = []
+    last: _Leaf | None = None
+    for key, value in sorted(dict(entries).items()):
+        assert len(key) <= KEY_MAX, f"a key of {len(key)} bytes; at most {KEY_MAX}"
+        assert len(value) <= VALUE_MAX, f"a value of {len(value)} bytes; at most {VALUE_MAX}"
+        leaf = _Leaf(key, value)
+        if last is not None:
+            bit = _first_difference(last.key, key)
+            lower: _Node = last
+            while path and path[-1].bit > bit:
+                lower = path.pop()
+            fork = _Inner(bit, lower, leaf)
+            if path:
+                path[-1].one = fork
+            path.append(fork)
+        last = leaf
+    return StateTree(path[0] if path else last, secret)
 
 
 _PLACES = tuple((bit // _BITS, 1 << 8 - bit % _BITS) for bit in range(DEPTH_MAX))

@@ -79,7 +79,7 @@ class Store(ClosableFile):
             store._connection.executemany("INSERT INTO state VALUES (?, ?)", state.tree.items())
         unfinished.replace(path)
         sync_folder(path)
-        return cls.open(path)
+        return cls(path, open_database(path), genesis, state)
 
     @classmethod
     def open(cls, path: Path, *, read_only: bool = False) -> Store:
