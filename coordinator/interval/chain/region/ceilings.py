@@ -84,6 +84,7 @@ class MarketMeters(MeterFacts):
         super().__init__(view)
         self._has_ceilings = in_force(view, VERSION_2)
         self._newest_first: dict[str, list[tuple[int, int]]] = {}
+        self._of_resource: dict[tuple[str, int], list[tuple[int, int]]] = {}
 
     def most_wh(self, device: str, from_s: int, until_s: int) -> int:
         """Return the ceiling between two times. The meters of tie-lines and feeders have none."""
@@ -103,6 +104,11 @@ class MarketMeters(MeterFacts):
         if parsed is None or not self._has_ceilings:
             return []
         name, _, sign = parsed
+        if (name, sign) not in self._of_resource:
+            self._of_resource[name, sign] = self._resource_steps(name, sign)
+        return self._of_resource[name, sign]
+
+    def _resource_steps(self, name: str, sign: int) -> list[tuple[int, int]]:
         steps = ceilings_of(self.view, name).steps
         if not steps and (resource := RegionIntervals.of(self.view).resource(name)):
             steps = (Ceiling(0, 0, *_ceilings_w(resource, 0)),)
