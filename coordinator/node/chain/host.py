@@ -416,12 +416,13 @@ class ChainHost:
         self._report_waiting()
 
     def _forget(self) -> None:
-        """Drop unused payloads and expired transactions. `_deliver` calls this now and then.
+        """Drop unused payloads, expired transactions and old signatures. `_deliver` calls this now and then.
 
         A payload that was stored long ago may still be in use. For example, a node that catches up stores the newest
         block's payload first, but delivers that block last.
         """
         self.mempool.drop_expired(self.execution.delivered)
+        self.scheme.age()
         # Also keep payloads whose `PayloadStored` input is still queued: consensus is about to use them.
         coming = (event.digest for event in self._answers if isinstance(event, PayloadStored))
         in_use = {*self.core.payloads_in_use, *coming}
