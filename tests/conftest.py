@@ -36,6 +36,7 @@ _SLOW = (
     "coordinator/node/readings/test_readings.py",
     "releases/test_live_upgrade.py",
     "releases/test_continuing.py",
+    "gridaccord/results/test_secure_run.py",
     "coordinator/node/manifests",
     "coordinator/node/byzantine",
     "coordinator/node/between/test_between_regions.py",

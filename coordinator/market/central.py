@@ -35,6 +35,7 @@ from topology.arrays import BoolArray, FloatArray, IntArray
 from topology.dc import UNLIMITED_W, DcNetwork, PowerTransferFactors
 
 MAXIMUM_ROUNDS = 60
+UNSETTLED = f"outages and losses have not settled after {MAXIMUM_ROUNDS} rounds; check the data of the lines"
 _NEAR_OUTAGE_LIMIT = 0.05
 
 
@@ -57,7 +58,9 @@ class CentralSolution:
     losses: Losses | None = None
 
 
-def solve_central(problem: Problem, algorithm: Algorithm = "simplex") -> CentralSolution:
+def solve_central(
+    problem: Problem, algorithm: Algorithm = "simplex", outages: OutageLimits = NO_OUTAGE_LIMITS
+) -> CentralSolution:
     """Solve the B-theta linear program.
 
     The first attempt enforces all line limits. It fails if there is no feasible dispatch, or if a shadow price exceeds
@@ -65,40 +68,58 @@ def solve_central(problem: Problem, algorithm: Algorithm = "simplex") -> Central
     limit, and the excess costs the line violation price. Raises SolverError if no optimum is proven.
 
     With outages or losses, the program is solved again until it has all limits that matter, and produces its losses.
+    It begins with the limits in `outages`.
     """
-    started, network, rules = time.perf_counter(), problem.network, problem.rules
-    factors, outages = None if network.security is None else OutageFactors.of(network), NO_OUTAGE_LIMITS
-    finds_losses = network.resistance is not None and problem.losses is None
-    if finds_losses:
-        problem = replace(problem, losses=Losses.none_yet(LineEnds.of(network), network.components))
+    started, needed = time.perf_counter(), NeededRows(problem, outages)
     for number in range(1, MAXIMUM_ROUNDS + 1):
-        solution, flow_w = _solve_angles(problem, outages, algorithm)
-        if factors is not None:
-            found = factors.screened(flow_w, outages, rules.tolerance_w // 2, _NEAR_OUTAGE_LIMIT)
+        solution, columns = _solve_angles(needed.problem, needed.outages, algorithm)
+        if not needed.extend(columns):
+            return replace(solution, seconds=time.perf_counter() - started, rounds=number)
+    raise SolverError(UNSETTLED)
+
+
+class NeededRows:
+    """The limits after outages and the rows for losses that the solutions of a problem have needed so far."""
+
+    def __init__(self, problem: Problem, outages: OutageLimits = NO_OUTAGE_LIMITS) -> None:
+        network = problem.network
+        self._factors = None if network.security is None else OutageFactors.of(network)
+        self._finds_losses = network.resistance is not None and problem.losses is None
+        if self._finds_losses:
+            problem = replace(problem, losses=Losses.none_yet(LineEnds.of(network), network.components))
+        self.problem, self.outages = problem, outages
+
+    def extend(self, columns: FloatArray) -> bool:
+        """Add what a solution of `angle_program` shows to be missing. Return False if the solution is final."""
+        network, losses = self.problem.network, self.problem.losses
+        if self._factors is None and not self._finds_losses:
+            return False
+        flow_w = _flow_per_angle(network) @ columns[: network.bus_count] * POWER_UNIT_W + network.shift_flow_w
+        # Rounding to whole watts changes the flows a little, which must not push them out of their tolerance.
+        rules = replace(self.problem.rules, tolerance_w=self.problem.rules.tolerance_w // 2)
+        if self._factors is not None:
+            found = self._factors.screened(flow_w, self.outages, rules.tolerance_w, _NEAR_OUTAGE_LIMIT)
             if found.overloaded.any():
-                outages += found.limits
-                continue
-        if finds_losses and solution.losses is not None:
-            # Rounding to whole watts changes the flows a little, which must not push the losses out of their tolerance.
-            missed = solution.losses.missed(_whole(flow_w), replace(rules, tolerance_w=rules.tolerance_w // 2))
-            if missed.any():
-                problem = replace(problem, losses=solution.losses.refined(_whole(flow_w), missed))
-                continue
-        return replace(solution, seconds=time.perf_counter() - started, rounds=number)
-    raise SolverError(f"outages and losses have not settled after {MAXIMUM_ROUNDS} rounds; check the lines' data")
+                self.outages += found.limits
+                return True
+        if self._finds_losses and losses is not None and (missed := losses.missed(_whole(flow_w), rules)).any():
+            self.problem = replace(self.problem, losses=losses.refined(_whole(flow_w), missed))
+            return True
+        return False
 
 
 def _solve_angles(problem: Problem, outages: OutageLimits, algorithm: Algorithm) -> tuple[CentralSolution, FloatArray]:
-    """Return the optimum within these limits after outages, and its flows."""
+    """Return the optimum within these limits after outages, and the program's columns."""
     hard = _AngleProgram(problem, outages, elastic=False, algorithm=algorithm)
     try:
         solution = hard.program.solve()
         if hard.largest_shadow_price(solution) <= problem.rules.line_violation_micro_per_mwh:
-            return hard.result(solution)
+            return hard.result(solution), solution.columns
     except InfeasibleError:
         pass
     elastic = _AngleProgram(problem, outages, elastic=True, algorithm=algorithm)
-    return elastic.result(elastic.program.solve())
+    solution = elastic.program.solve()
+    return elastic.result(solution), solution.columns
 
 
 def angle_program(problem: Problem, *, elastic: bool, outages: OutageLimits = NO_OUTAGE_LIMITS) -> ProgramArrays:
@@ -106,7 +127,7 @@ def angle_program(problem: Problem, *, elastic: bool, outages: OutageLimits = NO
 
     Columns are bus angles, offer steps and links. With `elastic`, each limited branch gets two more columns for its
     overload, one per direction. Power is in `POWER_UNIT_W`. Limits after `outages` count as further branches. Each zone
-    with losses adds a row and a column at the end.
+    with losses adds a row, and three columns at the end: its losses, and its violation in each direction.
     """
     network, steps = problem.network, problem.steps
     limited, low_w, high_w = _limited_flows(network, outages)
@@ -142,7 +163,7 @@ def angle_program(problem: Problem, *, elastic: bool, outages: OutageLimits = NO
         column_lower=np.concatenate([-angle_bound, np.zeros(steps.count), network.link_min_w / POWER_UNIT_W, slack]),
         column_upper=np.concatenate([angle_bound, width, network.link_max_w / POWER_UNIT_W, free]),
     )
-    return arrays if problem.losses is None else _with_losses(arrays, network, problem.losses)
+    return arrays if problem.losses is None else _with_losses(arrays, problem, problem.losses)
 
 
 def _flow_per_angle(network: DcNetwork) -> sp.csr_matrix:
@@ -160,19 +181,21 @@ def _limited_flows(network: DcNetwork, outages: OutageLimits) -> tuple[sp.csr_ma
     return rows, np.append(low_w, after.flow_min_w), np.append(high_w, after.flow_max_w)
 
 
-def _with_losses(arrays: ProgramArrays, network: DcNetwork, losses: Losses) -> ProgramArrays:
+def _with_losses(arrays: ProgramArrays, problem: Problem, losses: Losses) -> ProgramArrays:
+    network, penalty = problem.network, problem.rules.line_violation_micro_per_mwh / MICRO
     (rows, columns), zones, buses = arrays.matrix.shape, len(losses.loss_w), network.bus_count
     slopes, most = losses.slopes(network.branch_count), losses.range_w / POWER_UNIT_W
-    withdrawn = sp.vstack([-losses.shares(), sp.csr_matrix((rows - buses, zones))])
-    marginal = sp.hstack([slopes @ _flow_per_angle(network), sp.csr_matrix((zones, columns - buses)), -sp.eye(zones)])
+    withdrawn = sp.block_diag([-losses.shares(), sp.csr_matrix((rows - buses, 2 * zones))])
+    own = sp.hstack([-sp.eye(zones), -sp.eye(zones), sp.eye(zones)])
+    marginal = sp.hstack([slopes @ _flow_per_angle(network), sp.csr_matrix((zones, columns - buses)), own])
     limit = (losses.limit_w - slopes @ network.shift_flow_w) / POWER_UNIT_W
     return ProgramArrays(
-        cost=np.append(arrays.cost, np.zeros(zones)),
+        cost=np.concatenate([arrays.cost, np.zeros(zones), np.full(2 * zones, penalty)]),
         matrix=sp.csc_matrix(sp.vstack([sp.hstack([arrays.matrix, withdrawn]), marginal])),
         row_lower=np.append(arrays.row_lower, limit),
         row_upper=np.append(arrays.row_upper, limit),
-        column_lower=np.append(arrays.column_lower, -most),
-        column_upper=np.append(arrays.column_upper, most),
+        column_lower=np.concatenate([arrays.column_lower, -most, np.zeros(2 * zones)]),
+        column_upper=np.concatenate([arrays.column_upper, most, np.full(2 * zones, np.inf)]),
     )
 
 
@@ -199,8 +222,7 @@ class _AngleProgram:
         """Return the largest magnitude of a shadow price, in micro-units per MWh."""
         return float(np.abs(solution.duals[self._limit_rows]).max(initial=0.0)) * MICRO
 
-    def result(self, solution: Solution) -> tuple[CentralSolution, FloatArray]:
-        """Return the solution, and the flow on each branch."""
+    def result(self, solution: Solution) -> CentralSolution:
         network, steps, losses = self._problem.network, self._problem.steps, self._problem.losses
         buses, links, limited = network.bus_count, len(network.link_ids), self._limited
         ceiling, power_w = self._problem.rules.line_violation_micro_per_mwh, solution.columns * POWER_UNIT_W
@@ -211,10 +233,13 @@ class _AngleProgram:
         shadow[limited], violation[limited] = mu[: len(limited)], excess_w[: len(limited)]
         after = to_fixed(mu[len(limited) :], PRICE_BITS), _whole(excess_w[len(limited) :])
         if losses is not None:
-            loss_price = to_fixed(solution.duals[self._limit_rows.stop :] * MICRO, PRICE_BITS)
-            losses = replace(losses, loss_w=_whole(power_w[-len(loss_price) :]), shadow_price=loss_price)
+            loss_price = to_fixed(
+                np.clip(solution.duals[self._limit_rows.stop :] * MICRO, -ceiling, ceiling), PRICE_BITS
+            )
+            loss_w, short_w, over_w = _whole(power_w[-3 * len(loss_price) :]).reshape(3, -1)
+            losses = replace(losses, loss_w=loss_w, shadow_price=loss_price, violation_w=short_w + over_w)
         _, references = np.unique(network.components, return_index=True)
-        central = CentralSolution(
+        return CentralSolution(
             accepted_w=power_w[buses : buses + steps.count],
             link_w=power_w[buses + steps.count : buses + steps.count + links],
             energy_price=solution.duals[references] * MICRO,
@@ -225,7 +250,6 @@ class _AngleProgram:
             outages=replace(self._outages, shadow_price=after[0], violation_w=after[1]),
             losses=losses,
         )
-        return central, np.asarray(_flow_per_angle(network) @ power_w[:buses] + network.shift_flow_w)
 
 
 def _unbounded(limits: FloatArray) -> FloatArray:

@@ -175,10 +175,11 @@ def certify_region(
     bus_gap = dot(np.abs(clearing.price), residual) >> _RESIDUAL_BITS
     bus_gap += (2 * ANGLE_BOX_RAD) * price_residual.absolute().total()
     shed, curtailed = _unserved(problem, clearing)
+    unserved_w = 0 if clearing.losses is None else exact_sum(clearing.losses.violation_w)
     return Certificate(
         objective=Objective(
             steps.objective_exact(clearing.accepted_w)
-            + exact_sum(clearing.violation_w) * rules.line_violation_micro_per_mwh
+            + (exact_sum(clearing.violation_w) + unserved_w) * rules.line_violation_micro_per_mwh
         ),
         gap_exact=_step_terms(problem, clearing).total()
         + _line_terms(problem, clearing, flow_w).total()

@@ -22,10 +22,19 @@ import numpy as np
 import scipy.sparse as sp
 
 from coordinator.market.errors import CertificateError
-from coordinator.market.fixed_point import FACTOR_BITS, dot, from_fixed, multiply, rounded_price_allowance, scaled
+from coordinator.market.fixed_point import (
+    FACTOR_BITS,
+    PRICE_BITS,
+    dot,
+    exact_sum,
+    from_fixed,
+    multiply,
+    rounded_price_allowance,
+    scaled,
+)
 from coordinator.market.offers import MarketRules
-from topology.arrays import BoolArray, IntArray
-from topology.dc import DcNetwork
+from topology.arrays import BoolArray, FloatArray, IntArray
+from topology.dc import DcNetwork, PowerTransferFactors
 
 TOLERANCE_PER_MILLE = 15
 _SLOPE_PASSES = 4
@@ -54,8 +63,9 @@ class LineEnds(NamedTuple):
 class Losses:
     """The rows for losses, and their outcome.
 
-    `zone` has an entry for each bus. `around_w` and `near_w` have one for each line end. `passes`, `loss_w` and
-    `shadow_price` have one for each zone. The shadow price is minus the price of the zone's losses.
+    `zone` has an entry for each bus. `around_w` and `near_w` have one for each line end. The other arrays have one for
+    each zone. The shadow price is minus the price of the zone's losses. Like any limit, a row may be broken at the line
+    violation price, by `violation_w`. This happens if nothing can produce the losses.
     """
 
     ends: LineEnds
@@ -65,12 +75,13 @@ class Losses:
     passes: IntArray
     loss_w: IntArray
     shadow_price: IntArray
+    violation_w: IntArray
 
     @staticmethod
     def none_yet(ends: LineEnds, zone: IntArray) -> Losses:
         """Return the rows of the first pass, which has no losses."""
         per_end, per_zone = np.zeros_like(ends.line), np.zeros(int(zone.max()) + 1, dtype=np.int64)
-        return Losses(ends, zone, per_end, per_end, per_zone, per_zone, per_zone)
+        return Losses(ends, zone, per_end, per_end, per_zone, per_zone, per_zone, per_zone)
 
     @cached_property
     def zone_of_end(self) -> IntArray:
@@ -78,8 +89,8 @@ class Losses:
 
     @cached_property
     def slope(self) -> IntArray:
-        """The marginal loss at each line end, in 2**-40."""
-        return scaled(self.ends.resistance, self.around_w)
+        """The marginal loss at each line end, in 2**-40. A zone without losses has an empty row."""
+        return scaled(self.ends.resistance, self.around_w * (self._zone_weight_w > 0)[self.zone_of_end])
 
     @cached_property
     def _weight_w(self) -> IntArray:
@@ -106,6 +117,9 @@ class Losses:
     def _marginal_w(self, end_flow_w: IntArray) -> IntArray:
         return multiply(self.slope, end_flow_w).scattered(self.zone_of_end, len(self.loss_w)).rounded()
 
+    def _asked_w(self, flow_w: IntArray) -> IntArray:
+        return self._marginal_w(flow_w[self.ends.line]) - self.limit_w
+
     def slopes(self, line_count: int) -> sp.csr_matrix:
         """Return the marginal losses of each zone for each line's flow; shape (zones, lines)."""
         places = self.zone_of_end, self.ends.line
@@ -131,24 +145,37 @@ class Losses:
         return _sums(self.zone_of_end, self._line_loss_w(flow_w[self.ends.line]), len(self.loss_w)) // 2
 
     def missed(self, flow_w: IntArray, rules: MarketRules) -> BoolArray:
-        """Return True for each zone that produces too much or too little for its true losses."""
+        """Return True for each zone whose row asks for too much or too little, compared with its true losses."""
         true_w = self.true_w(flow_w)
-        return np.asarray(np.abs(self.loss_w - true_w) > true_w * TOLERANCE_PER_MILLE // 1000 + rules.tolerance_w)
+        return np.asarray(
+            np.abs(self._asked_w(flow_w) - true_w) > true_w * TOLERANCE_PER_MILLE // 1000 + rules.tolerance_w
+        )
 
-    def refined(self, flow_w: IntArray, zones: BoolArray) -> Losses:
+    def refined(self, flow_w: IntArray, zones: BoolArray, *, moves_slopes: bool = True) -> Losses:
         """Return the rows of the next pass, in which these zones follow the flows."""
         end_w, is_changed = flow_w[self.ends.line], zones[self.zone_of_end]
         lossy_w = np.abs(end_w[is_changed & (self.ends.resistance > 0)]).max(initial=0)
         step_w = (1 << max(0, int(lossy_w).bit_length() - _FLOW_BITS)) | 1
-        end_w, passes = (end_w + step_w // 2) // step_w * step_w, self.passes + zones
+        end_w, passes = (end_w + step_w // 2) // step_w * step_w, self.passes + zones * moves_slopes
         count = passes[self.zone_of_end]
         around_w = self.around_w + (end_w - self.around_w) // np.maximum(count, 1)
         return replace(
             self,
-            around_w=np.where(is_changed & (count <= _SLOPE_PASSES), around_w, self.around_w),
+            around_w=np.where(is_changed & moves_slopes & (count <= _SLOPE_PASSES), around_w, self.around_w),
             near_w=np.where(is_changed, end_w, self.near_w),
             passes=passes,
         )
+
+    def on_lines(self, lines: IntArray) -> Losses:
+        """Return the losses of a network that has only these lines, in ascending order."""
+        kept, (line, bus, resistance) = np.isin(self.ends.line, lines), self.ends
+        ends = LineEnds(np.searchsorted(lines, line[kept]), bus[kept], resistance[kept])
+        return replace(self, ends=ends, around_w=self.around_w[kept], near_w=self.near_w[kept])
+
+    def price_component(self, network: DcNetwork, transfer: PowerTransferFactors) -> FloatArray:
+        """Return the part of each LMP that pays for marginal losses, in fixed point. It is 0 at reference buses."""
+        pull = network.susceptance_w_per_rad * self.line_price(network.branch_count).astype(np.float64)
+        return transfer.solve(np.asarray(network.incidence.T @ pull))
 
     def line_price(self, line_count: int) -> IntArray:
         """Return the shadow price that the rows put on each line's flow."""
@@ -160,9 +187,11 @@ class Losses:
 
     def certified_gap(self, flow_w: IntArray, price: IntArray, rules: MarketRules) -> int:
         """Check the losses in integers, and return their part of the welfare gap. Raises CertificateError."""
-        rest_w = self._marginal_w(flow_w[self.ends.line]) - self.limit_w
+        rest_w, ceiling = self._asked_w(flow_w), rules.line_violation_micro_per_mwh << PRICE_BITS
+        if (self.violation_w < 0).any() or (np.abs(self.shadow_price) > ceiling).any():
+            raise CertificateError("range", "losses", "a violation is negative, or a price exceeds the violation price")
         for is_wrong, wanted_w, source in (
-            (np.abs(rest_w - self.loss_w) > rules.tolerance_w, rest_w, "its loss factors give"),
+            (np.abs(rest_w - self.loss_w) > self.violation_w + rules.tolerance_w, rest_w, "its loss factors give"),
             (np.abs(self.loss_w) > self.range_w, self.range_w, "its row allows"),
             (self.missed(flow_w, rules), self.true_w(flow_w), "its lines lose"),
         ):
@@ -173,7 +202,8 @@ class Losses:
         weights = zip(self.range_w.tolist(), self._zone_weight_w.tolist(), strict=True)
         mispriced = sum(abs(worth.at(zone)) * most // (weight or 1) for zone, (most, weight) in enumerate(weights))
         rounding = rounded_price_allowance(np.append(self.line_price(len(flow_w)), self.shadow_price))
-        return dot(price, self.bus_w) + dot(self.shadow_price, rest_w) + int(mispriced) + rounding
+        penalty = ceiling * exact_sum(self.violation_w)
+        return penalty + dot(price, self.bus_w) + dot(self.shadow_price, rest_w) + int(mispriced) + rounding
 
 
 def _sums(group: IntArray, values: IntArray, size: int) -> IntArray:

@@ -11,7 +11,7 @@ An outage that splits the grid has no factors, and is left out.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass, fields
+from dataclasses import dataclass, fields, replace
 from typing import NamedTuple
 
 import numpy as np
@@ -31,6 +31,8 @@ from coordinator.market.fixed_point import (
 from coordinator.market.offers import MarketRules
 from topology.arrays import BoolArray, FloatArray, IntArray
 from topology.dc import UNLIMITED_W, DcNetwork, PowerTransferFactors, Security
+from topology.grid import Grid
+from topology.validation import counted
 
 FACTOR_TOLERANCE = 2.0**-24
 """How far a stated factor may be from a computed one. On 1 GW, this is 60 W."""
@@ -83,8 +85,13 @@ class OutageLimits:
         """Return the shadow price that these limits put on each line's flow in the intact grid."""
         price = np.zeros(line_count, dtype=np.int64)
         np.add.at(price, self.line, self.shadow_price)
-        np.add.at(price, self.outage, multiply(self.factor, self.shadow_price).rounded())
+        np.add.at(price, self.outage, multiply(self.factor * (self.shadow_price != 0), self.shadow_price).rounded())
         return price
+
+    def on_lines(self, lines: IntArray) -> OutageLimits:
+        """Return the limits in a network that has only these lines, in ascending order."""
+        kept = self[np.isin(self.line, lines) & np.isin(self.outage, lines)]
+        return replace(kept, line=np.searchsorted(lines, kept.line), outage=np.searchsorted(lines, kept.outage))
 
     def label(self, limit: int, labels: Sequence[str]) -> str:
         """Return the name of a limit, given the names of all lines."""
@@ -174,13 +181,22 @@ class OutageFactors:
         """Raise CertificateError if a limit has a wrong factor, or an outage that does not count."""
         for limit in np.flatnonzero(~self.security.can_fail[limits.outage])[:1]:
             raise CertificateError("outage", limits.label(int(limit), labels), "is no limit of this market")
-        if not len(limits):
-            return
-        outages, column = np.unique(limits.outage, return_inverse=True)
-        true, stated = self._columns(outages)[limits.line, column], from_fixed(limits.factor, FACTOR_BITS)
+        true, stated = self._factors_of(limits), from_fixed(limits.factor, FACTOR_BITS)
         for limit in np.flatnonzero(np.abs(stated - true) > FACTOR_TOLERANCE)[:1]:
             problem = f"its factor is {true[limit]:.9f}, not {stated[limit]:.9f}"
             raise CertificateError("outage", limits.label(int(limit), labels), problem)
+
+    def with_true_factors(self, limits: OutageLimits) -> OutageLimits:
+        """Return the limits with the factors of these lines. An outage that does not count gets the factor 0."""
+        factor, counts = np.zeros_like(limits.factor), self.security.can_fail[limits.outage]
+        factor[counts] = to_fixed(np.nan_to_num(self._factors_of(limits[counts])), FACTOR_BITS)
+        return replace(limits, factor=factor)
+
+    def _factors_of(self, limits: OutageLimits) -> FloatArray:
+        if not len(limits):
+            return np.zeros(0)
+        outages, column = np.unique(limits.outage, return_inverse=True)
+        return self._columns(outages)[limits.line, column]
 
     def screened(self, flow_w: FloatArray, known: OutageLimits, tolerance_w: int, margin: float = 0.0) -> Screened:
         """Return the worst outages of each line that they load to more than `1 - margin`, except for `known` ones.
@@ -216,6 +232,24 @@ class OutageFactors:
         line, outage, factor = np.concatenate(lines), np.concatenate(outages), np.concatenate(found)
         after_w = flow_w[line] + factor * flow_w[outage]
         return line, outage, factor, np.maximum(after_w - high_w[line], low_w[line] - after_w)
+
+
+def outage_warnings(grid: Grid, network: DcNetwork) -> tuple[str, ...]:
+    """Return warnings about what a market with outages or losses leaves out or assumes."""
+    found, branches = {}, [branch for branch in grid.branches if branch.in_service]
+    if network.security is not None:
+        splitting = np.flatnonzero(network.security.can_fail & splitting_branches(network))
+        found["outages that would split the grid, and are left out"] = [network.branch_ids[one] for one in splitting]
+        found["branches without an emergency rating, which keep their normal one after an outage"] = [
+            one.id for one in branches if one.ratings.normal_mw is not None and one.ratings[1:] == (None, None)
+        ]
+    if network.resistance is not None:
+        found["branches whose negative resistance counts as zero"] = [
+            one.id for one in branches if one.resistance_pu < 0
+        ]
+        if not network.resistance.any():
+            found["branches without a resistance, so that the grid has no losses"] = list(network.branch_ids)
+    return tuple(counted(problem, names) for problem, names in found.items() if names)
 
 
 def splitting_branches(network: DcNetwork) -> BoolArray:

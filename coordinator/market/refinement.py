@@ -17,6 +17,7 @@ from coordinator.market.central import CentralSolution, rounded_clearing, solve_
 from coordinator.market.clearing import Problem
 from coordinator.market.errors import SolverError
 from coordinator.market.fixed_point import PRICE_BITS
+from coordinator.market.losses import Losses
 from coordinator.market.offers import MICRO, MarketRules, Offer, Step, TabulatedBook, build_book, tabulate
 from coordinator.market.sites import price_at_sites
 from topology.dc import DcNetwork
@@ -87,14 +88,18 @@ def refined(
 
 
 def true_optimum(
-    network: DcNetwork, offers: Sequence[Offer], demand_w: Mapping[str, int], rules: MarketRules
+    network: DcNetwork,
+    offers: Sequence[Offer],
+    demand_w: Mapping[str, int],
+    rules: MarketRules,
+    losses: Losses | None = None,
 ) -> CentralSolution:
     """Solve centrally. The objective is a lower bound for the true costs, and is tight if the offers are `refined`.
 
     At the solution's prices, a unit can earn more along its true curve than along its steps. By weak duality, the
     true optimum is below that of the steps by at most the sum of these gains.
     """
-    problem = Problem(network, _tabulated(network, offers, demand_w, rules).steps, rules)
+    problem = Problem(network, _tabulated(network, offers, demand_w, rules).steps, rules, losses)
     solution = solve_central(problem)
     if all(offer.true_cost is None for offer in offers):
         return solution

@@ -1,5 +1,6 @@
 """`gridaccord report`: the results of a run on one HTML page that needs no network. The browser draws the charts.
 
+lines    the figures of outages and losses
 figures  the data for the charts, from the tables of a run
 ac       the findings of the AC check
 layout   the positions of buses in a drawing

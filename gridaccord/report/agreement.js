@@ -13,6 +13,8 @@ const CHECK_MEANINGS = {
   schedule_cost: "the schedules also cost the same as in that central market",
   balance: "injections sum to zero",
   limits: "no line exceeds its limit",
+  outages: "after any one outage, no line exceeds its emergency rating",
+  losses: "each area produces the losses of its lines",
   shadow_prices: "only lines at their limit have a shadow price",
   prices: "prices follow from the energy price and the shadow prices",
   acceptance: "no resource could earn more with a different schedule at its price",

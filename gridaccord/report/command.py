@@ -119,7 +119,7 @@ def verdict(verification: Verification) -> dict[str, object]:
 _QUESTIONS = {
     "complete": ("complete",),
     "optimal": ("coupled", "optimum", "schedule_cost", "shadow_prices", "prices", "acceptance"),
-    "feasible": ("balance", "limits"),
+    "feasible": ("balance", "limits", "outages", "losses"),
     "paid": (
         "bills",
         "bills_paid",
@@ -156,6 +156,8 @@ def show(verification: Verification, file: Path) -> None:
         answers["complete"] = "not checked: this is no finished run, so totals and answers cover the intervals so far"
     elif whole[0].failures:
         answers |= dict.fromkeys(("optimal", "feasible", "paid"), "unknown: only a part of the run could be checked")
+    more = {"outages": ", also after an outage", "losses": "; the losses are produced"}
+    answers["feasible"] += "".join(more.get(check.name, "") for check in verification.checks if not check.failures)
     if used := _last_resorts(file.parent):
         answers["feasible"] = f"only with {' and '.join(used)}, which the market allows as a last resort"
     for question, names in _QUESTIONS.items():
@@ -189,4 +191,7 @@ def _last_resorts(run: Path) -> list[str]:
     excess_mw = abs(flows["flow_mw"].to_numpy()) - flows["limit_mw"].to_numpy()
     shed_mw = pq.read_table(run / FOLDER / "intervals.parquet", columns=["shed_mw"])["shed_mw"].to_numpy()
     found = {"shed demand": shed_mw, "overloaded lines": excess_mw}
+    if (file := run / FOLDER / "outages.parquet").is_file():
+        after = pq.read_table(file, columns=["flow_mw", "limit_mw"])
+        found["overloads after an outage"] = abs(after["flow_mw"].to_numpy()) - after["limit_mw"].to_numpy()
     return [name for name, power_mw in found.items() if (power_mw > RULES.tolerance_w / W_PER_MW).any()]

@@ -20,6 +20,7 @@ import pyarrow.compute as pc
 
 from actors.fleet.area_price import PricedDemand, weighted_lmp
 from coordinator.node.setup.members import validator_of
+from gridaccord.report.lines import loss_figures, outage_figures
 from gridaccord.results.tables import AC_TABLES, PROOFS, TABLES
 from topology.grid import ELECTRICITY
 
@@ -57,6 +58,8 @@ def figures(tables: Tables) -> Json:
         "balances": _series(tables["balances"], ("region", "carrier", "role", "kind"), "power_mw", place),
         "coupling": _coupling(tables["coupling"], intervals, place),
         "lines": _lines(tables["flows"], tables["tie_lines"], place),
+        "outages": outage_figures(tables),
+        "losses": loss_figures(tables),
         "congested": _congested(tables["flows"], place),
         "binding": _by_interval(tables["flows"].filter(pc.field("binding")).to_pylist(), place, "binding"),
         "transfers": _transfers(tables["settlements"], regions),

@@ -324,7 +324,25 @@ function showMix() {
 
 // Lines.
 
+// What each outage costs, and what the lines lose.
+function showOutagesAndLosses() {
+  const { outages, losses } = DATA, scale = moneyScale(outages.map((one) => one.cost_micro));
+  if (outages.length) put("outages",
+    el("h3", {}, "Outages that limit the market"),
+    note("The dispatch survives each outage. The cost of an outage is what the same offers would save if the market ignored it alone, so these costs do not add up."),
+    grid(["failing line", "lines that are then full", "intervals", `cost, ${scale.unit}`], outages.map((one) => [
+      one.outage, one.branches.join(", "), number(one.intervals),
+      el("span", {}, [one.is_complete ? "" : "at least ", scale.cell(one.cost_micro, { "data-figure": `outage/${one.outage}`, "data-value": one.cost_micro })]),
+    ]), "stnn"));
+  const refunds = moneyScale(losses.map((one) => one.refund_micro));
+  if (losses.length) put("losses",
+    el("h3", {}, "Losses"),
+    note("Units produce the losses of the lines. Prices for marginal losses collect more than the losses cost, and consumers get the difference back."),
+    grid(["area", "losses, MWh", `refund, ${refunds.unit}`], losses.map((one) => [area(one.region), number(one.loss_mwh, 1), refunds.cell(one.refund_micro)]), "tnn"));
+}
+
 function showLines() {
+  showOutagesAndLosses();
   const most = DATA.lines.most;
   if (!most.length) return put("lines", labels.length ? note("No line has a limit.") : none());
   const strip = (line) => el("img", { class: "strip", alt: "", src: pixels([line.loading], 0, 1) });

@@ -250,7 +250,12 @@ def _region_rows(record: RunRecord, outcome: IntervalOutcome) -> Iterator[Row]:
         ]
         lmps = outcome.price[electric or grid.buses.tolist()]
         extremes = (float(lmps.min()), float(lmps.max()))
-        yield (_start_ms(outcome.interval), region.name, price.lmp, *extremes, price.demand)
+        losses = region.schedules[outcome.interval].schedule.losses
+        lost = (
+            _mw(0 if losses is None else sum(losses.loss_w)),
+            region.loss_refunds_micro.get(outcome.interval, 0) / MICRO,
+        )
+        yield (_start_ms(outcome.interval), region.name, price.lmp, *extremes, price.demand, *lost)
 
 
 def _price_rows(record: RunRecord, outcome: IntervalOutcome) -> Iterator[Row]:
@@ -260,7 +265,8 @@ def _price_rows(record: RunRecord, outcome: IntervalOutcome) -> Iterator[Row]:
             continue
         region = record.regions[int(record.study.grid.region_of_bus[place])].name
         price, energy = float(outcome.price[place]), float(outcome.energy[place])
-        yield (start, region, bus, network.carriers[place], price, energy, price - energy, 0.0)
+        loss = 0.0 if outcome.loss_price is None else float(outcome.loss_price[place])
+        yield (start, region, bus, network.carriers[place], price, energy, price - energy - loss, loss)
 
 
 def _limit_mw(record: RunRecord, branch: int, flow_w: float) -> float | None:

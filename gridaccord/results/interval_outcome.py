@@ -9,7 +9,7 @@ If a region cleared its own market, this module repeats that clearing to get the
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 
 import numpy as np
 
@@ -21,9 +21,15 @@ from coordinator.interval.statements.schedules import Curve
 from coordinator.interval.statements.topics import Interval
 from coordinator.market.alone import ClearedAlone, clear_alone
 from coordinator.market.coupling.agreement import PublicOutcome
+from coordinator.market.coupling.rows.own_losses import first_losses, joined_losses
+from coordinator.market.coupling.session import outage_limits
+from coordinator.market.coupling.wire import integers
 from coordinator.market.fixed_point import PRICE_BITS
+from coordinator.market.losses import LineEnds, Losses
 from coordinator.market.offers import MICRO, MarketRules
+from coordinator.market.outages import NO_OUTAGE_LIMITS, OutageLimits
 from coordinator.market.sites import injection_at_buses
+from gridaccord.results.errors import RunError
 from gridaccord.results.hub_history import EndedInterval
 from gridaccord.results.region_history import RegionHistory, ScheduleSet
 from gridaccord.results.run_grid import RunLedgers
@@ -57,6 +63,14 @@ class IntervalOutcome:
     shadow_price: FloatArray
     alone: Mapping[int, IntArray]
     """The regions that cleared their own markets, by number. Each value is the export in W at each boundary bus."""
+    outages: OutageLimits = NO_OUTAGE_LIMITS
+    """The limits after outages that the markets enforced."""
+    losses: Losses | None = None
+    """The losses of the coupled regions, as their schedules state them. `injection_w` does not include losses."""
+    losses_alone: Mapping[int, Losses] = field(default_factory=dict)
+    """The losses of the other regions, each on its own network."""
+    loss_price: FloatArray | None = None
+    """The part of each price that pays for marginal losses."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,6 +80,18 @@ class Switched:
     network: DcNetwork
     closed: IntArray
     transfer: PowerTransferFactors
+
+
+def _as_stated(first: Losses, found: ScheduleSet, region: str) -> Losses:
+    """Return a region's losses with the numbers of its schedule. Raises RunError if these do not fit its grid."""
+    stated = found.schedule.losses
+    if stated is None or (len(stated.around_w), len(stated.loss_w)) != (len(first.around_w), len(first.loss_w)):
+        raise RunError(
+            f"region {region}: the losses in block {found.height} do not fit its grid; restore its grid file"
+        )
+    lists = (stated.around_w, stated.near_w, stated.loss_w, stated.shadow_price)
+    around_w, near_w, loss_w, shadow_price = map(integers, lists)
+    return replace(first, around_w=around_w, near_w=near_w, loss_w=loss_w, shadow_price=shadow_price)
 
 
 class GridStudy:
@@ -106,20 +132,25 @@ class GridStudy:
         network, switched = self.grid.network, self._without(ended.ties_out)
         shadow, price, energy = np.zeros(network.branch_count), np.zeros(network.bus_count), np.zeros(network.bus_count)
         public = None if ended.agreement is None else ended.agreement.outcome
+        (losses, losses_alone), outages = self._stated_losses(known, ended.ties_out), NO_OUTAGE_LIMITS
         if public is not None:
-            shadow = self._agreed_shadow_prices(public)
-            price = self._agreed_prices(public, shadow, switched)
+            shadow, outages = self._agreed_shadow_prices(public), outage_limits(network, public)
+            added = outages.line_price(len(shadow)) + (0 if losses is None else losses.line_price(len(shadow)))
+            price = self._agreed_prices(public, shadow + added / _FIXED, switched)
             _, first = np.unique(switched.network.components, return_index=True)
             energy = price[first][switched.network.components]
         held = {} if ended.agreement is None else ended.agreement.held_w
+        loss_w, loss_price = self._losses_at_buses(losses, losses_alone, switched)
         alone = {
-            number: self._delivered_w(number, self.injected_w([regions[number]], [schedule]), held.get(number))
+            number: self._delivered_w(number, self.injected_w([regions[number]], [schedule]) - loss_w, held.get(number))
             for number, schedule in enumerate(known)
             if schedule.is_alone
         }
         for number, delivered in alone.items():
             cleared = self.cleared_alone(number, regions[number], interval, delivered)
             self._put_alone(number, cleared, (price, energy, shadow))
+            own, branches = cleared.clearing.outages, self.grid.regions[number].branches
+            outages += replace(own, line=branches[own.line], outage=branches[own.outage])
         derived = price.copy()
         self._put_scheduled(regions, known, price)
         link_w = np.zeros(len(network.link_ids), dtype=np.int64) if public is None else public.link_w
@@ -130,15 +161,51 @@ class GridStudy:
             derived_price=derived,
             energy=energy,
             injection_w=injection,
-            flow_w=self._flow_w(injection, switched),
+            flow_w=self._flow_w(injection - loss_w, switched),
             shadow_price=np.abs(shadow),
             alone=alone,
+            outages=outages,
+            losses=losses,
+            losses_alone=losses_alone,
+            loss_price=loss_price,
         )
+
+    def _stated_losses(
+        self, schedules: Sequence[ScheduleSet], ties_out: tuple[str, ...]
+    ) -> tuple[Losses | None, dict[int, Losses]]:
+        """Return the losses of the coupled regions on the whole grid, and those of each other region."""
+        grid = self.grid
+        if grid.network.resistance is None:
+            return None, {}
+        ties, coupled, alone = grid.interconnection.without_ties(ties_out), list[Losses | None](), {}
+        for region, found in zip(grid.regions, schedules, strict=True):
+            coupled.append(None if found.is_alone else _as_stated(first_losses(region, ties), found, region.name))
+            # A grid that stands in for an unpublished change lacks the region's real lines.
+            if found.is_alone and region.network.resistance is not None and region.network.resistance.any():
+                first = Losses.none_yet(LineEnds.of(region.network), region.network.components)
+                alone[region.index] = _as_stated(first, found, region.name)
+        closed = grid.tie_branches[~np.isin(grid.tie_branches, grid.branches_of(ties_out))]
+        return joined_losses(grid.network, grid.regions, closed, coupled), alone
+
+    def _losses_at_buses(
+        self, coupled: Losses | None, alone: Mapping[int, Losses], switched: Switched
+    ) -> tuple[IntArray, FloatArray]:
+        """Return the losses that each bus withdraws, and the part of its price that pays for losses."""
+        if coupled is None:
+            return np.zeros(switched.network.bus_count, dtype=np.int64), np.zeros(switched.network.bus_count)
+        loss_w = coupled.bus_w.copy()
+        price = coupled.on_lines(switched.closed).price_component(switched.network, switched.transfer)
+        for number, losses in alone.items():
+            own = self.grid.regions[number]
+            loss_w[own.buses] = losses.bus_w
+            price[own.buses] = losses.price_component(own.network, PowerTransferFactors(own.network))
+        return loss_w, price / _FIXED
 
     def _agreed_shadow_prices(self, public: PublicOutcome) -> FloatArray:
         shadow = np.zeros(self.grid.network.branch_count)
         for gate, value in zip(public.flowgates, public.shadow_price.tolist(), strict=True):
-            shadow[self._branch[gate.branch]] = per_mwh(value)
+            if not gate.is_for_losses:
+                shadow[self._branch[gate.branch]] = per_mwh(value)
         return shadow
 
     def _agreed_prices(self, public: PublicOutcome, shadow: FloatArray, switched: Switched) -> FloatArray:

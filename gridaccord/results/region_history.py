@@ -15,7 +15,7 @@ from coordinator.escrow.protocol.types import Receipt as EscrowReceipt
 from coordinator.escrow.protocol.types import decode_event as decode_escrow_event
 from coordinator.format2 import predecessor
 from coordinator.interval.chain.region import BILLED_EVENT, NAME, NEW_RULES_EVENT, OFFERS, Billed, Paid, RegionIntervals
-from coordinator.interval.chain.region.books import OFFER_KEY
+from coordinator.interval.chain.region.books import LOSS_REFUND_EVENT, OFFER_KEY
 from coordinator.interval.chain.region.recovery import RECOVERED_EVENT, RENT_EVENT
 from coordinator.interval.chain.region.sealing import OPEN, UNOPENED_EVENT, counted_offers
 from coordinator.interval.chain.region_records import NewRules, Parameters, Resource, read_parameters
@@ -106,6 +106,8 @@ class RegionHistory:
     """The shipments from other regions."""
     registered: dict[str, int] = field(default_factory=dict)
     """The heights at which devices were registered after genesis."""
+    loss_refunds_micro: dict[Interval, int] = field(default_factory=dict)
+    """The surplus of loss prices that consumers got back."""
 
     @staticmethod
     def empty(name: str, genesis: Genesis, view: View) -> RegionHistory:
@@ -157,6 +159,10 @@ class RegionHistory:
                 self._add_escrow_event(decode_escrow_event(event.payload))
             elif event.kind == REMITTED_EVENT:
                 self.recovered_micro += Remitted.decode(event.payload).amount
+            elif event.kind == LOSS_REFUND_EVENT:
+                refund = Paid.decode(event.payload)
+                self.loss_refunds_micro[refund.interval] = -refund.amount
+                self.recovered_micro += refund.amount
             elif event.kind in (RECOVERED_EVENT, RENT_EVENT, UNOPENED_EVENT):
                 self.recovered_micro += Paid.decode(event.payload).amount
 
@@ -176,7 +182,7 @@ class RegionHistory:
             # For tables and checks, a resource without an offer is one that has offered nothing.
             nothing = {row.resource: Curve(0, ()) for row in schedule.unoffered}
             rows = sorted((*schedule.rows, *schedule.unoffered), key=lambda row: row.resource)
-            schedule = Schedule(schedule.transfer, tuple(rows))
+            schedule = Schedule(schedule.transfer, tuple(rows), losses=schedule.losses)
             self.schedules[interval] = ScheduleSet(schedule, topic.attempt, header.height, header.time_ms, spread)
             # Keep only the offers in the schedule. The chain drops an offer if its signer is not authorized, or if its
             # owner's score is too low.

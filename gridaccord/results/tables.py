@@ -84,9 +84,11 @@ PRICES = Table(
             "congestion_eur_per_mwh",
             _REAL,
             "EUR/MWh",
-            "part of the LMP caused by full lines: the LMP less energy_eur_per_mwh",
+            "part of the LMP caused by full lines, also after outages: the LMP less the other two parts",
         ),
-        Column("loss_eur_per_mwh", _REAL, "EUR/MWh", "zero: the model is lossless"),
+        Column(
+            "loss_eur_per_mwh", _REAL, "EUR/MWh", "part of the LMP that pays for marginal losses; 0 without `losses`"
+        ),
     ),
 )
 REGIONS = Table(
@@ -104,6 +106,10 @@ REGIONS = Table(
         Column("lmp_min_eur_per_mwh", _REAL, "EUR/MWh", "lowest LMP of its buses"),
         Column("lmp_max_eur_per_mwh", _REAL, "EUR/MWh", "highest LMP of its buses"),
         Column("demand_mw", _REAL, "MW", "demand that is served, excluding battery charging"),
+        Column("loss_mw", _REAL, "MW", "produced losses of its lines, and of its halves of tie-lines"),
+        Column(
+            "loss_refund_eur", _REAL, "EUR", "surplus of loss prices that its consumers got back with the first bill"
+        ),
     ),
 )
 _CARRIER = Column("carrier", _TEXT, "", "form of energy, such as electricity or heat")
@@ -543,7 +549,27 @@ TABLES = (
     FAULTS,
 )
 """The tables that follow from a run's ledgers and events."""
-PROOFS = (CHAINS, CHECKS, FAILURES)
+OUTAGES = Table(
+    "outages",
+    "interval and limit that binds after an outage",
+    (
+        _INTERVAL,
+        Column("outage", _TEXT, "", "id of the branch that fails"),
+        Column("branch", _TEXT, "", "id of the branch that is then full"),
+        Column("factor", _REAL, "per unit", "share of the failing branch's flow that moves to the full branch"),
+        Column("flow_mw", _REAL, "MW", "flow of the full branch after the outage"),
+        Column("limit_mw", _REAL, "MW", "its emergency rating"),
+        Column("shadow_price_eur_per_mwh", _REAL, "EUR/MWh", "saving per hour if this rating were 1 MW higher"),
+        Column(
+            "outage_cost_eur",
+            _REAL,
+            "EUR",
+            "saving in the interval if the market ignored this outage alone, with the same offers. Only the outage's"
+            " first row has it, and only the 12 outages with the highest shadow prices",
+        ),
+    ),
+)
+PROOFS = (CHAINS, CHECKS, FAILURES, OUTAGES)
 """The tables of the verification."""
 AC_TABLES = (
     Table(

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Collection, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, fields, replace
 
 import numpy as np
 
@@ -77,6 +77,10 @@ def join(public: Interconnection, regions: Sequence[RegionGrid]) -> WholeGrid:
         conversions=_conversions(regions),
         carriers=_texts(buses, regions, "carriers"),
         measures=regions[0].network.measures,
+        security=_security(public, regions, ties),
+        resistance=None
+        if public.tie_resistance is None
+        else _numbers(branches, regions, "resistance", ties, public.tie_resistance),
     )
     return WholeGrid(network, region_of_bus, region_of_branch, tuple(regions), public, ties)
 
@@ -155,6 +159,14 @@ def _numbers(count: int, regions: Sequence[RegionGrid], name: str, ties: IntArra
         values[region.branches] = region.buses[own] if name in ("from_bus", "to_bus") else own
     values[ties] = of_ties
     return values
+
+
+def _security(public: Interconnection, regions: Sequence[RegionGrid], ties: IntArray) -> Security | None:
+    parts = [one for one in (*(region.network.security for region in regions), public.tie_security) if one is not None]
+    if not parts:
+        return None
+    order = np.argsort(np.concatenate([*(region.branches for region in regions), ties]))
+    return Security(*(np.concatenate([getattr(one, field.name) for one in parts]) for field in fields(Security)))[order]
 
 
 def _conversions(regions: Sequence[RegionGrid]) -> Conversions:

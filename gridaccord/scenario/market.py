@@ -10,6 +10,7 @@ from statistics import fmean
 from actors.fleet.plan import MILLION, PER_MILLE, FleetPlan, Late, Lie, Lying
 from actors.fleet.storage import check_store
 from coordinator.commitment.disclosure import RegionDay
+from coordinator.market.outages import outage_warnings
 from coordinator.node.setup.errors import ConfigurationError
 from gridaccord.scenario.case_plan import (
     FleetParameters,
@@ -82,7 +83,9 @@ class ScenarioMarket:
         """The warnings about the case, and about what a run leaves out of it."""
         intervals = self.intervals if has_quadratic_costs(self.case) else ()
         errors = error_warnings(self.parameters.unit_offers(self.case, one) for one in intervals)
-        return (*self.case.warnings, *convention_warnings(self.case.grid), *errors)
+        grid = self.case.grid
+        left_out = outage_warnings(grid, build_dc_network(grid)) if grid.security or grid.losses else ()
+        return (*self.case.warnings, *convention_warnings(grid), *left_out, *errors)
 
     def region_days(self, first: int, count: int) -> dict[str, RegionDay]:
         """Return what each region brings to the day-ahead stage for these intervals. Raises CommitmentError.

@@ -36,8 +36,8 @@ class NamedPower:
 class BusPrice:
     """The price at a bus per MWh, and its parts.
 
-    `energy` is the price at the reference (first) bus of the component, and `congestion` the difference from it. The
-    model has no losses, so `loss` is zero.
+    `energy` is the price at the reference (first) bus of the component. `loss` pays for the marginal losses on
+    the way from there, and `congestion` is the rest.
     """
 
     bus: str
@@ -70,6 +70,26 @@ class BranchFlow:
     def name(self) -> str:
         """The branch's name in tables."""
         return f"{'tie-line' if self.tie else 'branch'} {self.id} ({self.from_bus}-{self.to_bus})"
+
+
+@dataclass(frozen=True, slots=True)
+class OutageFlow:
+    """A limit that binds after an outage: the flow that `branch` would then carry, and its emergency rating.
+
+    `factor` is the share of the failing branch's flow that moves to `branch`. `shadow_price` is as in `BranchFlow`.
+    """
+
+    branch: str
+    outage: str
+    factor: float
+    flow_mw: float
+    limit_mw: float
+    shadow_price: float
+
+    @property
+    def name(self) -> str:
+        """The limit's name in tables."""
+        return f"branch {self.branch} after the outage of {self.outage}"
 
 
 @dataclass(frozen=True, slots=True)
@@ -127,6 +147,8 @@ class RegionResult:
     net_position_mw: float
     lmp_mean: float = nan
     """The plain mean of the LMPs of the buses."""
+    loss_mw: float = 0.0
+    """The losses of the region's lines, and of its halves of tie-lines. They are neither demand nor export."""
 
     @property
     def label(self) -> str:
@@ -162,6 +184,14 @@ class IntervalResult:
     violations: tuple[NamedPower, ...]
     measures: Mapping[str, Measure]
     """The unit in which each carrier is displayed, such as m3. The other fields always use MW and MWh."""
+    outages: tuple[OutageFlow, ...] = ()
+    loss_surplus: float = 0.0
+    """What prices collect per hour for marginal losses, beyond the cost of the losses."""
+
+    @property
+    def loss_mw(self) -> float:
+        """The losses that the market produces."""
+        return sum(region.loss_mw for region in self.regions)
 
     @property
     def carriers(self) -> tuple[str, ...]:

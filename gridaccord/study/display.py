@@ -145,6 +145,9 @@ def _constraints_json(result: IntervalResult) -> Json:
             }
             for branch in _by_shadow_price(result.congested)
         ],
+        "outages": [asdict(limit) for limit in result.outages],
+        "loss_mw": result.loss_mw,
+        "loss_surplus": result.loss_surplus,
         "shed": [asdict(power) for power in result.shed],
         "curtailed": [asdict(power) for power in result.curtailed],
         "violations": [asdict(power) for power in result.violations],
@@ -223,6 +226,10 @@ def show_clear(report: ClearReport, case: str) -> None:
         pairs["LMP" if own.regions == result.regions else f"LMP of {carrier}"] = (
             f"{low} to {high} {asset}/{measure.unit}, demand-weighted average {mean}"
         )
+    if report.settings.losses:
+        pairs["losses"] = (
+            f"{result.loss_mw:,.3f} MW; their prices leave a surplus of {result.loss_surplus:,.2f} {asset}/h"
+        )
     pairs["convention"] = str(report.settings.convention)
     pairs["commitment"] = COMMITTED if report.settings.commitment else commitment_note(report.relaxed_minimum)
     _show_pairs(console, pairs)
@@ -258,13 +265,15 @@ def _show_regions(console: Console, result: IntervalResult, asset: str) -> None:
 
 
 def _show_congested(console: Console, result: IntervalResult, asset: str) -> None:
-    if not result.congested:
+    if not (result.congested or result.outages):
         _line(console, "\ncongested: none")
         return
     table = _table("congested", "flow MW", "limit MW", f"shadow price {asset}/MWh")
     for branch in _by_shadow_price(result.congested):
         limit = "none" if branch.limit_mw is None else f"{branch.limit_mw:.1f}"
         table.add_row(branch.name, f"{branch.flow_mw:.1f}", limit, f"{branch.shadow_price:.4f}")
+    for one in result.outages:
+        table.add_row(one.name, f"{one.flow_mw:.1f}", f"{one.limit_mw:.1f}", f"{one.shadow_price:.4f}")
     console.print()
     console.print(table)
 
@@ -339,9 +348,19 @@ def show_summary(name: str, summary: RunSummary, asset: str, warnings: Sequence[
             f"{commitment.running_unit_hours:g} unit-hours of operation were below the published minimum, "
             f"{commitment.ramp_breaches} ramp breaches",
         }
+        | _outage_and_loss_pairs(summary, asset)
         | ({} if summary.day_ahead is None else _day_ahead_pairs(summary.day_ahead, asset)),
     )
     _show_warnings(console, warnings)
+
+
+def _outage_and_loss_pairs(summary: RunSummary, asset: str) -> dict[str, str]:
+    pairs = {"outages bind": _energies(summary.outage_hours, "h")} if summary.outage_hours else {}
+    if summary.loss_mwh:
+        pairs["losses"] = (
+            f"{summary.loss_mwh:,.1f} MWh; their prices leave a surplus of {summary.loss_surplus:,.2f} {asset}"
+        )
+    return pairs
 
 
 def _day_ahead_pairs(report: DayAheadReport, asset: str) -> dict[str, str]:

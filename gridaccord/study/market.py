@@ -9,7 +9,14 @@ from coordinator.interval.statements.topics import Interval
 from coordinator.market.central import CentralSolution, solve_central
 from coordinator.market.clearing import Problem
 from coordinator.market.coupling.interval_state import PublicationWindow
-from coordinator.market.coupling.session import DEFAULT_ROUND_LIMIT, CouplingSession, Outcome, combined_table
+from coordinator.market.coupling.session import (
+    DEFAULT_ROUND_LIMIT,
+    CouplingSession,
+    Outcome,
+    combined_losses,
+    combined_table,
+)
+from coordinator.market.losses import Losses
 from coordinator.market.offers import MICRO, MarketRules, StepTable
 from gridaccord.scenario.cases import price_seed
 from gridaccord.study import money
@@ -45,6 +52,8 @@ class RegionalMarket:
         self._window = PublicationWindow(round(window_per_mwh * MICRO / self._unit))
         self._round_limit = round_limit
         self._beacon = price_seed(seed)
+        self.losses: Losses | None = None
+        """The agreed losses of the last interval. A central optimum is comparable only if it has the same rows."""
 
     @property
     def setup_bytes(self) -> int:
@@ -57,8 +66,12 @@ class RegionalMarket:
         Raises RoundLimitError, CertificateError, SolverError.
         """
         if self._unit == 1:
-            return self._couple(interval, steps)
-        return money.outcome_in_usual_unit(self._couple(interval, [*map(money.steps_in_larger_unit, steps)]), steps)
+            outcome = self._couple(interval, steps)
+        else:
+            outcome = self._couple(interval, [*map(money.steps_in_larger_unit, steps)])
+            outcome = money.outcome_in_usual_unit(outcome, steps)
+        self.losses = combined_losses(self.cut, outcome)
+        return outcome
 
     def _couple(self, interval: Interval, steps: Sequence[StepTable]) -> Outcome:
         return self._session.couple(
@@ -67,7 +80,7 @@ class RegionalMarket:
 
     def central(self, steps: Sequence[StepTable]) -> CentralSolution:
         """Solve one interval centrally, as one optimization with the data of all regions. Raises SolverError."""
-        return solve_central(Problem(self.cut.network, combined_table(self.cut, steps), self.rules))
+        return solve_central(Problem(self.cut.network, combined_table(self.cut, steps), self.rules, self.losses))
 
 
 class ChangingMarket:

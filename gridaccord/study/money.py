@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import replace
 
+from coordinator.market.clearing import Clearing
 from coordinator.market.coupling.session import Outcome
 from coordinator.market.fixed_point import PRICE_BITS, from_fixed, to_fixed_price
 from coordinator.market.offers import MarketRules, Objective, StepTable
@@ -51,9 +52,7 @@ def outcome_in_usual_unit(outcome: Outcome, steps: Sequence[StepTable]) -> Outco
         agreement=replace(
             agreement, objective=Objective(exact), gap_micro_per_h=agreement.gap_micro_per_h * LARGER_UNIT
         ),
-        clearings=tuple(
-            replace(one, price=_usual(one.price), shadow_price=_usual(one.shadow_price)) for one in outcome.clearings
-        ),
+        clearings=tuple(map(_usual_clearing, outcome.clearings)),
         congested={name: price * LARGER_UNIT for name, price in outcome.congested.items()},
         public=replace(
             public,
@@ -61,8 +60,14 @@ def outcome_in_usual_unit(outcome: Outcome, steps: Sequence[StepTable]) -> Outco
             boundary_price=_usual(public.boundary_price),
             link_end_price=_usual(public.link_end_price),
             shadow_price=_usual(public.shadow_price),
+            outages=replace(public.outages, shadow_price=_usual(public.outages.shadow_price)),
         ),
     )
+
+
+def _usual_clearing(one: Clearing) -> Clearing:
+    losses = None if one.losses is None else replace(one.losses, shadow_price=_usual(one.losses.shadow_price))
+    return replace(one, price=_usual(one.price), shadow_price=_usual(one.shadow_price), losses=losses)
 
 
 def _usual(price: IntArray) -> IntArray:

@@ -7,6 +7,7 @@ import hashlib
 import json
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import ExitStack
+from dataclasses import astuple
 from datetime import UTC, datetime
 from importlib.metadata import version
 from pathlib import Path
@@ -19,11 +20,12 @@ from topology.tables.text import as_text
 
 _COLUMNS: Mapping[str, str] = {
     "intervals": "time duration_s objective production_cost gap rounds bytes seconds disclosed_share flowgates"
-    " lmp_min lmp_weighted lmp_max shed_mw curtailed_mw violated_mw lmp_mean weight_h",
+    " lmp_min lmp_weighted lmp_max shed_mw curtailed_mw violated_mw lmp_mean weight_h loss_mw loss_surplus",
     "prices": "time bus region carrier lmp energy congestion loss",
     "dispatch": "time unit bus dispatched_mw offered_mw curtailed_mw",
     "flows": "time kind id from_bus to_bus flow_mw limit_mw shadow_price",
     "events": "time event name mw",
+    "outages": "time branch outage factor flow_mw limit_mw shadow_price",
 }
 
 _FORMAT = Format("study")
@@ -107,6 +109,7 @@ def _rows(result: IntervalResult) -> Mapping[str, Iterator[Sequence[_Cell]]]:
         "dispatch": ((unit.unit, unit.bus, unit.mw, unit.offered_mw, unit.curtailed_mw) for unit in result.dispatch),
         "flows": _flow_rows(result),
         "events": _event_rows(result),
+        "outages": map(astuple, result.outages),
     }
 
 
@@ -115,7 +118,8 @@ def _interval_row(result: IntervalResult) -> Sequence[_Cell]:
     counts = (result.rounds, result.bytes_sent, result.seconds, result.disclosed_share, result.flowgates)
     prices = (result.lmp_min, result.lmp_weighted, result.lmp_max)
     costs = (result.objective, result.production_cost, result.gap)
-    return (result.interval.duration_s, *costs, *counts, *prices, *unserved, result.lmp_mean, result.interval.hours)
+    more = (result.lmp_mean, result.interval.hours, result.loss_mw, result.loss_surplus)
+    return (result.interval.duration_s, *costs, *counts, *prices, *unserved, *more)
 
 
 def _flow_rows(result: IntervalResult) -> Iterator[Sequence[_Cell]]:

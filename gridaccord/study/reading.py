@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
 import numpy as np
@@ -12,21 +12,25 @@ from actors.fleet.production import production_cost
 from coordinator.interval.statements.schedules import Curve
 from coordinator.market.clearing import Clearing
 from coordinator.market.coupling.session import Outcome, combined_clearing
-from coordinator.market.fixed_point import PRICE_BITS, from_fixed, multiply, scaled
+from coordinator.market.fixed_point import FACTOR_BITS, PRICE_BITS, from_fixed, scaled
+from coordinator.market.losses import Losses
 from coordinator.market.offers import MICRO, MarketRules, Offer, OfferBook, TabulatedBook, sheddable_w
+from coordinator.market.outages import OutageLimits
 from coordinator.market.sites import injection_at_buses
 from gridaccord.scenario.cases import MarketInterval
 from gridaccord.study.coupled import (
+    SMALLEST_SHADOW_PRICE,
     BranchFlow,
     BusPrice,
     IntervalResult,
     LinkFlow,
     NamedPower,
+    OutageFlow,
     RegionResult,
     UnitDispatch,
 )
 from topology.arrays import FloatArray, IntArray
-from topology.dc import UNLIMITED_W
+from topology.dc import UNLIMITED_W, DcNetwork, PowerTransferFactors
 from topology.grid import INSIDE
 from topology.regions import RegionCut
 from topology.units import W_PER_MW
@@ -50,11 +54,15 @@ def read_outcome(coupled: CoupledInterval) -> IntervalResult:
     outcome, cut = coupled.outcome, coupled.cut
     steps, clearing = combined_clearing(cut, outcome, [table.steps for table in coupled.tables])
     price = from_fixed(clearing.price, PRICE_BITS) / MICRO
-    flow_w = _flow_w(cut, clearing)
+    flow_w = clearing.flow_w(cut.network)
     flows = tuple(_branch_flows(cut, clearing, flow_w))
     shed_w = {bus: power for part in outcome.certificates for bus, power in part.shed_w.items()}
     curtailed_w = {bus: power for part in outcome.certificates for bus, power in part.curtailed_w.items()}
     dispatch = _dispatch(coupled, curtailed_w, shed_w)
+    outages = tuple(_outage_flows(cut.network, clearing.outages, flow_w))
+    broken = [NamedPower(one.name, abs(one.flow_mw - one.limit_mw)) for one in outages]
+    if clearing.losses is not None:
+        broken.append(NamedPower("losses that nothing can produce", int(clearing.losses.violation_w.sum()) / W_PER_MW))
     return IntervalResult(
         interval=coupled.interval,
         objective=outcome.agreement.objective_micro_per_h / MICRO,
@@ -66,19 +74,24 @@ def read_outcome(coupled: CoupledInterval) -> IntervalResult:
         gate_closure_seconds=outcome.gate_closure_seconds,
         disclosed_share=outcome.disclosed_share,
         flowgates=outcome.active_flowgates,
-        regions=_regions(coupled, price, steps.injection_w(clearing.accepted_w)),
-        prices=_prices(coupled, price),
+        regions=_regions(coupled, price, steps.injection_w(clearing.accepted_w), clearing.loss_w),
+        prices=_prices(coupled, price, clearing.losses),
         flows=flows,
         links=(*_link_flows(cut, outcome.public.link_w), *_conversions(cut, steps.injection_w(clearing.accepted_w))),
         dispatch=dispatch,
         shed=tuple(NamedPower(f"bus {bus}", power / W_PER_MW) for bus, power in shed_w.items()),
         curtailed=_curtailed(coupled, dispatch, curtailed_w),
-        violations=_violations(coupled, flows, flow_w),
+        violations=(
+            *_violations(coupled, flows, flow_w),
+            *(one for one in broken if one.mw * W_PER_MW > coupled.rules.tolerance_w),
+        ),
         measures={carrier: cut.network.measure(carrier) for carrier in cut.network.markets},
+        outages=outages,
+        loss_surplus=0.0 if clearing.losses is None else clearing.losses.surplus_exact() / (MICRO**2 << PRICE_BITS),
     )
 
 
-def _prices(coupled: CoupledInterval, price: FloatArray) -> tuple[BusPrice, ...]:
+def _prices(coupled: CoupledInterval, price: FloatArray, losses: Losses | None) -> tuple[BusPrice, ...]:
     cut = coupled.cut
     network, names = cut.network, cut.interconnection.region_names
     region_of = np.zeros(network.bus_count, dtype=np.int64)
@@ -86,15 +99,19 @@ def _prices(coupled: CoupledInterval, price: FloatArray) -> tuple[BusPrice, ...]
         region_of[region.buses] = region.index
     _, references = np.unique(network.components, return_index=True)
     energy = price[references][network.components]
-    columns = (network.bus_ids, region_of.tolist(), network.carriers, price.tolist(), energy.tolist())
+    loss = np.zeros_like(price) if losses is None else losses.price_component(network, PowerTransferFactors(network))
+    loss /= MICRO << PRICE_BITS
+    columns = (network.bus_ids, region_of.tolist(), network.carriers, price.tolist(), energy.tolist(), loss.tolist())
     return tuple(
-        BusPrice(bus, names[region], carrier, lmp, base, lmp - base)
-        for bus, region, carrier, lmp, base in zip(*columns, strict=True)
+        BusPrice(bus, names[region], carrier, lmp, base, lmp - base - lost, lost)
+        for bus, region, carrier, lmp, base, lost in zip(*columns, strict=True)
         if carrier != INSIDE
     )
 
 
-def _regions(coupled: CoupledInterval, price: FloatArray, site_w: IntArray) -> tuple[RegionResult, ...]:
+def _regions(
+    coupled: CoupledInterval, price: FloatArray, site_w: IntArray, loss_w: IntArray
+) -> tuple[RegionResult, ...]:
     """Return the result of each region and carrier. Supply and demand do not include the flows on controllable links.
 
     `site_w` is the injection at each site (bus or converter).
@@ -106,7 +123,7 @@ def _regions(coupled: CoupledInterval, price: FloatArray, site_w: IntArray) -> t
         carriers = np.array([network.carriers[bus] for bus in region.buses])
         for carrier in region.network.markets:
             buses = region.buses[carriers == carrier]
-            net_w, own_demand_w = int(injection_w[buses].sum()), int(demand_w[buses].sum())
+            net_w, own_demand_w, lost_w = (int(power_w[buses].sum()) for power_w in (injection_w, demand_w, loss_w))
             results.append(
                 RegionResult(
                     name=region.name,
@@ -119,7 +136,8 @@ def _regions(coupled: CoupledInterval, price: FloatArray, site_w: IntArray) -> t
                     lmp_max=float(price[buses].max()),
                     supply_mw=(net_w + own_demand_w) / W_PER_MW,
                     demand_mw=own_demand_w / W_PER_MW,
-                    net_position_mw=net_w / W_PER_MW,
+                    net_position_mw=(net_w - lost_w) / W_PER_MW,
+                    loss_mw=lost_w / W_PER_MW,
                 )
             )
     return tuple(results)
@@ -154,10 +172,17 @@ def _priced_demand(coupled: CoupledInterval, price: FloatArray, demand_w: IntArr
     return priced
 
 
-def _flow_w(cut: RegionCut, clearing: Clearing) -> IntArray:
-    network = cut.network
-    drop = clearing.angle[network.from_bus] - clearing.angle[network.to_bus]
-    return multiply(network.susceptance_w_per_rad, drop).rounded() + network.shift_flow_w
+def _outage_flows(network: DcNetwork, limits: OutageLimits, flow_w: IntArray) -> Iterator[OutageFlow]:
+    """Yield the limits that bind after an outage, the dearest first."""
+    if network.security is None:
+        return
+    limits = limits[np.argsort(-np.abs(limits.shadow_price), kind="stable")]
+    after, price = network.security[limits.line], from_fixed(limits.shadow_price, PRICE_BITS) / MICRO
+    after_w, limit_w = limits.combined(flow_w), np.where(price > 0, after.flow_min_w, after.flow_max_w)
+    for place in np.flatnonzero(np.abs(price) >= SMALLEST_SHADOW_PRICE):
+        names = network.branch_ids[limits.line[place]], network.branch_ids[limits.outage[place]]
+        powers_mw = int(after_w[place]) / W_PER_MW, int(limit_w[place]) / W_PER_MW
+        yield OutageFlow(*names, int(limits.factor[place]) / (1 << FACTOR_BITS), *powers_mw, abs(float(price[place])))
 
 
 def _branch_flows(cut: RegionCut, clearing: Clearing, flow_w: IntArray) -> list[BranchFlow]:

@@ -11,6 +11,7 @@ from coordinator.market.costs import DEFAULT_SEGMENTS
 from coordinator.market.coupling.session import DEFAULT_ROUND_LIMIT, combined_clearing, regional_book
 from coordinator.market.fixed_point import PRICE_BITS, from_fixed
 from coordinator.market.offers import MICRO, MarketRules, Offer, OfferBook, TabulatedBook, build_book, tabulate
+from coordinator.market.outages import outage_warnings
 from coordinator.market.refinement import focused, refined, true_optimum
 from coordinator.market.sites import price_at_sites
 from gridaccord.scenario.cases import MarketInterval, interval_demand_w, interval_offers, market_intervals
@@ -90,6 +91,7 @@ class Study:
 
         self._markets = ChangingMarket(case.grid, market_on)
         self._cut = self._markets.latest.cut
+        self._coupled: MarketInterval | None = None
         self.day_ahead: DayAhead | None = None
         if settings.commitment:
             self.day_ahead = self._day_ahead(intervals or market_intervals(case, case.grid.name), regions)
@@ -133,7 +135,7 @@ class Study:
     def warnings(self) -> tuple[str, ...]:
         """The case's warnings, plus a warning if stores stay idle or the number of regions is not as requested."""
         choice, count, found = self.settings.regions, len(self.region_names), self.case.warnings
-        found += convention_warnings(self.case.grid)
+        found += convention_warnings(self.case.grid) + outage_warnings(self.case.grid, self._cut.network)
         if self.day_ahead is not None:
             found += self.day_ahead.warnings
         elif stores := [store.id for store in self.case.stores]:
@@ -150,6 +152,7 @@ class Study:
         offers, book, tables = self._offered(interval)
         market = self._markets.at(interval.changes)
         outcome = market.couple(Interval(interval.start_s, interval.duration_s), [table.steps for table in tables])
+        self._coupled = interval
         result = read_outcome(CoupledInterval(market.cut, self._rules, interval, offers, book, tables, outcome))
         if self.day_ahead is not None:
             clearing = combined_clearing(market.cut, outcome, [table.steps for table in tables])[1]
@@ -159,10 +162,17 @@ class Study:
         return at_true_costs(result, offers, lost_decimals(self.case, interval, offers))
 
     def central(self, interval: MarketInterval) -> CentralReference:
-        """Solve one interval centrally, with all data and the true costs. Raises OfferError, SolverError."""
+        """Solve one interval centrally, with all data and the true costs. Raises OfferError, SolverError.
+
+        If the interval was the last to be coupled, its agreed loss factors apply.
+        """
         network, demand_w = self._network_and_demand(interval)
         offers, rules = self._refined(interval), self._rules
-        solution, lost = true_optimum(network, offers, demand_w, rules), lost_decimals(self.case, interval, offers)
+        losses = self._markets.latest.losses if interval is self._coupled else None
+        solution, lost = (
+            true_optimum(network, offers, demand_w, rules, losses),
+            lost_decimals(self.case, interval, offers),
+        )
         more = lost_centrally(network, _book(self.case, interval, offers, rules), rules, lost) if lost.any() else 0.0
         return CentralReference(solution.objective_micro_per_h / MICRO + more, solution.seconds)
 

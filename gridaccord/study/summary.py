@@ -74,6 +74,10 @@ class RunSummary:
     region_lmp_mean: dict[str, float] = field(default_factory=dict)
     """The plain mean of the LMPs over each region's buses and all intervals."""
     day_ahead: DayAheadReport | None = None
+    outage_hours: dict[str, float] = field(default_factory=dict)
+    """How long each limit after an outage was binding."""
+    loss_mwh: float = 0.0
+    loss_surplus: float = 0.0
 
     def with_day_ahead(self, report: DayAheadReport) -> RunSummary:
         """Return the totals with the costs of starts and stops. Units then have their own rules for ramps."""
@@ -117,7 +121,8 @@ def summarize(
 ) -> RunSummary:
     """Return the totals of the results, which must be in order of time. There must be at least one result."""
     figures: list[_IntervalFigures] = []
-    tie_hours, curtailed, shed, violations = (defaultdict[str, float](float) for _ in range(4))
+    tie_hours, outage_hours, curtailed, shed, violations = (defaultdict[str, float](float) for _ in range(5))
+    loss_mwh = loss_surplus = 0.0
     unit_of = {unit.id: unit for unit in units}
     previous: IntervalResult | None = None
     names: tuple[str, ...] = ()
@@ -127,6 +132,9 @@ def summarize(
         figures.append(_figures(result, _commitment(unit_of, previous, result)))
         for tie in result.congested_ties:
             tie_hours[tie.name] += hours
+        for limit in result.outages:
+            outage_hours[limit.name] += hours
+        loss_mwh, loss_surplus = loss_mwh + result.loss_mw * hours, loss_surplus + result.loss_surplus * hours
         for energy, powers in ((curtailed, result.curtailed), (shed, result.shed), (violations, result.violations)):
             _add_energy(energy, powers, hours)
         previous = result
@@ -152,6 +160,9 @@ def summarize(
         region_lmp_mean=dict(zip(names, map(fmean, means), strict=True)),
         tie_bound_hours=sum(one.hours for one in figures if one.tie_bound),
         tie_hours=dict(tie_hours),
+        outage_hours=dict(outage_hours),
+        loss_mwh=loss_mwh,
+        loss_surplus=loss_surplus,
         curtailed_mwh=dict(curtailed),
         shed_mwh=dict(shed),
         violation_mwh=dict(violations),

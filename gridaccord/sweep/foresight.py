@@ -6,7 +6,7 @@ shows this lower bound next to the cost of the simulated market.
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 
 import numpy as np
@@ -16,9 +16,10 @@ from actors.fleet.plan import MILLION, PER_MILLE, PlannedStore
 from actors.fleet.production import stored_price
 from coordinator.interval.chain.region_records import Resource
 from coordinator.interval.party.dispatch import offered
-from coordinator.market.central import angle_program
+from coordinator.market.central import MAXIMUM_ROUNDS, UNSETTLED, NeededRows, angle_program
 from coordinator.market.clearing import Problem
 from coordinator.market.coupling.session import combined_table
+from coordinator.market.errors import SolverError
 from coordinator.market.flowgate_program import POWER_UNIT_W
 from coordinator.market.linear_program import LinearProgram, ProgramArrays
 from coordinator.market.offers import MICRO, MarketRules, StepKind
@@ -62,11 +63,10 @@ def foresight(
     stores = [store for plan in market.plans.values() for store in plan.stores]
     buses = [position[resources[store.name].bus] for store in stores]
     worth = [stored_price(prices_micro_per_mwh[store.name], store) * market.repetitions / MICRO for store in stores]
-    blocks = [angle_program(problem, elastic=True) for problem in problems]
-    program = _with_stores(
-        blocks, stores, buses, worth, length_h, weights_h, rules.value_of_lost_load_micro_per_mwh / MICRO
+    lost_per_mwh = rules.value_of_lost_load_micro_per_mwh / MICRO
+    blocks, columns = _solved(
+        problems, lambda blocks: _with_stores(blocks, stores, buses, worth, length_h, weights_h, lost_per_mwh)
     )
-    columns = LinearProgram(*program, algorithm="ipm").solve().columns * (POWER_UNIT_W / W_PER_MW)
     offering = [one for plan in market.plans.values() for one in plan.resources]
     curves = (pair for one in offering for pair in zip(weights_h, one.curves, strict=True))
     cost = sum(hours * curve.fixed_cost_micro_per_h for hours, curve in curves if curve.fixed_w >= 0) / MICRO
@@ -83,6 +83,20 @@ def foresight(
     for store, price, left_mwh in zip(stores, worth, stored_mwh, strict=True):
         cost -= (left_mwh - store.stored_wh / W_PER_MW) * price
     return Foresight(cost, shed_mwh)
+
+
+def _solved(
+    problems: Sequence[Problem], joined: Callable[[Sequence[ProgramArrays]], ProgramArrays]
+) -> tuple[list[ProgramArrays], FloatArray]:
+    """Solve until every interval is secure and produces its losses. Return their programs, and all columns in MW."""
+    needed = [NeededRows(problem) for problem in problems]
+    for _ in range(MAXIMUM_ROUNDS):
+        blocks = [angle_program(one.problem, elastic=True, outages=one.outages) for one in needed]
+        columns = LinearProgram(*joined(blocks), algorithm="ipm").solve().columns
+        parts = np.split(columns, np.cumsum([len(block.cost) for block in blocks]))
+        if not sum(one.extend(part) for one, part in zip(needed, parts, strict=False)):
+            return blocks, columns * (POWER_UNIT_W / W_PER_MW)
+    raise SolverError(UNSETTLED)
 
 
 def _problem(

@@ -7,10 +7,11 @@ from dataclasses import dataclass
 
 import numpy as np
 
+from coordinator.escrow.protocol.netting import WATT_SECONDS_PER_MWH
 from coordinator.interval.chain.region_records import Resource
-from coordinator.interval.statements.schedules import Curve, Scheduled
+from coordinator.interval.statements.schedules import Curve, Scheduled, ScheduledLosses
 from coordinator.market.clearing import Clearing
-from coordinator.market.fixed_point import PRICE_BITS, from_fixed
+from coordinator.market.fixed_point import PRICE_BITS, divide_half_even, from_fixed
 from coordinator.market.offers import MarketRules, StepKind, TabulatedBook, build_book, sheddable_w, tabulate
 from coordinator.market.sites import price_at_sites
 from topology.arrays import FloatArray, IntArray
@@ -97,6 +98,16 @@ def priced(resources: Mapping[str, Resource], network: DcNetwork, clearing: Clea
         return ()
     prices = dict(zip(network.site_ids, price_at_sites(network, clearing.price).tolist(), strict=True))
     return tuple(Scheduled(name, 0, prices[one.bus]) for name, one in resources.items() if one.bus in prices)
+
+
+def scheduled_losses(clearing: Clearing, duration_s: int) -> ScheduledLosses | None:
+    """Return the losses of a region's clearing as its schedule states them, or None if the market has no losses."""
+    losses = clearing.losses
+    if losses is None:
+        return None
+    surplus = divide_half_even(losses.surplus_exact() * duration_s, WATT_SECONDS_PER_MWH << PRICE_BITS)
+    lists = (losses.around_w, losses.near_w, losses.loss_w, losses.shadow_price)
+    return ScheduledLosses(surplus, *(tuple(values.tolist()) for values in lists))
 
 
 def _recourse_w(offers: Offered, accepted_w: IntArray) -> tuple[IntArray, IntArray]:

@@ -200,7 +200,7 @@ class RegionDuty:
         key = interval, held, ties_out
         if self._cleared_alone is None or self._cleared_alone[0] != key:
             message = self._party.schedule_alone(
-                here.offers(interval), here.resources(), held, ties_out, here.unoffered(interval)
+                here.offers(interval), here.resources(), held, ties_out, here.unoffered(interval), interval.duration_s
             )
             self._cleared_alone = key, message
         return self._cleared_alone[1]

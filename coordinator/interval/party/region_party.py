@@ -12,7 +12,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
 from coordinator.interval.chain.region_records import Resource
-from coordinator.interval.party.dispatch import known_prices, offered, priced, scheduled
+from coordinator.interval.party.dispatch import known_prices, offered, priced, scheduled, scheduled_losses
 from coordinator.interval.party.fallback import fixed_injection_w
 from coordinator.interval.statements.decisions import Agreed, Blamed, Committed, Computed, HubMessage, NextRound
 from coordinator.interval.statements.schedules import Curve, Schedule
@@ -127,6 +127,7 @@ class RegionParty:
         held: bytes | None = None,
         ties_out: tuple[str, ...] = (),
         unoffered: Sequence[str] = (),
+        duration_s: int = 3600,
     ) -> bytes | None:
         """Clear the market of an excluded region on its own, and return the schedule.
 
@@ -138,7 +139,7 @@ class RegionParty:
         for message in dict.fromkeys((held, None)):
             try:
                 injection_w = None if message is None else self._fixed_injection_w(message, ties_out)
-                return self._cleared_alone(offers, resources, injection_w, unoffered)
+                return self._cleared_alone(offers, resources, injection_w, unoffered, duration_s)
             except UNUSABLE as error:
                 self.fault = f"clearing alone: {error}"
         return None
@@ -153,12 +154,15 @@ class RegionParty:
         resources: Mapping[str, Resource],
         injection_w: IntArray | None,
         unoffered: Sequence[str],
+        duration_s: int,
     ) -> bytes:
         known = self._known
         own = offered(offers, resources, known.grid.network, known.rules)
         cleared = clear_alone(known.grid, own.table.steps, known.rules, injection_w)
         others = priced({name: resources[name] for name in unoffered}, own.network, cleared.clearing)
-        return Schedule(0, scheduled(own, cleared.clearing), others).encode()
+        return Schedule(
+            0, scheduled(own, cleared.clearing), others, scheduled_losses(cleared.clearing, duration_s)
+        ).encode()
 
     def on_hub_message(self, topic: Topic, message: HubMessage) -> None:
         """Process the hub's next statement. If that fails, abstain until the next attempt."""
@@ -191,7 +195,8 @@ class RegionParty:
             rows = scheduled(self._offered, agent.clearing)
             # If nobody has offered anything, a price of 0 means nothing. The energy then waits for the next price.
             has_price = rows or any(abs(row.price) >> PRICE_BITS for row in others)
-            schedule = Schedule(transfer, rows, others if has_price else ())
+            losses = scheduled_losses(agent.clearing, topic.interval.duration_s)
+            schedule = Schedule(transfer, rows, others if has_price else (), losses)
             self._messages[_at(topic, Step.SCHEDULE)] = schedule.encode()
         else:
             assert isinstance(message, Blamed), "there are no other hub messages"

@@ -30,6 +30,8 @@ _GAP_UNITS = 10**7 << PRICE_BITS
 
 A relative tolerance would not work here, because the gap consists entirely of rounding errors.
 """
+_FACTOR_UNITS = 1 << 12
+"""Tolerance for the factor of an outage, in 2**-40. It is far below the tolerance of the later checks."""
 _BLOCKS = 16
 """A validator still signs a bill if the proposer was up to this many blocks behind (see `Bill.readings_height`)."""
 _Split = tuple[object, list[tuple[int, list[int]]]]
@@ -95,7 +97,13 @@ def _vote(message: bytes) -> _Split:
     prices = [*interval.link_end_price]
     for name in ("objective_exact", "gap_exact", "link_end_price"):
         interval.ClearField(name)
-    return _encoded(parsed), [*zip((_UNITS, _GAP_UNITS), certificate, strict=True), (_UNITS, prices)]
+    computed = [(_FACTOR_UNITS, [limit.factor for limit in interval.outage_limits])]
+    computed += [(_UNITS, [*row.row_fine]) for row in interval.loss_rows]
+    for limit in interval.outage_limits:
+        limit.ClearField("factor")
+    for row in interval.loss_rows:
+        row.ClearField("row_fine")
+    return _encoded(parsed), [*zip((_UNITS, _GAP_UNITS), certificate, strict=True), (_UNITS, prices), *computed]
 
 
 def _encoded(message: Message) -> bytes:
@@ -120,7 +128,11 @@ def _schedule(message: bytes) -> _Split:
     schedule = Schedule.decode(message)
     rows = (*schedule.rows, *schedule.unoffered)
     choices = schedule.transfer, len(schedule.rows), [replace(row, price=0) for row in rows]
-    return choices, [(_UNITS, [row.price for row in rows])]
+    prices, losses = (_UNITS, [row.price for row in rows]), schedule.losses
+    if losses is None:
+        return choices, [prices]
+    exact = replace(losses, surplus=0, shadow_price=())
+    return (choices, exact), [prices, (_UNITS, [losses.surplus]), (_UNITS, [*losses.shadow_price])]
 
 
 _SPLIT = {

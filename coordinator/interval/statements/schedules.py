@@ -9,8 +9,9 @@ from __future__ import annotations
 import struct
 from collections.abc import Iterable
 from dataclasses import dataclass
-from typing import Annotated
+from typing import Annotated, ClassVar
 
+from coordinator.consensus.errors import DecodeError
 from coordinator.escrow.protocol.netting import WATT_SECONDS_PER_MWH, WATT_SECONDS_PER_WH
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.formats.codec import (
@@ -116,15 +117,46 @@ class _Appendix(Record):
     rows: Annotated[tuple[Scheduled, ...], Size(1, ROWS_MAX)]
 
 
+_Numbers = Annotated[tuple[Int64, ...], Size(0, 4 * ROWS_MAX)]
+
+
+@dataclass(frozen=True, slots=True)
+class ScheduledLosses(Record):
+    """The losses that a schedule produces, and the rows that priced them (see `coordinator.market.losses`).
+
+    `surplus` is what the prices collect for marginal losses beyond the cost of the losses, in micro-units. The first
+    two lists have an entry for each line end in the region, and the others for each connected part of the region.
+    """
+
+    MAGIC: ClassVar[bytes] = b"\xffL"
+    surplus: Int64
+    around_w: _Numbers
+    near_w: _Numbers
+    loss_w: _Numbers
+    shadow_price: _Numbers
+
+    def check(self) -> None:
+        """Raise DecodeError unless the lists fit together."""
+        if len(self.around_w) != len(self.near_w) or len(self.loss_w) != len(self.shadow_price):
+            raise DecodeError("the lists about losses differ in length")
+
+
 def _read_appendix(reader: Reader) -> tuple[Scheduled, ...]:
-    data = reader.rest()
-    return _Appendix.decode(data).rows if data else ()
+    """No number of rows begins like `ScheduledLosses`."""
+    return () if reader.peek(2) in (b"", ScheduledLosses.MAGIC) else _Appendix.read(reader).rows
 
 
 _Appended = Annotated[
     tuple[Scheduled, ...], Form(lambda rows: _Appendix(rows).encode() if rows else b"", _read_appendix)
 ]
 """Rows that take no bytes if there are none. Schedules of protocol version 1 therefore keep their encoding."""
+_AppendedLosses = Annotated[
+    ScheduledLosses | None,
+    Form(
+        lambda losses: b"" if losses is None else losses.encode(),
+        lambda reader: ScheduledLosses.read(reader) if reader.peek(1) else None,
+    ),
+]
 
 
 @dataclass(frozen=True, slots=True)
@@ -138,6 +170,7 @@ class Schedule(Record):
     transfer: Int64
     rows: Annotated[tuple[Scheduled, ...], Size(0, ROWS_MAX)]
     unoffered: _Appended = ()
+    losses: _AppendedLosses = None
 
     def check(self) -> None:
         """Raise DecodeError unless resources are in ascending order."""

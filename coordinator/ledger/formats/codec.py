@@ -69,6 +69,10 @@ class Reader:
         self._place += form.size
         return value
 
+    def peek(self, size: int) -> bytes:
+        """Return the next `size` bytes or all that are left, without consuming them."""
+        return self._data[self._place : self._place + size]
+
     def rest(self) -> bytes:
         """Return all bytes that are left."""
         return self.take(len(self._data) - self._place)

@@ -198,11 +198,6 @@ class Hub:
         ]
         return kept.with_free_steps(*map(integers, zip(*own, strict=True))) if own else kept
 
-    @property
-    def _is_balanced(self) -> bool:
-        """False if too few offers are published for the demand or for the losses."""
-        return self._announced.balanced and not self._announced.violation_w[: len(self._public.loss_zones)].any()
-
     def _store_result(self, announced: Announcement) -> None:
         self._announced = announced
         self._priced = frozenset(self._rows.names[row] for row in np.flatnonzero(announced.shadow_price))
@@ -327,7 +322,7 @@ class Hub:
         if all regions accept the result. The hub then respects their limits from the start of the next interval, so no
         region has to object.
         """
-        balanced = self._is_balanced
+        balanced = self._announced.balanced
         parsed = self._parsed(pb.Vote, votes)
         for region, vote in enumerate(parsed):
             check_vote(self._public, region, vote, balanced)

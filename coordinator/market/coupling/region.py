@@ -477,7 +477,7 @@ class RegionAgent:
         shadow_price = scattered(rows, result.priced_flowgate, result.shadow_price, HUB, "shadow prices")
         violation_w = scattered(rows, result.violated_flowgate, result.violation_w, HUB, "violations")
         if self._losses is not None:
-            self._losses.settle(spared_w, shadow_price)
+            self._losses.settle(spared_w, shadow_price, violation_w)
             injection_w -= self._losses.losses.bus_w
         self._result = RoundResult(
             accepted_w=accepted,
@@ -485,7 +485,7 @@ class RegionAgent:
             energy_price=integers(result.energy_price),
             shadow_price=shadow_price,
             violation_w=violation_w,
-            balanced=not (any(result.imbalance_w) or violation_w[: len(self._public.loss_zones)].any()),
+            balanced=not any(result.imbalance_w),
         )
         injection = self._reduction.boundary_injection(self._round_result.injection_w + network.shift_injection_w)
         reply = pb.IntervalInjection(interval=state.interval, injection_fine=to_fine(injection).tolist())

@@ -34,6 +34,7 @@ from coordinator.market.coupling.public import PublicNetwork
 from coordinator.market.coupling.region import RegionAgent
 from coordinator.market.coupling.rows.own_losses import joined_losses
 from coordinator.market.errors import RoundLimitError
+from coordinator.market.losses import Losses
 from coordinator.market.offers import MarketRules, OfferBook, StepTable, tabulate
 from coordinator.market.outages import OutageLimits
 from protos.gridaccord.v1 import coupling_pb2 as pb
@@ -275,11 +276,17 @@ def combined_clearing(cut: RegionCut, outcome: Outcome, steps: Sequence[StepTabl
     public = outcome.public
     shadow[cut.tie_branches], violation[cut.tie_branches] = public.tie_shadow_price, public.tie_violation_w
     accepted = np.concatenate([clearing.accepted_w for clearing in outcome.clearings])
-    outages, losses = outage_limits(network, public), [clearing.losses for clearing in outcome.clearings]
-    whole = None if network.resistance is None else joined_losses(network, cut.regions, cut.tie_branches, losses)
+    outages, whole = outage_limits(network, public), combined_losses(cut, outcome)
     return combined_table(cut, steps), Clearing(
         accepted, angle, price, shadow, public.link_w, violation, outages, whole
     )
+
+
+def combined_losses(cut: RegionCut, outcome: Outcome) -> Losses | None:
+    """Return the agreed losses of the whole network, or None if the market has none."""
+    if cut.network.resistance is None:
+        return None
+    return joined_losses(cut.network, cut.regions, cut.tie_branches, [one.losses for one in outcome.clearings])
 
 
 def outage_limits(network: DcNetwork, public: PublicOutcome) -> OutageLimits:

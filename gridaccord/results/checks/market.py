@@ -18,10 +18,15 @@ import numpy as np
 
 from actors.fleet.production import per_mwh
 from coordinator.interval.statements.schedules import Curve, Scheduled
+from coordinator.interval.statements.topics import Interval
 from coordinator.market.central import solve_central
 from coordinator.market.clearing import Problem
+from coordinator.market.fixed_point import dot
+from coordinator.market.losses import Losses
 from coordinator.market.offers import MICRO, OfferBook, build_book, sheddable_w, tabulate
+from coordinator.market.outages import NO_OUTAGE_LIMITS, OutageLimits
 from coordinator.market.sites import values_at_sites
+from gridaccord.results.checks.lines import LineChecks, unkept_w
 from gridaccord.results.checks.verdict import Check
 from gridaccord.results.collect import RunRecord
 from gridaccord.results.events import silenced
@@ -29,7 +34,7 @@ from gridaccord.results.hub_history import EndedInterval
 from gridaccord.results.interval_outcome import RULES, IntervalOutcome
 from gridaccord.results.region_history import RegionHistory
 from topology.arrays import BoolArray, FloatArray, IntArray
-from topology.dc import UNLIMITED_W, DcNetwork, PowerTransferFactors
+from topology.dc import UNLIMITED_W, DcNetwork, PowerTransferFactors, Security
 from topology.units import W_PER_MW
 
 _RELATIVE = 1e-6
@@ -60,6 +65,9 @@ class Part:
     exchange_w: IntArray
     """The fixed import at each bus from regions outside this part. Exports are negative. `injection_w` includes it."""
     agreed_micro_per_h: int | None
+    outages: OutageLimits = NO_OUTAGE_LIMITS
+    losses: Losses | None = None
+    """`injection_w` includes the losses."""
 
 
 class MarketChecks:
@@ -76,12 +84,13 @@ class MarketChecks:
         self.binding = Check("shadow_prices", _TOLERANCE_W, "W from the limit")
         self.prices = Check("prices", _PRICE_EUR_PER_MWH, "EUR/MWh")
         self.acceptance = Check("acceptance", RULES.gap_floor_micro_per_h / MICRO, "EUR/h")
+        self.lines = LineChecks()
 
     @property
     def checks(self) -> tuple[Check, ...]:
         return (
             self.coupled, self.optimum, self.cost, self.balance, self.limits, self.binding, self.prices,
-            self.acceptance,
+            self.acceptance, *self.lines.checks,
         )  # fmt: skip
 
     def run(self) -> None:
@@ -115,7 +124,8 @@ class MarketChecks:
             self.coupled.add_condition(is_coupled or name in silent, ended.interval, name, "", problem)
 
     def _part(self, part: Part, outcome: IntervalOutcome) -> None:
-        optimum = _central_micro_per_h(part, outcome) / MICRO
+        problem = _problem(part, outcome)
+        optimum = solve_central(problem).objective_micro_per_h / MICRO
         least = max(abs(optimum), _LEAST_COST_EUR_PER_H)
         cost = self._cost_eur_per_h(part, outcome)
         agreed = part.agreed_micro_per_h
@@ -126,6 +136,22 @@ class MarketChecks:
         self._limits(part, outcome)
         self._prices(part, outcome)
         self._acceptance(part, outcome, optimum)
+        if part.network.security is not None:
+            self.lines.check_outages(outcome.interval, part.network, part.outages, _flow_w(part))
+            self.lines.add_costs(outcome.interval, problem, part.outages, _flow_w(part), optimum * MICRO)
+        if part.losses is not None:
+            self._losses(part, part.losses, outcome.interval)
+
+    def _losses(self, part: Part, losses: Losses, interval: Interval) -> None:
+        region_of_bus, zones = self._record.study.grid.region_of_bus[part.buses], []
+        for region in part.regions:
+            number = self._record.hub.parameters.regions.index(region.name)
+            own = np.unique(losses.zone[region_of_bus == number])
+            stated = region.schedules[interval].schedule.losses
+            due_exact = -dot(losses.shadow_price[own], losses.limit_w[own])
+            self.lines.check_surplus(interval, region.name, due_exact, 0 if stated is None else stated.surplus)
+            zones += own.tolist()
+        self.lines.check_losses(interval, part.name, losses, _flow_w(part), zones)
 
     def _cost_eur_per_h(self, part: Part, outcome: IntervalOutcome) -> float:
         """Return the cost of the schedules, at the prices of the offers.
@@ -134,7 +160,8 @@ class MarketChecks:
         """
         exact = sum(cost_exact(curve, row.power_w) for _, curve, row in _rows(part, outcome))
         beyond = _excess_w(part)[outcome.shadow_price[part.branches] >= _UNKEPT_EUR_PER_MWH]
-        return exact / MICRO**2 + float(beyond.sum()) / W_PER_MW * _VIOLATION_EUR_PER_MWH
+        beyond_w = float(beyond.sum()) + (unkept_w(part.network, part.outages, _flow_w(part)) if part.outages else 0)
+        return exact / MICRO**2 + beyond_w / W_PER_MW * _VIOLATION_EUR_PER_MWH
 
     def _balance(self, part: Part, outcome: IntervalOutcome) -> None:
         sums = np.zeros(int(part.network.components.max()) + 1, dtype=np.int64)
@@ -235,15 +262,20 @@ def _parts_alone(record: RunRecord, _ended: EndedInterval, outcome: IntervalOutc
         own, region = record.study.grid.regions[number], record.regions[number]
         delivered_w = np.zeros(own.network.bus_count, dtype=np.int64)
         delivered_w[own.boundary] = boundary_w
+        losses = outcome.losses_alone.get(number)
         yield Part(
             name=f"region {region.name} alone",
             network=own.network,
             buses=own.buses,
             branches=own.branches,
             regions=(region,),
-            injection_w=_injected(record, outcome, [region])[own.buses] - delivered_w,
+            injection_w=_injected(record, outcome, [region])[own.buses]
+            - delivered_w
+            - (0 if losses is None else losses.bus_w),
             exchange_w=-delivered_w,
             agreed_micro_per_h=None,
+            outages=outcome.outages.on_lines(own.branches),
+            losses=losses,
         )
 
 
@@ -263,6 +295,12 @@ def _coupled(record: RunRecord, ended: EndedInterval, outcome: IntervalOutcome, 
         link_min_w=np.where(blocked, 0, network.link_min_w),
         link_max_w=np.where(blocked, 0, network.link_max_w),
     )
+    if (security := network.security) is not None:
+        low_w, high_w = (
+            np.where(foreign, -UNLIMITED_W, security.flow_min_w),
+            np.where(foreign, UNLIMITED_W, security.flow_max_w),
+        )
+        seen = replace(seen, security=Security(security.can_fail & ~foreign, low_w, high_w))
     agreement, opened = ended.agreement, grid.branches_of(ended.ties_out)
     link_w, held = np.zeros(len(network.link_ids), dtype=np.int64), np.zeros(network.bus_count, dtype=np.int64)
     if agreement is not None:
@@ -273,15 +311,18 @@ def _coupled(record: RunRecord, ended: EndedInterval, outcome: IntervalOutcome, 
     injection = _injected(record, outcome, regions) + held
     np.subtract.at(injection, network.link_from, link_w)
     np.add.at(injection, network.link_to, link_w)
+    closed = np.delete(np.arange(network.branch_count), opened)
     return Part(
         name="coupled regions",
         network=seen.without_branches(opened),
         buses=np.arange(network.bus_count),
-        branches=np.delete(np.arange(network.branch_count), opened),
+        branches=closed,
         regions=regions,
-        injection_w=injection,
+        injection_w=injection if outcome.losses is None else injection - outcome.losses.bus_w,
         exchange_w=held,
         agreed_micro_per_h=None if agreement is None else agreement.agreed.objective_micro_per_h,
+        outages=outcome.outages[~foreign[outcome.outages.line]].on_lines(closed),
+        losses=None if outcome.losses is None else outcome.losses.on_lines(closed),
     )
 
 
@@ -293,20 +334,25 @@ def _injected(
 
 def _excess_w(part: Part) -> FloatArray:
     """Return how far each flow exceeds its limit (negative if it does not), using a DC power flow of the schedules."""
+    flow_w = _flow_w(part)
+    return np.asarray(np.maximum(flow_w - part.network.flow_max_w, part.network.flow_min_w - flow_w))
+
+
+def _flow_w(part: Part) -> FloatArray:
     network = part.network
     angle = PowerTransferFactors(network).angles_rad(part.injection_w.astype(np.float64))
     drop = angle[network.from_bus] - angle[network.to_bus]
-    flow = network.susceptance_w_per_rad * drop + network.shift_flow_w
-    return np.asarray(np.maximum(flow - network.flow_max_w, network.flow_min_w - flow))
+    return np.asarray(network.susceptance_w_per_rad * drop + network.shift_flow_w)
 
 
-def _central_micro_per_h(part: Part, outcome: IntervalOutcome) -> float:
+def _problem(part: Part, outcome: IntervalOutcome) -> Problem:
+    """Return the central problem. It has the agreed loss factors, and finds its own limits after outages."""
     position = {bus: place for place, bus in enumerate(part.network.site_ids)}
     steps = tabulate(_book(part, outcome, position), RULES).steps
     withdrawal_w = steps.withdrawal_w.copy()
     withdrawal_w[: part.network.bus_count] -= part.exchange_w
     steps = replace(steps, withdrawal_w=withdrawal_w)
-    return solve_central(Problem(part.network, steps, RULES)).objective_micro_per_h
+    return Problem(part.network, steps, RULES, part.losses)
 
 
 def _book(part: Part, outcome: IntervalOutcome, position: Mapping[str, int]) -> OfferBook:

@@ -139,6 +139,11 @@ class MoneyChecks:
             for name, position in books.positions(interval).items():
                 own = credited.get((interval, name), 0)
                 self.bills.add_deviation(abs(position.credited - own), interval, region.name, name)
+        for bill in (bill for bill in region.bills if bill.version == 1):
+            if (losses := region.schedules[bill.interval].schedule.losses) is not None:
+                due = max(0, losses.surplus) * any(row.energy_wh < 0 for row in bill.rows)
+                refund = region.loss_refunds_micro.get(bill.interval, 0)
+                self.paid.add_deviation(abs(refund - due), bill.interval, region.name, "surplus of loss prices")
         check_energy(self.metered, chain, region)
         self._neutral(view, region)
 

@@ -17,10 +17,11 @@ from coordinator.escrow.protocol.netting import MeterRules
 from coordinator.interval.chain.exchange import TieRules
 from coordinator.interval.statements.schedules import Metered
 from coordinator.market.coupling.agreement import PublicOutcome
-from coordinator.market.coupling.public import PublicNetwork
+from coordinator.market.coupling.public import TIE, PublicNetwork
 from gridaccord.results.checks.bill_rules import PRICES_PER_MICRO
+from topology.regions import tie_name
 
-_ANGLES_PER_RAD = 2**40
+_ANGLES_PER_RAD = _FACTORS_PER_ONE = 2**40
 _LAPLACIANS_PER_W = 2**10
 
 
@@ -58,12 +59,19 @@ def transfers_micro(
     exported: Counter[str] = Counter()
     regions: Counter[str] = Counter()
     owners: Counter[str] = Counter()
-    for tie in ties_in_service(public, outcome, ties_out):
+    ties, after_outages = list(ties_in_service(public, outcome, ties_out)), _prices_after_outages(outcome)
+    for gate, shadow_price in zip(outcome.flowgates, outcome.shadow_price.tolist(), strict=True):
+        if gate.is_for_losses:
+            slopes = zip(ties, gate.tie_slope.tolist(), strict=True)
+            worth = sum(_times(slope, shadow_price) * (tie.shift_w - tie.flow_w) for tie, slope in slopes)
+            regions[grid.region_names[gate.owner]] += _micro(worth, duration_s)
+    for tie in ties:
         near, far = region_of[tie.near], region_of[tie.far]
         exported[near] += price[tie.near] * tie.flow_w
         exported[far] -= price[tie.far] * tie.flow_w
-        shifter = tie.shift_w * (price[tie.near] - price[tie.far] - tie.shadow_price)
-        rent = _micro(-tie.shadow_price * tie.flow_w - shifter, duration_s)
+        shadow_price = tie.shadow_price + after_outages[TIE, tie.name]
+        shifter = tie.shift_w * (price[tie.near] - price[tie.far] - shadow_price)
+        rent = _micro(-shadow_price * tie.flow_w - shifter, duration_s)
         regions[far] += rent // 2
         regions[near] += rent - rent // 2
     for number, name in enumerate(grid.region_names):
@@ -73,6 +81,22 @@ def transfers_micro(
         regions[grid.region_names[end.region]] -= amount
         owners[grid.link_owners[end.link] or f"link {grid.link_ids[end.link]}"] += amount
     return regions, owners
+
+
+def _prices_after_outages(outcome: PublicOutcome) -> Counter[tuple[int, str]]:
+    """Return the shadow price that the limits after outages put on each line, by its owner and name."""
+    names = [(one.owner, tie_name(one.branch) if one.owner == TIE else one.branch) for one in outcome.flowgates]
+    limits, found = outcome.outages, Counter[tuple[int, str]]()
+    columns = (limits.line, limits.outage, limits.factor, limits.shadow_price)
+    for line, outage, factor, shadow_price in zip(*(column.tolist() for column in columns), strict=True):
+        found[names[line]] += shadow_price
+        found[names[outage]] += _times(factor, shadow_price)
+    return found
+
+
+def _times(factor: int, price: int) -> int:
+    """Return a price times a factor, rounded half up."""
+    return (2 * factor * price + _FACTORS_PER_ONE) // (2 * _FACTORS_PER_ONE)
 
 
 def _loop_flow(public: PublicNetwork, outcome: PublicOutcome, region: int) -> Fraction:
@@ -85,12 +109,14 @@ def _loop_flow(public: PublicNetwork, outcome: PublicOutcome, region: int) -> Fr
     """
     buses = public.interconnection.boundary_of(region)
     price, angle = outcome.boundary_price[buses].tolist(), outcome.boundary_angle[buses].tolist()
-    worth = 0
+    worth, after_outages = 0, _prices_after_outages(outcome)
     for lmp, row in zip(price, public.laplacians_fine[region].tolist(), strict=True):
         worth += lmp * _product(row, angle)
     for gate, shadow_price in zip(outcome.flowgates, outcome.shadow_price.tolist(), strict=True):
         if gate.owner == region:
-            worth -= shadow_price * _product(gate.published_row_fine.tolist(), angle)
+            worth -= (shadow_price + after_outages[region, gate.branch]) * _product(
+                gate.published_row_fine.tolist(), angle
+            )
     return Fraction(worth, _LAPLACIANS_PER_W * _ANGLES_PER_RAD)
 
 

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime
 
 from coordinator.interval.statements.topics import Interval
+from gridaccord.results.tables import Row
 
 
 @dataclass(frozen=True, slots=True)
@@ -88,6 +89,8 @@ class Verification:
     chains: tuple[ChainProof, ...]
     unchecked: tuple[str, ...] = ()
     """The things that could not be checked, such as a ledger that is missing. They are no failures."""
+    outages: tuple[Row, ...] = ()
+    """The rows of the table `outages`, which take the same central programs as the checks."""
 
     @property
     def failures(self) -> Iterator[Failure]:

@@ -31,11 +31,13 @@ def verify_record(record: RunRecord) -> Verification:
         for part in (market, money, whole, ledgers):
             part.run()
     checks = (*market.checks, *money.checks, *ledgers.checks, whole.check)
-    return Verification(checks, tuple(ledgers.proofs), (*whole.unchecked, *ledgers.unchecked))
+    return Verification(
+        checks, tuple(ledgers.proofs), (*whole.unchecked, *ledgers.unchecked), tuple(market.lines.outage_rows)
+    )
 
 
 def write_verification(run: Path, verification: Verification) -> dict[str, int]:
-    """Write the tables `chains`, `checks` and `failures`.
+    """Write the tables `chains`, `checks`, `failures` and `outages`.
 
     Add their row counts to the manifest, and return the counts.
     """
@@ -59,6 +61,7 @@ def write_verification(run: Path, verification: Verification) -> dict[str, int]:
             )
             for failure in verification.failures
         ],
+        "outages": list(verification.outages),
     }  # fmt: skip
     counts = write_tables(run / FOLDER, PROOFS, rows)
     complete_manifest(run, counts)

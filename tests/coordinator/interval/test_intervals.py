@@ -36,12 +36,13 @@ Hour = tuple[Interval, list[dict[str, tuple[str, Curve]]], float]
 
 
 @cache
-def rts_day(hours: int) -> tuple[RegionCut, list[Hour]]:
+def rts_day(hours: int, *, secure: bool = False) -> tuple[RegionCut, list[Hour]]:
     """Return RTS-GMLC, cut into its areas, and its first hours.
 
     Each hour has the interval, the resources of each region with bus and curve, and the optimum of a central market.
+    If it is `secure`, the market survives every outage and produces its losses.
     """
-    case = read_case(DAY)
+    case = read_case(DAY).operated_with("n-1" if secure else (), secure)
     network = build_dc_network(case.grid)
     region_of_bus = choose_regions(case.grid, network, "area")
     cut = cut_network(network, region_of_bus)

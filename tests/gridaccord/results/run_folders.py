@@ -67,8 +67,8 @@ class RunMaker:
     """The region that is silent now, if there is one."""
 
     @staticmethod
-    def of(hours: int, fallback: str = "zero_exchange") -> RunMaker:
-        cut, day = rts_day(hours)
+    def of(hours: int, fallback: str = "zero_exchange", *, secure: bool = False) -> RunMaker:
+        cut, day = rts_day(hours, secure=secure)
         resources = [{name: bus for name, (bus, _) in region.items()} for region in day[0][1]]
         net = IntervalNet(
             cut,

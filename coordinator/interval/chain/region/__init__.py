@@ -6,6 +6,7 @@ connections  resources with their owners, agents and limits
 offers       checks and stores offers
 meters       who may register which meter
 ceilings     the most energy that a resource's meters can count
+loss_surplus  returns the surplus of marginal loss prices to consumers
 scheduling   positions and dispatch instructions
 bills        applies bills and pays them
 statements   what the region's validators have signed

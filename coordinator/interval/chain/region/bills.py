@@ -10,11 +10,14 @@ from coordinator.escrow.ledger.money import money_key, set_sum
 from coordinator.escrow.protocol.types import AMOUNT_MAX, NEUTRAL
 from coordinator.interval.chain.region.books import (
     BILLED_EVENT,
+    LOSS_REFUND_EVENT,
     OWED_KEY,
     SCHEDULE_KEY,
     Billed,
+    Paid,
     RegionIntervals,
 )
+from coordinator.interval.chain.region.loss_surplus import take_loss_refunds
 from coordinator.interval.chain.region_records import (
     Position,
 )
@@ -59,6 +62,10 @@ def apply_bill(books: RegionIntervals, topic: Topic, message: bytes) -> None:
         books.records.put(SCHEDULE_KEY + interval.encode() + row.resource.encode(), after.encode())
         pay(books, before.owner, amount - before.credited)
         paid += amount - before.credited
+    if refunds := take_loss_refunds(books, interval, positions.values()):
+        for owner, amount in refunds.items():
+            pay(books, owner, amount)
+        books.context.emit(LOSS_REFUND_EVENT, Paid(interval, -sum(refunds.values())).encode())
     books.context.emit(BILLED_EVENT, Billed(interval, topic.round, paid).encode())
     for name, missed_ppm in _missed_ppm(positions, interval.duration_s).items():
         is_unpaid = topic.round == 1 and books.owed(name) < 0

@@ -10,6 +10,7 @@ scheduled                        the topic of the last schedule
 schedule/<interval><name>        Position (schedule and bill); kept as long as late readings can correct the bill
 period/<interval>                Period; written at gate closure under protocol version 2, and kept like the schedule
 since/<name>                     the first interval of a resource that was connected under protocol version 2
+loss_surplus/<interval>          the surplus of marginal loss prices (16 bytes); kept until the first bill
 stated/<topic>                   present once this TIES, ACCEPT or REPAY statement has been applied; prevents a replay
 owed/<owner> 0x00 <asset>        what the region still owes the owner (16 bytes); negative if the owner is in debt
 
@@ -69,6 +70,7 @@ PARAMETERS_KEY, RESOURCE_KEY, GATE_KEY, TARGET_KEY = b"parameters", b"resource/"
 OFFER_KEY, SCHEDULED_KEY, SCHEDULE_KEY = b"offer/", b"scheduled", b"schedule/"
 OWED_KEY, STATED_KEY = b"owed/", b"stated/"
 PERIOD_KEY, SINCE_KEY = b"period/", b"since/"
+LOSS_SURPLUS_KEY, LOSS_REFUND_EVENT = b"loss_surplus/", "loss_refund"
 BILLING_PREFIXES = tuple(PREFIX + key for key in (PARAMETERS_KEY, GATE_KEY, SCHEDULE_KEY))
 """Prefixes of the entries that decide which bill is due. The decision also depends on meters and readings."""
 PARAMETERS_PREFIX = PREFIX + PARAMETERS_KEY
@@ -87,7 +89,7 @@ class Billed(Record):
 
 @dataclass(frozen=True, slots=True)
 class Paid(Record):
-    """The content of the events `exchanged`, `recovered`, `rent_paid`, `unopened` and `collected`.
+    """The content of the events `exchanged`, `recovered`, `rent_paid`, `unopened`, `collected` and `loss_refund`.
 
     `amount` is what the neutral account receives for the interval, in micro-units.
     """

@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from coordinator.escrow.protocol.types import NEUTRAL
 from coordinator.interval.chain.region.books import (
     DISPATCH_EVENT,
+    LOSS_SURPLUS_KEY,
     OFFER_KEY,
     PERIOD_KEY,
     SCHEDULE_KEY,
@@ -16,6 +17,7 @@ from coordinator.interval.chain.region.books import (
     RegionIntervals,
 )
 from coordinator.interval.chain.region.ceilings import update_ceiling
+from coordinator.interval.chain.region.loss_surplus import keep_loss_surplus
 from coordinator.interval.chain.region_records import (
     Position,
 )
@@ -66,6 +68,8 @@ def set_schedule(books: RegionIntervals, topic: Topic, message: bytes) -> None:
             )
     if schedule.rows or schedule.unoffered:
         _dispatch(books, interval, schedule.rows)
+    if schedule.losses is not None:
+        keep_loss_surplus(books, interval, schedule.losses.surplus)
     _prune(books, interval)
 
 
@@ -92,7 +96,7 @@ def _dispatch(books: RegionIntervals, interval: Interval, rows: Sequence[Schedul
 def _prune(books: RegionIntervals, interval: Interval) -> None:
     """Delete the records of intervals whose deadline for late readings has passed."""
     late_s = reading_rules(books.context.view).late_limit_s
-    for prefix in (SCHEDULE_KEY, STATED_KEY, PERIOD_KEY):
+    for prefix in (SCHEDULE_KEY, STATED_KEY, PERIOD_KEY, LOSS_SURPLUS_KEY):
         for key, _ in books.records.items(prefix):
             if Interval.of_key(key[len(prefix) :]).end_s + late_s >= interval.start_s:
                 break

@@ -44,12 +44,12 @@ def joined_losses(
         zone[region.buses] = first + region.network.components
         first = int(zone[region.buses].max()) + 1
         if part is None:
-            per_zone.append(np.zeros((3, int(region.network.components.max()) + 1), dtype=np.int64))
+            per_zone.append(np.zeros((4, int(region.network.components.max()) + 1), dtype=np.int64))
             continue
         line = np.append(region.branches, tie_branches)[part.ends.line]
         is_to_end = region.buses[part.ends.bus] != network.from_bus[line]
         per_end[:, line + is_to_end * network.branch_count] = part.around_w, part.near_w
-        per_zone.append(np.stack([part.passes, part.loss_w, part.shadow_price]))
+        per_zone.append(np.stack([part.passes, part.loss_w, part.shadow_price, part.violation_w]))
     return Losses(ends, zone, *per_end, *np.hstack(per_zone))
 
 
@@ -62,6 +62,7 @@ class OwnLosses:
         self._first = first_losses(region, public.interconnection)
         self.gates = np.flatnonzero([zone.region == region.index for zone in public.loss_zones])
         self.components = np.array([public.loss_zones[gate].component for gate in self.gates], dtype=np.int64)
+        self._zones, self._is_typical = len(public.loss_zones), True
         self.begin()
 
     def begin(self) -> None:
@@ -85,10 +86,14 @@ class OwnLosses:
         factors[self.gates, np.arange(len(self.gates))] += 1.0
         return factors
 
-    def settle(self, spared_w: IntArray, shadow_price: IntArray) -> None:
-        """Store a round's result: the accepted power of each column, and the shadow prices of all rows."""
+    def settle(self, spared_w: IntArray, shadow_price: IntArray, violation_w: IntArray) -> None:
+        """Store a round's result: the accepted power of each column, and the prices and violations of all rows."""
+        # A broken row mostly means that too few offers are published. Such flows must not enter the slopes.
+        self._is_typical = not violation_w[: self._zones].any()
         loss_w = self.losses.range_w - spared_w
-        self.losses = replace(self.losses, loss_w=loss_w, shadow_price=shadow_price[self.gates])
+        self.losses = replace(
+            self.losses, loss_w=loss_w, shadow_price=shadow_price[self.gates], violation_w=violation_w[self.gates]
+        )
 
     def proposal(self, flow_w: IntArray, rules: MarketRules) -> list[pb.LossRow]:
         """Return new rows for the zones that miss their true losses at these flows."""
@@ -96,7 +101,7 @@ class OwnLosses:
         missed = self.losses.missed(flow_w, replace(rules, tolerance_w=rules.tolerance_w // 2))
         if not missed.any():
             return []
-        self._proposed = losses = self.losses.refined(flow_w, missed)
+        self._proposed = losses = self.losses.refined(flow_w, missed, moves_slopes=self._is_typical)
         tie_slopes = losses.slopes(self._lines)[:, self._region.network.branch_count :].toarray()
         rows = to_fine(self._reduction.combined_boundary_rows(self._own_slopes(losses)))
         return [
