@@ -66,7 +66,7 @@ def secure_optimum(problem: Problem) -> Reference:
         (np.zeros(0, np.int64), np.zeros((count, 0))) if network.security is None else outage_factors(network)
     )
     limits = [(sp.csr_matrix(sp.eye(count)), network.flow_min_w, network.flow_max_w)]
-    is_added, tangents = np.zeros(factors.shape, dtype=np.bool_), []
+    is_added, tangents = np.zeros(factors.shape, dtype=np.bool_), list[FloatArray]()
     while True:
         found, lost_mw = _solve(problem, limits, tangents, resistance)
         is_done = (resistance * found.flow_mw**2 - lost_mw).clip(0).sum() <= _UNCOVERED * lost_mw.sum() + _BROKEN_MW
@@ -109,7 +109,7 @@ def _solve(
         [limited, None, None, None, -sp.eye(len(limit_w))],
         *([sp.diags(2 * resistance * flow_mw), -one, None, None, None] for flow_mw in tangents),
     ]
-    matrix, is_first = sp.bmat(blocks, format="csr"), np.zeros(buses, dtype=np.bool_)
+    matrix, is_first = sp.csr_matrix(sp.bmat(blocks)), np.zeros(buses, dtype=np.bool_)
     is_first[np.unique(network.components, return_index=True)[1]] = True
     penalty = np.full(len(limit_w), problem.rules.line_violation_micro_per_mwh)
     result = linprog(
@@ -130,6 +130,7 @@ def _solve(
             *[(0, None)] * len(limit_w),
         ],
     )
-    assert result.status == 0, result.message
+    if result.fun is None or result.x is None:
+        raise RuntimeError(result.message)
     cost_per_h = result.fun + steps.offset_micro_per_h / _MW
     return Reference(cost_per_h, result.eqlin.marginals[:buses], result.x[:lines]), result.x[lines : 2 * lines]

@@ -11,7 +11,7 @@ import logging
 import statistics
 import time
 from dataclasses import replace
-from typing import Annotated
+from typing import Annotated, Any
 
 import numpy as np
 import typer
@@ -34,9 +34,8 @@ from coordinator.market.certificate import verify
 from coordinator.market.clearing import Problem
 from coordinator.market.coupling.session import CouplingSession, Outcome, combined_clearing, split_book
 from coordinator.market.offers import MICRO
-from coordinator.market.outages import splitting_branches
 from protos.gridaccord.v1 import coupling_pb2 as pb
-from topology.dc import DcNetwork, build_dc_network
+from topology.dc import DcNetwork, build_dc_network, splitting_branches
 from topology.regions import cut_network, regions_automatic
 from topology.units import W_PER_MW
 
@@ -95,7 +94,8 @@ def against_pypsa(regions: int, limit_s: float) -> Criterion:
     assert network.security is not None, "the network has outages"
     security = replace(network.security, flow_min_w=network.flow_min_w, flow_max_w=network.flow_max_w)
     outcome, own_s, _ = coupled(market, replace(network, security=security), regions)
-    peer, buses, lines = pypsa.Network(), np.array(network.bus_ids), np.array(network.branch_ids)
+    peer: Any = pypsa.Network()
+    buses, lines = np.array(network.bus_ids), np.array(network.branch_ids)
     peer.add("Bus", buses)
     ends = {"bus0": buses[network.from_bus], "bus1": buses[network.to_bus]}
     peer.add("Line", lines, x=W_PER_MW / network.susceptance_w_per_rad, s_nom=network.flow_max_w / W_PER_MW, **ends)

@@ -21,7 +21,7 @@ from gridaccord.cli import COMMANDS
 ROOT = Path(__file__).resolve().parent.parent
 MOST_MODULES = 16
 ENTRY = re.compile(r"^(\w+/?) {2,}\S", re.MULTILINE)
-STANDARD_LIBRARY = {"_exit", "_fields", "_field_defaults", "_make", "_replace", "_value2member_map_"}
+STANDARD_LIBRARY = {"_asdict", "_exit", "_fields", "_field_defaults", "_make", "_replace", "_value2member_map_"}
 """Names of os, named tuples and enums that look private and are not."""
 
 INITS = [

@@ -10,9 +10,9 @@ grid          buses, branches, controllable links and resources, in the units of
 composites    converters with several operating points, and links with losses
 varying       the quantities that may vary in time, and the case of one interval
 validation    checks of a grid before anything is computed from it
-plausibility  checks for values that are probably wrong, such as kW instead of MW
 susceptances  fits bus couplers and other extreme branches into the range of integers
 dc            the linear (DC) power flow model in integers
+plausibility  checks for values that are probably wrong, such as kW instead of MW
 tables/       reads tables as people and spreadsheets save them
 csv_folder/   cases as folders of CSV files
 matpower/     cases as MATPOWER files

@@ -256,6 +256,21 @@ def component_labels(from_bus: IntArray, to_bus: IntArray, bus_count: int) -> In
     return np.asarray(rank[inverse], dtype=np.int64)
 
 
+def splitting_branches(network: DcNetwork) -> BoolArray:
+    """Return True for each branch whose outage would split the grid."""
+    return splitting_lines(network.from_bus, network.to_bus)
+
+
+def splitting_lines(from_node: IntArray, to_node: IntArray) -> BoolArray:
+    """Return True for each line that is the only connection between two parts of a graph."""
+    import networkx as nx  # Imported lazily: this saves node processes half a second at start-up.
+
+    ends = list(zip(from_node.tolist(), to_node.tolist(), strict=True))
+    graph: nx.MultiGraph[int] = nx.MultiGraph(ends)
+    bridges = {frozenset(bridge) for bridge in nx.bridges(graph)}
+    return np.array([frozenset(pair) in bridges for pair in ends], dtype=np.bool_)
+
+
 def _matpower_physics(branches: Sequence[Branch]) -> list[tuple[float, float]]:
     """Return the susceptance per unit and the phase shift in rad of each branch."""
     return [(1 / (one.reactance_pu * one.tap) if one.reactance_pu else inf, radians(one.shift_deg)) for one in branches]

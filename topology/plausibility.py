@@ -12,6 +12,7 @@ from dataclasses import replace
 
 import numpy as np
 
+from topology.dc import DcNetwork, splitting_branches
 from topology.errors import GridError
 from topology.grid import INSIDE, LINK_LOSSES, Case, CostRow, Grid
 from topology.validation import counted
@@ -49,6 +50,24 @@ def check_plausibility(case: Case, source: str) -> Case:
         *series_warnings(case.table),
     ]
     return replace(case, costs=tuple(costs), warnings=(*case.warnings, *warnings))
+
+
+def outage_warnings(grid: Grid, network: DcNetwork) -> tuple[str, ...]:
+    """Return warnings about what a market with outages or losses leaves out or assumes."""
+    found, branches = {}, [branch for branch in grid.branches if branch.in_service]
+    if network.security is not None:
+        splitting = np.flatnonzero(network.security.can_fail & splitting_branches(network))
+        found["outages that would split the grid, and are left out"] = [network.branch_ids[one] for one in splitting]
+        found["branches without an emergency rating, which keep their normal one after an outage"] = [
+            one.id for one in branches if one.ratings.normal_mw is not None and one.ratings[1:] == (None, None)
+        ]
+    if network.resistance is not None:
+        found["branches whose negative resistance counts as zero"] = [
+            one.id for one in branches if one.resistance_pu < 0
+        ]
+        if not network.resistance.any():
+            found["branches without a resistance, so that the grid has no losses"] = list(network.branch_ids)
+    return tuple(counted(problem, names) for problem, names in found.items() if names)
 
 
 def convention_warnings(grid: Grid) -> tuple[str, ...]:

@@ -184,8 +184,8 @@ def _limited_flows(network: DcNetwork, outages: OutageLimits) -> tuple[sp.csr_ma
 def _with_losses(arrays: ProgramArrays, problem: Problem, losses: Losses) -> ProgramArrays:
     network, penalty = problem.network, problem.rules.line_violation_micro_per_mwh / MICRO
     (rows, columns), zones, buses = arrays.matrix.shape, len(losses.loss_w), network.bus_count
-    slopes, most = losses.slopes(network.branch_count), losses.range_w / POWER_UNIT_W
-    withdrawn = sp.block_diag([-losses.shares(), sp.csr_matrix((rows - buses, 2 * zones))])
+    slopes, most = sp.csr_matrix(losses.slopes(network.branch_count)), losses.range_w / POWER_UNIT_W
+    withdrawn = sp.block_diag([sp.csr_matrix(-losses.shares()), sp.csr_matrix((rows - buses, 2 * zones))])
     own = sp.hstack([-sp.eye(zones), -sp.eye(zones), sp.eye(zones)])
     marginal = sp.hstack([slopes @ _flow_per_angle(network), sp.csr_matrix((zones, columns - buses)), own])
     limit = (losses.limit_w - slopes @ network.shift_flow_w) / POWER_UNIT_W

@@ -19,7 +19,6 @@ from functools import cached_property
 from typing import NamedTuple
 
 import numpy as np
-import scipy.sparse as sp
 
 from coordinator.market.errors import CertificateError
 from coordinator.market.fixed_point import (
@@ -120,15 +119,16 @@ class Losses:
     def _asked_w(self, flow_w: IntArray) -> IntArray:
         return self._marginal_w(flow_w[self.ends.line]) - self.limit_w
 
-    def slopes(self, line_count: int) -> sp.csr_matrix:
+    def slopes(self, line_count: int) -> FloatArray:
         """Return the marginal losses of each zone for each line's flow; shape (zones, lines)."""
-        places = self.zone_of_end, self.ends.line
-        return sp.csr_matrix((from_fixed(self.slope, FACTOR_BITS), places), (len(self.loss_w), line_count))
+        slopes = np.zeros((len(self.loss_w), line_count))
+        np.add.at(slopes, (self.zone_of_end, self.ends.line), from_fixed(self.slope, FACTOR_BITS))
+        return slopes
 
-    def shares(self) -> sp.csr_matrix:
+    def shares(self) -> FloatArray:
         """Return each bus's share in the losses of each zone; shape (buses, zones)."""
-        share, buses = self._weight_w / np.maximum(self._zone_weight_w, 1)[self.zone], len(self.zone)
-        return sp.csr_matrix((share, (np.arange(buses), self.zone)), (buses, len(self.loss_w)))
+        is_in_zone = self.zone[:, None] == np.arange(len(self.loss_w))
+        return np.asarray(is_in_zone * self._weight_w[:, None] / np.maximum(self._zone_weight_w, 1))
 
     @cached_property
     def bus_w(self) -> IntArray:

@@ -30,9 +30,7 @@ from coordinator.market.fixed_point import (
 )
 from coordinator.market.offers import MarketRules
 from topology.arrays import BoolArray, FloatArray, IntArray
-from topology.dc import UNLIMITED_W, DcNetwork, PowerTransferFactors, Security
-from topology.grid import Grid
-from topology.validation import counted
+from topology.dc import UNLIMITED_W, DcNetwork, PowerTransferFactors, Security, splitting_branches
 
 FACTOR_TOLERANCE = 2.0**-24
 """How far a stated factor may be from a computed one. On 1 GW, this is 60 W."""
@@ -232,35 +230,3 @@ class OutageFactors:
         line, outage, factor = np.concatenate(lines), np.concatenate(outages), np.concatenate(found)
         after_w = flow_w[line] + factor * flow_w[outage]
         return line, outage, factor, np.maximum(after_w - high_w[line], low_w[line] - after_w)
-
-
-def outage_warnings(grid: Grid, network: DcNetwork) -> tuple[str, ...]:
-    """Return warnings about what a market with outages or losses leaves out or assumes."""
-    found, branches = {}, [branch for branch in grid.branches if branch.in_service]
-    if network.security is not None:
-        splitting = np.flatnonzero(network.security.can_fail & splitting_branches(network))
-        found["outages that would split the grid, and are left out"] = [network.branch_ids[one] for one in splitting]
-        found["branches without an emergency rating, which keep their normal one after an outage"] = [
-            one.id for one in branches if one.ratings.normal_mw is not None and one.ratings[1:] == (None, None)
-        ]
-    if network.resistance is not None:
-        found["branches whose negative resistance counts as zero"] = [
-            one.id for one in branches if one.resistance_pu < 0
-        ]
-        if not network.resistance.any():
-            found["branches without a resistance, so that the grid has no losses"] = list(network.branch_ids)
-    return tuple(counted(problem, names) for problem, names in found.items() if names)
-
-
-def splitting_branches(network: DcNetwork) -> BoolArray:
-    """Return True for each branch whose outage would split the grid."""
-    return splitting_lines(network.from_bus, network.to_bus)
-
-
-def splitting_lines(from_node: IntArray, to_node: IntArray) -> BoolArray:
-    """Return True for each line that is the only connection between two parts of a graph."""
-    import networkx as nx  # Imported lazily: this saves node processes half a second at start-up.
-
-    ends = list(zip(from_node.tolist(), to_node.tolist(), strict=True))
-    bridges: set[frozenset[int]] = {frozenset(bridge) for bridge in nx.bridges(nx.MultiGraph(ends))}
-    return np.array([frozenset(pair) in bridges for pair in ends], dtype=np.bool_)

@@ -10,7 +10,6 @@ from statistics import fmean
 from actors.fleet.plan import MILLION, PER_MILLE, FleetPlan, Late, Lie, Lying
 from actors.fleet.storage import check_store
 from coordinator.commitment.disclosure import RegionDay
-from coordinator.market.outages import outage_warnings
 from coordinator.node.setup.errors import ConfigurationError
 from gridaccord.scenario.case_plan import (
     FleetParameters,
@@ -43,7 +42,7 @@ from topology.case_files import choose_regions
 from topology.dc import DcNetwork, build_dc_network
 from topology.errors import suggestion
 from topology.grid import Case, Convention
-from topology.plausibility import convention_warnings
+from topology.plausibility import convention_warnings, outage_warnings
 
 
 @dataclass(frozen=True, slots=True)

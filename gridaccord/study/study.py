@@ -11,7 +11,6 @@ from coordinator.market.costs import DEFAULT_SEGMENTS
 from coordinator.market.coupling.session import DEFAULT_ROUND_LIMIT, combined_clearing, regional_book
 from coordinator.market.fixed_point import PRICE_BITS, from_fixed
 from coordinator.market.offers import MICRO, MarketRules, Offer, OfferBook, TabulatedBook, build_book, tabulate
-from coordinator.market.outages import outage_warnings
 from coordinator.market.refinement import focused, refined, true_optimum
 from coordinator.market.sites import price_at_sites
 from gridaccord.scenario.cases import MarketInterval, interval_demand_w, interval_offers, market_intervals
@@ -26,7 +25,7 @@ from gridaccord.study.true_costs import at_true_costs, lost_centrally, lost_deci
 from topology.case_files import BY_AREA, choose_regions
 from topology.dc import Convention, DcNetwork, build_dc_network
 from topology.grid import Case, Grid, Outages, load_name
-from topology.plausibility import convention_warnings
+from topology.plausibility import convention_warnings, outage_warnings
 from topology.regions import RegionCut, cut_network
 from topology.validation import counted
 from topology.varying import Values, varied_grid

@@ -33,10 +33,9 @@ from coordinator.market.errors import CertificateError, ProtocolError
 from coordinator.market.fixed_point import FACTOR_BITS, PRICE_BITS, WideArray, from_fixed, multiply
 from coordinator.market.flowgate_program import LOSS_ROW
 from coordinator.market.offers import MarketRules
-from coordinator.market.outages import splitting_lines
 from protos.gridaccord.v1 import coupling_pb2 as pb
 from topology.arrays import BoolArray, FloatArray, IntArray
-from topology.dc import UNLIMITED_W, Security, incidence_matrix
+from topology.dc import UNLIMITED_W, Security, splitting_lines
 from topology.kron import BoundaryImpedance
 from topology.regions import Interconnection
 
@@ -229,8 +228,9 @@ class PublicNetwork:
         in_range = in_range and max(abs(message.limit_w), message.range_w) < _LOSS_LIMIT_W
         expect(in_range, region, "a row for losses is out of range")
         of_ties = from_fixed(slope, FACTOR_BITS)
-        incidence = incidence_matrix(public.tie_from, public.tie_to, len(owner))
-        sent = np.asarray(incidence.T @ (of_ties * public.tie_susceptance_w_per_rad))
+        sent, pull = np.zeros(len(owner)), of_ties * public.tie_susceptance_w_per_rad
+        np.add.at(sent, public.tie_from, pull)
+        np.subtract.at(sent, public.tie_to, pull)
         sent[block] += from_fine(published)
         row = self.impedance.solve(slice(None), sent)
         base = fine(float(row @ self.shift_injection_w + of_ties @ public.tie_shift_flow_w))

@@ -70,7 +70,7 @@ class OwnLosses:
         self.losses = self._proposed = self._first
 
     def _own_slopes(self, losses: Losses) -> FloatArray:
-        return np.asarray(losses.slopes(self._lines)[:, : self._region.network.branch_count].toarray())
+        return losses.slopes(self._lines)[:, : self._region.network.branch_count]
 
     def private_rows(self) -> FloatArray:
         """Return the part of each zone's factors that does not pass the boundary; shape (zones, buses)."""
@@ -102,7 +102,7 @@ class OwnLosses:
         if not missed.any():
             return []
         self._proposed = losses = self.losses.refined(flow_w, missed, moves_slopes=self._is_typical)
-        tie_slopes = losses.slopes(self._lines)[:, self._region.network.branch_count :].toarray()
+        tie_slopes = losses.slopes(self._lines)[:, self._region.network.branch_count :]
         rows = to_fine(self._reduction.combined_boundary_rows(self._own_slopes(losses)))
         return [
             pb.LossRow(

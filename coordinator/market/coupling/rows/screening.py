@@ -20,10 +20,10 @@ from coordinator.market.coupling.rows.table import ActiveRows, LineKey
 from coordinator.market.coupling.wire import from_fine
 from coordinator.market.errors import CertificateError
 from coordinator.market.fixed_point import dot
-from coordinator.market.outages import OutageFactors, OutageLimits, splitting_lines
+from coordinator.market.outages import OutageFactors, OutageLimits
 from protos.gridaccord.v1 import coupling_pb2 as pb
 from topology.arrays import BoolArray, FloatArray, IntArray
-from topology.dc import Security
+from topology.dc import Security, splitting_lines
 from topology.kron import KronReduction
 from topology.regions import RegionGrid
 
