@@ -84,12 +84,12 @@ def measure(name: str, regions: int, losses: bool) -> Row:
     }
 
 
-def against_pypsa(regions: int, limit_s: float) -> Criterion:
+def against_pypsa(name: str, regions: int, limit_s: float) -> Criterion:
     """Compare with PyPSA's security-constrained solve, which keeps the normal limits after an outage."""
     import pypsa
 
     logging.disable(logging.WARNING)
-    market = load_case(_PYPSA_CASE)
+    market = load_case(name)
     network, steps = build_dc_network(market.case.operated_with("n-1", False).grid), market.problem.steps
     assert network.security is not None, "the network has outages"
     security = replace(network.security, flow_min_w=network.flow_min_w, flow_max_w=network.flow_max_w)
@@ -111,7 +111,7 @@ def against_pypsa(regions: int, limit_s: float) -> Criterion:
     if ending == "optimal":
         optimum = peer.objective + steps.offset_micro_per_h / MICRO
         result = f"differs by {abs(outcome.agreement.objective.per_h / optimum - 1):.1e}"
-    detail = f"{own_s:.1f} s against {peer_s:.1f} s of CPU on {_PYPSA_CASE}; PyPSA {pypsa.__version__} {result}"
+    detail = f"{own_s:.1f} s against {peer_s:.1f} s of CPU on {name}; PyPSA {pypsa.__version__} {result}"
     return Criterion("at most a fifth of PyPSA's time", 5 * own_s <= peer_s, detail)
 
 
@@ -124,7 +124,9 @@ def main(
 ) -> None:
     """Couple the 30 smallest PGLib cases with outages or losses, and compare them with a central program."""
     if pypsa:
-        conclude([against_pypsa(regions, limit_s)])
+        conclude(
+            [against_pypsa(case.name, regions, limit_s) for case in chosen_cases(cases or _PYPSA_CASE, quick=False)]
+        )
         return
     rows = []
     for case in chosen_cases(cases, quick=False)[: None if cases else _CASES]:
