@@ -32,6 +32,7 @@ A relative tolerance would not work here, because the gap consists entirely of r
 """
 _FACTOR_UNITS = 1 << 12
 """Tolerance for the factor of an outage, in 2**-40. It is far below the tolerance of the later checks."""
+_SUSCEPTANCE_UNITS = 1 << 6
 _BLOCKS = 16
 """A validator still signs a bill if the proposer was up to this many blocks behind (see `Bill.readings_height`)."""
 _Split = tuple[object, list[tuple[int, list[int]]]]
@@ -99,6 +100,9 @@ def _vote(message: bytes) -> _Split:
         interval.ClearField(name)
     computed = [(_FACTOR_UNITS, [limit.factor for limit in interval.outage_limits])]
     computed += [(_UNITS, [*row.row_fine]) for row in interval.loss_rows]
+    computed += [(_SUSCEPTANCE_UNITS, [gate.outage_susceptance_fine for gate in interval.flowgates])]
+    for gate in interval.flowgates:
+        gate.outage_susceptance_fine = int(gate.outage_susceptance_fine != 0)
     for limit in interval.outage_limits:
         limit.ClearField("factor")
     for row in interval.loss_rows:

@@ -259,7 +259,7 @@ class PublicNetwork:
         content = flowgate_content(message.branch, integers(message.row_fine), message.flow_min_w, message.flow_max_w)
         after = message.emergency_min_w, message.emergency_max_w, message.outage_susceptance_fine
         is_secure = self.interconnection.tie_security is not None
-        content += outage_content(*after) if is_secure else b""
+        content += outage_content(*after[:2]) if is_secure else b""
         try:
             verify_opening(root, size, {message.leaf: leaf_hash(message.salt + content)}, list(message.proof))
         except OpeningError as error:
@@ -368,9 +368,9 @@ def flowgate_content(branch: str, row_fine: IntArray, flow_min_w: int, flow_max_
     return len(name).to_bytes(4, "big") + name + limits + row_fine.astype(">i8").tobytes()
 
 
-def outage_content(emergency_min_w: int, emergency_max_w: int, outage_susceptance_fine: int) -> bytes:
+def outage_content(emergency_min_w: int, emergency_max_w: int) -> bytes:
     """Return the bytes that follow `flowgate_content` if the market survives outages."""
-    return struct.pack(">qqq", emergency_min_w, emergency_max_w, outage_susceptance_fine)
+    return struct.pack(">qq", emergency_min_w, emergency_max_w)
 
 
 def _loss_zones(

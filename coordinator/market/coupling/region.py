@@ -36,6 +36,7 @@ from coordinator.market.coupling.public import (
     objection_margin,
 )
 from coordinator.market.coupling.rows.lines import CommittedLines
+from coordinator.market.coupling.rows.own_factors import OwnFactors
 from coordinator.market.coupling.rows.own_losses import OwnLosses
 from coordinator.market.coupling.rows.screening import Screen
 from coordinator.market.coupling.rows.table import ActiveRows
@@ -58,7 +59,6 @@ from coordinator.market.coupling.wire import (
 from coordinator.market.errors import ProtocolError
 from coordinator.market.fixed_point import (
     ANGLE_BITS,
-    FACTOR_BITS,
     PRICE_BEYOND_RANGE,
     PRICE_BITS,
     PRICE_LIMIT,
@@ -103,21 +103,10 @@ class RegionAgent:
         self._loss_bus = self._pseudonym[size - zones :]
         self._screen: Screen | None = None
         self._losses: OwnLosses | None = None
-        self._line_position = {branch: i for i, branch in enumerate(region.network.branch_ids)}
-        self._drop_flowgates()
         self._last_price: FloatArray | None = None
         self._state: IntervalState | None = None
         self._result: RoundResult | None = None
         self._lines = CommittedLines(region, self._reduction, self._derive(b"lines"))
-
-    def _drop_flowgates(self) -> None:
-        network = self._region.network
-        self._openings: tuple[bytes, ...] = ()
-        self._gates: list[ActiveFlowgate] = []
-        self._factors: FloatArray = np.zeros((0, len(network.site_ids)))
-        self._sent: BoolArray = np.zeros((0, len(network.site_ids)), dtype=np.bool_)
-        self._in_force: BoolArray = np.zeros(network.branch_count, dtype=np.bool_)
-        self._gate_line: IntArray = np.zeros(0, dtype=np.int64)
 
     def _derive(self, *parts: bytes) -> bytes:
         return hashlib.sha256(b"\0".join((self._secret, self.name.encode(), *parts))).digest()
@@ -162,9 +151,12 @@ class RegionAgent:
         self._forget_rows()
 
     def _forget_rows(self) -> None:
-        self._drop_flowgates()
-        self._rows = ActiveRows.none(self._public)
-        self.activate(list(self._rows.gates))
+        self._openings: tuple[bytes, ...] = ()
+        self._factors = OwnFactors(self._region, self._reduction, self._public, self._losses)
+
+    @property
+    def _rows(self) -> ActiveRows:
+        return self._factors.rows
 
     def expect_prices(self, price: FloatArray | None) -> None:
         """Set the expected price at each of the region's sites, in micro-units per MWh.
@@ -194,7 +186,7 @@ class RegionAgent:
         self._window = window
         if self._losses is not None:
             self._losses.begin()
-            self._use(self._rows.without_losses())
+            self._factors.use(self._rows.without_losses())
         self._state = IntervalState(
             interval=interval,
             steps=steps,
@@ -294,70 +286,28 @@ class RegionAgent:
             self._forget_rows()
         for message in openings[len(self._openings) :]:
             self._put_in_force(message, with_losses=False)
-        self._sent[:] = False
+        self._factors.send_all_again()
 
     def _put_in_force(self, message: bytes, *, with_losses: bool) -> None:
         parsed = parse(pb.RoundOpening, message, HUB)
         expect_scope(parsed.scope, self._scope, HUB)
-        self._use(self._rows.opened(only(parsed.intervals, HUB), with_losses=with_losses))
+        self._factors.use(self._rows.opened(only(parsed.intervals, HUB), with_losses=with_losses))
         self._openings = (*self._openings, message)
 
-    def _use(self, rows: ActiveRows) -> None:
-        """Switch to a table with more flowgates, or with other rows for losses."""
-        zones = len(self._public.loss_zones)
-        changed = [zone for zone in range(zones) if rows.gates[zone] is not self._gates[zone]]
-        if self._losses is not None and changed:
-            self._gates[:zones] = rows.gates[:zones]
-            factors = self._reduction.bus_factors(np.array([gate.row[self._block] for gate in self._gates[:zones]]))
-            factors[self._losses.gates] += self._losses.private_rows()
-            self._factors[changed] = values_at_sites(self._region.network, factors[changed])
-            self._sent[changed] = False
-        self.activate(list(rows.gates[len(self._rows.gates) :]))
-        self._rows = rows
-
     def activate(self, gates: list[ActiveFlowgate]) -> None:
-        """Compute the region's factors on new flowgates.
-
-        An injection affects every flowgate through the region's boundary buses. It also affects the region's own lines
-        directly. `KronReduction.private_rows` gives this direct part.
-        """
-        if not gates:
-            return
-        rows = np.array([gate.row[self._block] for gate in gates])
-        factors = self._reduction.bus_factors(rows)
-        lines = np.array([self._own_line(gate) for gate in gates], dtype=np.int64)
-        own = np.flatnonzero(lines >= 0)
-        if own.size:
-            factors[own] += self._reduction.private_rows(lines[own])
-        factors = values_at_sites(self._region.network, factors)
-        self._in_force[lines[own]] = True
-        self._gates += gates
-        self._gate_line = np.concatenate([self._gate_line, lines])
-        self._factors = np.vstack([self._factors, factors])
-        self._sent = np.vstack([self._sent, np.zeros(factors.shape, dtype=np.bool_)])
+        """Compute the region's factors on new flowgates."""
+        self._factors.use(replace(self._rows, gates=(*self._rows.gates, *gates)))
 
     def limits(self) -> RegionLimits:
         """Return the limits that the hub enforces now. The first region counts the phase shifters of tie-lines."""
-        gates, network = self._gates, self._region.network
-        fixed_w = self._loading_w(np.zeros(network.bus_count, dtype=np.int64))
+        rows, factors = self._rows, self._factors.values
+        fixed_w = self._factors.loading_w(np.zeros(self._region.network.bus_count, dtype=np.int64))
         if self.index == 0:
-            fixed_w += from_fine(integers(gate.base_fine for gate in gates))
-        (low_w, high_w), after = self._rows.bounds_w(), self._rows.outages.matrix(len(gates))
-        factors, fixed_w = np.vstack([self._factors, after @ self._factors]), np.append(fixed_w, after @ fixed_w)
+            fixed_w += from_fine(integers(gate.base_fine for gate in rows.gates))
+        (low_w, high_w), after = rows.bounds_w(), rows.outages.matrix(len(rows.gates))
+        factors, fixed_w = np.vstack([factors, after @ factors]), np.append(fixed_w, after @ fixed_w)
         lines = slice(len(self._public.loss_zones), None)
-        return RegionLimits(tuple(self._rows.names[lines]), low_w[lines], high_w[lines], factors[lines], fixed_w[lines])
-
-    def _loading_w(self, injection_w: IntArray) -> FloatArray:
-        """Return the flow on each flowgate that these bus injections and the region's phase shifters cause."""
-        network, own = self._region.network, self._gate_line >= 0
-        loading = self._factors[:, : network.bus_count] @ (injection_w + network.shift_injection_w)
-        loading[own] += network.shift_flow_w[self._gate_line[own]]
-        if self._losses is not None:
-            loading[self._losses.gates] += self._losses.shift_flow_w()
-        return np.asarray(loading)
-
-    def _own_line(self, gate: ActiveFlowgate) -> int:
-        return self._line_position[gate.branch] if gate.owner == self.index and not gate.is_for_losses else -1
+        return RegionLimits(tuple(rows.names[lines]), low_w[lines], high_w[lines], factors[lines], fixed_w[lines])
 
     def submit(self) -> bytes:
         """Return the region's submission for the next round.
@@ -377,15 +327,11 @@ class RegionAgent:
         base = injection_at_buses(network, site_w)
         per_component = np.zeros(self._public.component_count, dtype=np.int64)
         np.add.at(per_component, self._component, base)
-        loading_w, factors = self._loading_w(base), self._unsent_factors()
+        # The hub needs factors for every site with a published offer step or the end of a link.
+        sites = np.unique(np.append(steps.bus[state.order], integers(end.bus for end in self._region.link_ends)))
+        loading_w, factors = self._factors.loading_w(base), self._factors.unsent(sites, self._pseudonym)
         if self._losses is not None:
-            range_w, columns = self._losses.losses.range_w, self._losses.column_factors(self._factors[:, : len(base)])
-            np.subtract.at(per_component, self._losses.components, range_w)
-            stated = to_fixed(columns, FACTOR_BITS)
-            # The hub multiplies the rounded factors by large powers, so the loading must use the rounded ones too.
-            loading_w -= from_fixed(stated, FACTOR_BITS) @ range_w
-            every_gate, buses = range(len(self._gates)), self._loss_bus.tolist()
-            factors.append(pb.FactorBlock(flowgate=every_gate, bus=buses, factor=stated.ravel().tolist()))
+            factors.append(self._losses.add_columns(self._factors.values, per_component, loading_w))
         more, less = self._unpublished_room_w(state)
         leaves = state.leaf_of_step[new]
         several = self._public.component_count > 1
@@ -434,33 +380,6 @@ class RegionAgent:
         """Return True for unpublished offer steps that count as fully accepted."""
         cheap = state.steps.price_micro_per_mwh < state.low_price[state.steps.bus]
         return np.asarray(cheap & ~state.published)
-
-    def _unsent_factors(self) -> list[pb.FactorBlock]:
-        """Return the factors that the hub needs and has not received yet.
-
-        The hub needs factors for every bus with a published offer step or the end of a link. Each returned block is a
-        matrix with a row per flowgate and a column per bus.
-        """
-        state = self._current
-        ends = np.array([end.bus for end in self._region.link_ends], dtype=np.int64)
-        buses = np.unique(np.concatenate([state.steps.bus[state.order], ends]))
-        missing = ~self._sent[:, buses]
-        blocks = []
-        for pattern in np.unique(missing, axis=0):
-            if not pattern.any():
-                continue
-            gates = np.flatnonzero((missing == pattern).all(axis=1))
-            chosen = buses[pattern]
-            index = np.ix_(gates, chosen)
-            self._sent[index] = True
-            blocks.append(
-                pb.FactorBlock(
-                    flowgate=gates.tolist(),
-                    bus=self._pseudonym[chosen].tolist(),
-                    factor=to_fixed(self._factors[index], FACTOR_BITS).ravel().tolist(),
-                )
-            )
-        return blocks
 
     def inject(self, message: bytes) -> bytes:
         """Store the round's result and return the region's equivalent injections at its boundary buses."""
@@ -542,7 +461,7 @@ class RegionAgent:
         expect(largest(difference) < PRICE_LIMIT, HUB, PRICE_BEYOND_RANGE)
         energy = result.energy_price[self._public.impedance.component]
         boundary = BoundaryValues(angle, energy + difference, integers(public.flowgate_flow_w))
-        has_flows = self._screen is None or len(boundary.gate_flow_w) == len(self._gates)
+        has_flows = self._screen is None or len(boundary.gate_flow_w) == len(self._rows.gates)
         expect(has_flows, HUB, "the boundary state lacks the flows of the flowgates")
         expect(largest(boundary.price) < PRICE_LIMIT, HUB, PRICE_BEYOND_RANGE)
         angles = self._reduction.angles(
@@ -591,13 +510,15 @@ class RegionAgent:
     def _prices(self, result: RoundResult) -> FloatArray:
         """Return the LMP at each site in micro-units per MWh: energy price + sum of shadow price * factor."""
         energy = values_at_sites(self._region.network, from_fixed(result.energy_price, PRICE_BITS)[self._component])
-        return np.asarray(energy + from_fixed(self._rows.gate_price(result.shadow_price), PRICE_BITS) @ self._factors)
+        return np.asarray(
+            energy + from_fixed(self._rows.gate_price(result.shadow_price), PRICE_BITS) @ self._factors.values
+        )
 
     def _loaded_lines(self, flow_w: FloatArray, margin: float) -> IntArray:
         """Return the overloaded or nearly full lines that are not flowgates yet (see `loaded_lines`)."""
         network = self._region.network
         loaded = loaded_lines(flow_w, network.flow_min_w, network.flow_max_w, self._rules.tolerance_w, margin)
-        return np.flatnonzero(loaded & ~self._in_force)
+        return self._factors.not_active(np.flatnonzero(loaded))
 
     def _misplaced(self, state: IntervalState, price: FloatArray) -> BoolArray:
         """Return True for each unpublished offer step whose assumed outcome contradicts the LMP.
@@ -637,22 +558,16 @@ class RegionAgent:
         fixed_angle, fixed_price = to_fixed(angles, ANGLE_BITS), to_fixed_price(at_buses)
         fixed_angle[self._region.boundary] = boundary.angle[self._block]
         fixed_price[self._region.boundary] = boundary.price[self._block]
-        shadow, violation = self._of_own_lines(result.shadow_price), self._of_own_lines(result.violation_w)
+        shadow, violation = map(self._factors.of_own_lines, (result.shadow_price, result.violation_w))
         none, losses = np.zeros(0, dtype=np.int64), None if self._losses is None else self._losses.losses
         return Clearing(result.accepted_w, fixed_angle, fixed_price, shadow, none, violation, losses=losses)
-
-    def _of_own_lines(self, by_row: IntArray) -> IntArray:
-        """Map values per flowgate to values per own line. Other lines get 0."""
-        own, values = np.flatnonzero(self._gate_line >= 0), np.zeros(self._region.network.branch_count, dtype=np.int64)
-        values[self._gate_line[own]] = by_row[own]
-        return values
 
     def _certify(self, steps: StepTable, result: RoundResult, boundary: BoundaryValues) -> Certificate:
         public, network, clearing, rows = self._public, self._region.network, self.clearing, self._rows
         gate_price = rows.gate_price(result.shadow_price)
         ties = public.tie_terms(self.index, boundary.angle, boundary.price, rows.tie_price(gate_price))
         ties = replace(ties, bus=self._region.boundary[ties.bus])
-        added_price, gap = self._of_own_lines(gate_price) - clearing.shadow_price, 0
+        added_price, gap = self._factors.of_own_lines(gate_price) - clearing.shadow_price, 0
         if self._screen is not None:
             gap += self._screen.certified_gap(rows, clearing.flow_w(network), boundary.gate_flow_w, added_price)
         if clearing.losses is not None:

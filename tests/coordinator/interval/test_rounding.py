@@ -14,8 +14,9 @@ from coordinator.market.coupling.region import RegionAgent
 from coordinator.market.coupling.wire import HUB, only, parse
 from protos.gridaccord.v1 import coupling_pb2 as pb
 from tests.coordinator.interval.interval_support import IntervalNet
-from tests.coordinator.interval.test_intervals import net_of, objective, offer_all
+from tests.coordinator.interval.test_intervals import net_of, objective, offer_all, rts_day
 from topology.arrays import FloatArray, IntArray
+from topology.kron import KronReduction
 
 NOISE = 1e-14
 """Relative noise: a hundred times the effect of another order of summation."""
@@ -28,16 +29,17 @@ def last_message(net: IntervalNet, step: Step) -> bytes:
     return [one.message for one in statements if one.topic.step is step][-1]
 
 
-def test_an_interval_with_machines_that_round_differently(monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.parametrize("secure", [False, True])
+def test_an_interval_with_machines_that_round_differently(monkeypatch: pytest.MonkeyPatch, secure: bool) -> None:
     chance, before = np.random.default_rng(7), RegionAgent._put_in_force
     reduced = RegionAgent.inject
 
     def disturbed(values: FloatArray) -> FloatArray:
         return values * (1 + NOISE * chance.uniform(-1, 1, values.shape))
 
-    def put_in_force(agent: RegionAgent, message: bytes) -> None:
-        before(agent, message)
-        agent._factors = disturbed(agent._factors)
+    def put_in_force(agent: RegionAgent, message: bytes, *, with_losses: bool) -> None:
+        before(agent, message, with_losses=with_losses)
+        agent._factors.values = disturbed(agent._factors.values)
 
     def inject(agent: RegionAgent, message: bytes) -> bytes:
         parsed = parse(pb.BoundaryInjection, reduced(agent, message), HUB)
@@ -47,12 +49,17 @@ def test_an_interval_with_machines_that_round_differently(monkeypatch: pytest.Mo
 
     monkeypatch.setattr(RegionAgent, "_put_in_force", put_in_force)
     monkeypatch.setattr(RegionAgent, "inject", inject)
-    net, day = net_of(2)
+    for method in ("angles", "interior_response", "combined_boundary_rows") if secure else ():
+        exact = getattr(KronReduction, method)
+        monkeypatch.setattr(KronReduction, method, lambda *given, exact=exact: disturbed(exact(*given)))
+    cut, day = rts_day(1 if secure else 2, secure=secure)
+    net = IntervalNet(cut, [{name: bus for name, (bus, _) in own.items()} for own in day[0][1]], day[0][0].start_s)
     for hour in day:
         offer_all(net, hour)
         net.run(hour[0])
         assert HubIntervals.of(net.hub.state.view).absent == ()
-        assert abs(objective(net)[-1] - hour[2]) <= 1e-6 * hour[2]
+        # The central program has other zones for losses.
+        assert abs(objective(net)[-1] - hour[2]) <= (0.02 if secure else 1e-6) * hour[2]
 
 
 def test_numbers_can_differ_in_their_last_digits_but_choices_must_be_equal() -> None:

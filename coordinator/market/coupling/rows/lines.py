@@ -53,7 +53,7 @@ class CommittedLines:
         content = flowgate_content(
             network.branch_ids[line], row, int(network.flow_min_w[line]), int(network.flow_max_w[line])
         )
-        return content if network.security is None else content + outage_content(*self._after_outage(line))
+        return content if network.security is None else content + outage_content(*self._after_outage(line)[:2])
 
     def flowgate(self, line: int, *, splits_grid: bool) -> pb.Flowgate:
         """Return the message that publishes a line."""

@@ -14,7 +14,7 @@ import numpy as np
 
 from coordinator.market.coupling.public import PublicNetwork
 from coordinator.market.coupling.wire import HUB, expect, to_fine
-from coordinator.market.fixed_point import FACTOR_BITS, to_fixed
+from coordinator.market.fixed_point import FACTOR_BITS, from_fixed, to_fixed
 from coordinator.market.losses import LineEnds, Losses
 from coordinator.market.offers import MarketRules
 from protos.gridaccord.v1 import coupling_pb2 as pb
@@ -61,7 +61,7 @@ class OwnLosses:
         self._lines = region.network.branch_count + len(public.interconnection.tie_ids)
         self._first = first_losses(region, public.interconnection)
         self.gates = np.flatnonzero([zone.region == region.index for zone in public.loss_zones])
-        self.components = np.array([public.loss_zones[gate].component for gate in self.gates], dtype=np.int64)
+        self._own_zones = [public.loss_zones[gate] for gate in self.gates]
         self._zones, self._is_typical = len(public.loss_zones), True
         self.begin()
 
@@ -80,11 +80,16 @@ class OwnLosses:
         """Return what the region's phase shifters add to each row directly."""
         return np.asarray(self._own_slopes(self.losses) @ self._region.network.shift_flow_w)
 
-    def column_factors(self, bus_factors: FloatArray) -> FloatArray:
-        """Return the flow on each flowgate if a zone loses 1 W less; shape (flowgates, zones)."""
-        factors = np.asarray(bus_factors @ self.losses.shares())
+    def add_columns(self, site_factors: FloatArray, base_w: IntArray, loading_w: FloatArray) -> pb.FactorBlock:
+        """Subtract the range of each zone from a submission's totals, and return the factors of the zones' columns."""
+        factors = site_factors[:, : len(self.losses.zone)] @ self.losses.shares()
         factors[self.gates, np.arange(len(self.gates))] += 1.0
-        return factors
+        stated = to_fixed(factors, FACTOR_BITS)
+        np.subtract.at(base_w, [zone.component for zone in self._own_zones], self.losses.range_w)
+        # The hub multiplies the rounded factors by large powers, so the loading must use the rounded ones too.
+        loading_w -= from_fixed(stated, FACTOR_BITS) @ self.losses.range_w
+        buses = [zone.bus for zone in self._own_zones]
+        return pb.FactorBlock(flowgate=range(len(stated)), bus=buses, factor=stated.ravel().tolist())
 
     def settle(self, spared_w: IntArray, shadow_price: IntArray, violation_w: IntArray) -> None:
         """Store a round's result: the accepted power of each column, and the prices and violations of all rows."""

@@ -1,0 +1,95 @@
+"""A region's factors on the active flowgates: the flow on each one if a site of the region injects 1 W.
+
+An injection affects every flowgate through the region's boundary buses. It also affects the region's own lines and its
+own rows for losses directly. `KronReduction.private_rows` gives this direct part.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+import numpy as np
+
+from coordinator.market.coupling.public import ActiveFlowgate, PublicNetwork
+from coordinator.market.coupling.rows.own_losses import OwnLosses
+from coordinator.market.coupling.rows.table import ActiveRows
+from coordinator.market.fixed_point import FACTOR_BITS, to_fixed
+from coordinator.market.sites import values_at_sites
+from protos.gridaccord.v1 import coupling_pb2 as pb
+from topology.arrays import BoolArray, FloatArray, IntArray
+from topology.kron import KronReduction
+from topology.regions import RegionGrid
+
+
+class OwnFactors:
+    """The factors of one topology, and which of them the hub has. `values` has the shape (flowgates, sites)."""
+
+    def __init__(
+        self, region: RegionGrid, reduction: KronReduction, public: PublicNetwork, losses: OwnLosses | None
+    ) -> None:
+        self._region, self._reduction, self._losses = region, reduction, losses
+        self._block, network = public.interconnection.boundary_of(region.index), region.network
+        self._line_position = {branch: place for place, branch in enumerate(network.branch_ids)}
+        self.rows = ActiveRows.none(public)
+        zones = len(self.rows.gates)
+        self.values: FloatArray = np.zeros((zones, len(network.site_ids)))
+        self._sent: BoolArray = np.zeros(self.values.shape, dtype=np.bool_)
+        self._line: IntArray = np.full(zones, -1, dtype=np.int64)
+
+    def use(self, rows: ActiveRows) -> None:
+        """Switch to a table with more flowgates, or with other rows for losses."""
+        zones, network = len(rows.public.loss_zones), self._region.network
+        changed = [zone for zone in range(zones) if rows.gates[zone] is not self.rows.gates[zone]]
+        if self._losses is not None and changed:
+            factors = self._through_boundary(rows.gates[:zones])
+            factors[self._losses.gates] += self._losses.private_rows()
+            self.values[changed], self._sent[changed] = values_at_sites(network, factors[changed]), False
+        if new := rows.gates[len(self.rows.gates) :]:
+            factors, me = self._through_boundary(new), self._region.index
+            lines = np.array(
+                [self._line_position[one.branch] if one.owner == me else -1 for one in new], dtype=np.int64
+            )
+            if (own := np.flatnonzero(lines >= 0)).size:
+                factors[own] += self._reduction.private_rows(lines[own])
+            factors = values_at_sites(network, factors)
+            self.values, self._line = np.vstack([self.values, factors]), np.append(self._line, lines)
+            self._sent = np.vstack([self._sent, np.zeros(factors.shape, dtype=np.bool_)])
+        self.rows = rows
+
+    def _through_boundary(self, gates: Sequence[ActiveFlowgate]) -> FloatArray:
+        return self._reduction.bus_factors(np.array([gate.row[self._block] for gate in gates]))
+
+    def loading_w(self, injection_w: IntArray) -> FloatArray:
+        """Return the flow on each flowgate that these bus injections and the region's phase shifters cause."""
+        network, own = self._region.network, self._line >= 0
+        loading_w = self.values[:, : network.bus_count] @ (injection_w + network.shift_injection_w)
+        loading_w[own] += network.shift_flow_w[self._line[own]]
+        if self._losses is not None:
+            loading_w[self._losses.gates] += self._losses.shift_flow_w()
+        return np.asarray(loading_w)
+
+    def of_own_lines(self, by_row: IntArray) -> IntArray:
+        """Map values per flowgate to values per own line. Other lines get 0."""
+        own, values = np.flatnonzero(self._line >= 0), np.zeros(self._region.network.branch_count, dtype=np.int64)
+        values[self._line[own]] = by_row[own]
+        return values
+
+    def not_active(self, lines: IntArray) -> IntArray:
+        """Return those of the region's lines that are no flowgates yet."""
+        return lines[~np.isin(lines, self._line)]
+
+    def send_all_again(self) -> None:
+        """Assume that the hub has no factors."""
+        self._sent[:] = False
+
+    def unsent(self, sites: IntArray, pseudonym: IntArray) -> list[pb.FactorBlock]:
+        """Return the factors of these sites that the hub lacks, as matrices with a row for each flowgate."""
+        missing, blocks = ~self._sent[:, sites], []
+        for pattern in np.unique(missing, axis=0):
+            if pattern.any():
+                gates, chosen = np.flatnonzero((missing == pattern).all(axis=1)), sites[pattern]
+                index = np.ix_(gates, chosen)
+                self._sent[index] = True
+                factor = to_fixed(self.values[index], FACTOR_BITS).ravel().tolist()
+                blocks.append(pb.FactorBlock(flowgate=gates.tolist(), bus=pseudonym[chosen].tolist(), factor=factor))
+        return blocks
