@@ -12,12 +12,13 @@ from typing import Any, NamedTuple
 
 import numpy as np
 
-from coordinator.commitment.check import check_assets, check_plan
+from coordinator.commitment.check import check_assets, check_plan, check_reserve
 from coordinator.commitment.day_program import LIMIT_DOUBT
 from coordinator.commitment.disclosure import Disclosure, RegionDay, Turn, disclose, own_plan
 from coordinator.commitment.model import CommitmentError, Plan
 from coordinator.commitment.rehearsal import KnownGrid, Rehearsal, rehearsal, rehearse
 from coordinator.commitment.turn import MessageError, dispatch_again, read_disclosures, required_reserve_w, take_turn
+from coordinator.commitment.unit_rows import check_possible
 from coordinator.consensus.errors import DecodeError
 from coordinator.market.coupling.session import CouplingSession
 from coordinator.market.offers import MarketRules
@@ -51,6 +52,7 @@ def region_stage(
     Raises MessageError, CommitmentError, InfeasibleError, SolverError.
     """
     check_assets(day.assets, rules)
+    check_possible(day.assets)
     known = KnownGrid()
     known.learn((yield rehearsal(day, None)))
     messages = yield disclose(day, known.networks, known.states)
@@ -106,6 +108,9 @@ def _checked_turn(
             check_plan(assets[name], plan)
             if tuple(unit.on for unit in plan.units) != on[name]:
                 raise CommitmentError(f"the plan of region {name} differs from its decision")
+        if turn.plans:
+            held_w = [[plan.reserve_w(number) for number in range(assets[region].count)] for plan in turn.plans]
+            check_reserve([least_w - turn.missing_w for least_w in required_reserve_w(disclosures)], held_w)
     except (DecodeError, CommitmentError) as error:
         raise MessageError(region, str(error)) from None
     return turn

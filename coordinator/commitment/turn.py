@@ -155,11 +155,13 @@ def _dispatched(
                 tuple(store_plan(store, power_mw(power), one.assets.duration_s) for store, power in stores),
             )
         )
+    required_w = required_reserve_w(disclosures)
+    lacking_w = (least_w - sum(plan.reserve_w(number) for plan in plans) for number, least_w in enumerate(required_w))
     return Turn(
         tuple(Decision(one.region, tuple(decided[one.region])) for one in disclosures),
-        with_required_reserve(plans, required_reserve_w(disclosures)),
+        with_required_reserve(plans, required_w),
         round(solved.cost * MILLION),
-        round(day.missing_mw(solved) * MILLION),
+        max(round(day.missing_mw(solved) * MILLION), *lacking_w),
     ).encode()
 
 

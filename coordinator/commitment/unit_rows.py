@@ -11,8 +11,9 @@ from itertools import pairwise
 
 import numpy as np
 
-from coordinator.commitment.model import MILLION, SECONDS_PER_HOUR, Output, Store, Unit
+from coordinator.commitment.model import MILLION, SECONDS_PER_HOUR, Assets, CommitmentError, Output, Store, Unit
 from coordinator.commitment.program import Program, Terms, times
+from coordinator.market.errors import InfeasibleError
 from topology.arrays import FloatArray
 
 _PARTLY = 1e-6
@@ -170,3 +171,23 @@ def add_store(program: Program, store: Store, duration_s: int) -> list[Terms]:
         power.append([(discharge, 1), (charge, -1)])
         before = energy
     return power
+
+
+def check_possible(assets: Assets) -> None:
+    """Raise CommitmentError, which names a unit or store, if it cannot keep its rules whatever the market does."""
+    for unit in assets.units:
+        if len(unit.outputs) > 1 or unit.must_run or unit.must_run_in or unit.before.power_w or not unit.outputs[0]:
+            UnitColumns(program := Program(), unit, assets.count, assets.duration_s, None, 0.0)
+            remedy = "check its state before the day, minimum times and ramps against its series"
+            _check_solvable(program, f"unit {unit.name} cannot keep its own rules; {remedy}")
+    for store in assets.stores:
+        add_store(program := Program(), store, assets.duration_s)
+        remedy = "give it more power to charge, or less energy at first"
+        _check_solvable(program, f"store {store.name} cannot end the day with its first energy; {remedy}")
+
+
+def _check_solvable(program: Program, message: str) -> None:
+    try:
+        program.relaxed()
+    except InfeasibleError:
+        raise CommitmentError(message) from None
