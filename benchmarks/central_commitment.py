@@ -31,12 +31,17 @@ class Central(NamedTuple):
     cost: float | None
 
 
-def solve(instance: Instance, hours: int, network: Network | None, gap: float, nodes: int) -> Central:
-    """Return the linear relaxation, and the result of a search that stops at this gap or number of nodes."""
+def solve(
+    instance: Instance, hours: int, network: Network | None, gap: float, nodes: int, tight: bool = True
+) -> Central:
+    """Return the linear relaxation, and the result of a search that stops at this gap or number of nodes.
+
+    `tight` adds inequalities that every commitment keeps (Knueven, Ostrowski and Watson, 2020). They raise the bound.
+    """
     highs = highspy.Highs()
     for option, value in (("output_flag", False), ("threads", 1), ("mip_rel_gap", gap), ("mip_max_nodes", nodes)):
         highs.setOptionValue(option, value)
-    thermal = {name: _add_unit(highs, unit, hours) for name, unit in instance["thermal_generators"].items()}
+    thermal = {name: _add_unit(highs, unit, hours, tight) for name, unit in instance["thermal_generators"].items()}
     power = {name: own for name, (_, own, _) in thermal.items()}
     for name, unit in instance["renewable_generators"].items():
         ranges = zip(unit["power_output_minimum"][:hours], unit["power_output_maximum"], strict=False)
@@ -84,7 +89,7 @@ def solve(instance: Instance, hours: int, network: Network | None, gap: float, n
     return Central(relaxation, bound, cost if is_found and not add_limits() else None)
 
 
-def _add_unit(highs: Any, unit: Instance, hours: int) -> tuple[list[Any], list[Any], list[Any]]:
+def _add_unit(highs: Any, unit: Instance, hours: int, tight: bool) -> tuple[list[Any], list[Any], list[Any]]:
     """Add a thermal unit. Return its variables for being on, its power and its reserve."""
     least, most, points = unit["power_output_minimum"], unit["power_output_maximum"], unit["piecewise_production"]
     was_on, up, down = unit["unit_on_t0"], max(unit["time_up_minimum"], 1), max(unit["time_down_minimum"], 1)
@@ -108,11 +113,21 @@ def _add_unit(highs: Any, unit: Instance, hours: int) -> tuple[list[Any], list[A
                 highs.addConstr(kind <= sum(stop[max(0, hour + 1 - colder["lag"]) : hour]))
         edges = [(start[hour], start_mw), *((one, stop_mw) for one in stop[hour + 1 : hour + 2])]
         groups = [edges] if up > 1 else [[edge] for edge in edges]
+        rise, fall = unit["ramp_up_limit"], unit["ramp_down_limit"]
+        starts = [
+            (one, start_mw + past * rise) for past, one in enumerate(start[hour::-1]) if start_mw + past * rise < most
+        ]
+        stops = [
+            (one, stop_mw + left * fall) for left, one in enumerate(stop[hour + 1 :]) if stop_mw + left * fall < most
+        ]
+        part_groups = groups
+        if tight and len(starts) + len(stops) <= up:
+            groups, part_groups = [starts + stops[:1]], [starts + stops]
         parts = []
         for left, right in pairwise(points):
             width = right["mw"] - left["mw"]
             parts.append(highs.addVariable(0, width, (right["cost"] - left["cost"]) / width))
-            for group in groups:
+            for group in part_groups:
                 lost = sum(one * min(max(right["mw"] - mw, 0), width) for one, mw in group)
                 highs.addConstr(parts[-1] + lost <= width * on[hour])
         above = power[hour] - least * on[hour]
@@ -121,8 +136,11 @@ def _add_unit(highs: Any, unit: Instance, hours: int) -> tuple[list[Any], list[A
             highs.addConstr(
                 above + reserve[hour] + sum(one * (most - mw) for one, mw in group) <= (most - least) * on[hour]
             )
-        highs.addConstr(above + reserve[hour] - above_before <= unit["ramp_up_limit"] * on[hour])
-        highs.addConstr(above_before - above <= unit["ramp_down_limit"] * on_before)
+        highs.addConstr(
+            above + reserve[hour] - above_before + tight * max(least + rise - start_mw, 0) * start[hour]
+            <= rise * on[hour]
+        )
+        highs.addConstr(above_before - above + tight * max(least + fall - stop_mw, 0) * stop[hour] <= fall * on_before)
         on_before, above_before = on[hour], above
     return on, power, reserve
 

@@ -95,11 +95,7 @@ def rehearse(sessions: Sequence[CouplingSession], requests: Sequence[Rehearsal])
         steps = [step_table(one.offers[number], grid, session.rules) for one, grid in zip(requests, grids, strict=True)]
         outcome = session.couple(pb.Interval(start_s=number, duration_s=1), steps)
         for own, grid, agent, clearing in zip(found, grids, session.regions, outcome.clearings, strict=True):
-            loss_w = getattr(clearing, "loss_w", None)
-            loss_w = (
-                np.zeros(grid.network.bus_count) if loss_w is None or not len(loss_w) else loss_w.astype(np.float64)
-            )
-            own.append(Rehearsed(grid, session.public, agent.limits(), loss_w))
+            own.append(Rehearsed(grid, session.public, agent.limits(), clearing.loss_w.astype(np.float64)))
     return found
 
 

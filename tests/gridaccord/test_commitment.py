@@ -137,7 +137,8 @@ def test_a_region_finds_the_central_optimum_of_an_instance_of_pglib_uc(tmp_path,
     instance = random_instance(seed, 8)
     (tmp_path / "day.json").write_text(json.dumps(instance))
     found = staged(read_case(tmp_path / "day.json"), instance, 8, Settings(commitment=True))
-    best = central.solve(instance, 8, None, 1e-6, 10_000)
+    best = central.solve(instance, 8, None, 1e-6, 10_000, tight=False)
+    assert best.relaxation - 1e-3 <= central.solve(instance, 8, None, 0, 0).bound <= best.cost + 1e-3
     assert not found.broken
     assert best.bound * (1 - 1e-6) <= found.cost <= best.bound * 1.005
 

@@ -48,11 +48,16 @@ def days(intervals: Sequence[MarketInterval]) -> list[range]:
 
 
 def committed_units(case: Case) -> dict[str, UnitRules]:
-    """Return the rules of the units that the stage plans: those with rules, a minimum power or a ramp."""
+    """Return the rules of the units that the stage plans: those with rules, a minimum power or a ramp.
+
+    A unit without rules is always on if being on costs it nothing.
+    """
     given = {rules.id: rules for rules in case.commitment.units}
     varying = {name for quantity, name in case.commitment.series if quantity == MINIMUM}
+    costly = {one.resource for one in case.costs if (one.points[0][1] if one.points else one.polynomial[0]) > 0}
+    gains_by_stop = varying | costly
     return {
-        unit.id: given.get(unit.id) or UnitRules(unit.id, must_run=not unit.min_mw and unit.id not in varying)
+        unit.id: given.get(unit.id) or UnitRules(unit.id, must_run=not unit.min_mw and unit.id not in gains_by_stop)
         for unit in case.grid.resources
         if unit.in_service and unit.min_mw >= 0
         if unit.id in given or unit.id in varying or unit.min_mw or unit.ramp_mw_per_h is not None
