@@ -2,14 +2,15 @@
 
 Each zone of buses withdraws its losses, and has one more row in the market:
 
-    losses = true losses at the flows `near_w` + sum over line ends of slope * (flow - near_w)
+    sum over line ends of slope * flow - losses = limit
 
-A slope is a marginal loss at the flows `around_w`. The row is an equation, so no price can make it pay to invent
-losses. Its shadow price times a slope acts like a shadow price on that line. This gives each LMP its loss component.
+A slope is a marginal loss. The row is an equation, so no price can make it pay to invent losses. Its shadow price times
+a slope acts like a shadow price on that line. This gives each LMP its loss component.
 
-A market first clears without losses. It then `refined` the rows and clears again, until every zone produces its true
-losses within `TOLERANCE_PER_MILLE`. A linear market jumps between extremes, so `around_w` is the average of the flows
-so far. After a few passes the slopes stay, and only `near_w` follows the flows. The passes then converge quickly.
+A market first clears without losses. It then refines the rows and clears again, until every zone produces its true
+losses within `TOLERANCE_PER_MILLE`. The limit makes a row exact at the last flows. A linear market jumps between
+extremes, so the slopes belong to the average of the flows so far. After a few passes only the limit changes, and the
+passes converge. Equally good dispatches could still alternate forever, so the tolerance finally grows with each pass.
 """
 
 from __future__ import annotations
@@ -36,7 +37,7 @@ from topology.arrays import BoolArray, FloatArray, IntArray
 from topology.dc import DcNetwork, PowerTransferFactors
 
 TOLERANCE_PER_MILLE = 15
-_SLOPE_PASSES = 4
+_SLOPE_PASSES, _STRICT_PASSES = 4, 8
 _FLOW_BITS = 13
 """Flows enter the rows with this many binary digits. Machines that round differently then still get the same rows."""
 _RANGE, _LEAST_RANGE_W = 64, 1 << 24
@@ -62,15 +63,17 @@ class LineEnds(NamedTuple):
 class Losses:
     """The rows for losses, and their outcome.
 
-    `zone` has an entry for each bus. `around_w` and `near_w` have one for each line end. The other arrays have one for
-    each zone. The shadow price is minus the price of the zone's losses. Like any limit, a row may be broken at the line
-    violation price, by `violation_w`. This happens if nothing can produce the losses.
+    `zone` has an entry for each bus. Two arrays have one for each line end: the slopes belong to the flows `around_w`,
+    and a zone withdraws its losses where they arise at the flows `near_w`. The other arrays have one for each zone.
+    The shadow price is minus the price of the zone's losses. Like any limit, a row may be broken at the line violation
+    price, by `violation_w`. This happens if nothing can produce the losses.
     """
 
     ends: LineEnds
     zone: IntArray
     around_w: IntArray
     near_w: IntArray
+    limit_w: IntArray
     passes: IntArray
     loss_w: IntArray
     shadow_price: IntArray
@@ -80,7 +83,7 @@ class Losses:
     def none_yet(ends: LineEnds, zone: IntArray) -> Losses:
         """Return the rows of the first pass, which has no losses."""
         per_end, per_zone = np.zeros_like(ends.line), np.zeros(int(zone.max()) + 1, dtype=np.int64)
-        return Losses(ends, zone, per_end, per_end, per_zone, per_zone, per_zone, per_zone)
+        return Losses(ends, zone, per_end, per_end, *[per_zone] * 5)
 
     @cached_property
     def zone_of_end(self) -> IntArray:
@@ -88,36 +91,33 @@ class Losses:
 
     @cached_property
     def slope(self) -> IntArray:
-        """The marginal loss at each line end, in 2**-40. A zone without losses has an empty row."""
-        return scaled(self.ends.resistance, self.around_w * (self._zone_weight_w > 0)[self.zone_of_end])
+        """The marginal loss at each line end, in 2**-40."""
+        return scaled(self.ends.resistance, self.around_w)
 
     @cached_property
     def _weight_w(self) -> IntArray:
-        """Twice the losses of each bus at `near_w`. A zone withdraws its losses in these proportions."""
-        return _sums(self.ends.bus, self._line_loss_w(self.near_w), len(self.zone))
+        """About twice the losses of each bus at `near_w`. A zone withdraws its losses in these proportions."""
+        has_row = (self.passes > 0)[self.zone_of_end] & (self.ends.resistance > 0)
+        return _sums(self.ends.bus, self._line_loss_w(self.near_w) + has_row, len(self.zone))
 
     @cached_property
     def _zone_weight_w(self) -> IntArray:
         return _sums(self.zone, self._weight_w, len(self.loss_w))
 
-    @cached_property
-    def limit_w(self) -> IntArray:
-        """The constant of each row: sum of slope * flow - losses = `limit_w`."""
-        return self._marginal_w(self.near_w) - self._zone_weight_w // 2
-
     @property
     def range_w(self) -> IntArray:
         """The bound on each zone's losses, in either direction. A zone without a row has no losses."""
-        return np.where(self._zone_weight_w > 0, _RANGE * self._zone_weight_w + _LEAST_RANGE_W, 0)
+        size_w = np.maximum(self._zone_weight_w, np.abs(self.limit_w))
+        return np.where(self._zone_weight_w > 0, _RANGE * size_w + _LEAST_RANGE_W, 0)
 
     def _line_loss_w(self, end_flow_w: IntArray) -> IntArray:
         return multiply(scaled(self.ends.resistance, end_flow_w), end_flow_w).rounded()
 
-    def _marginal_w(self, end_flow_w: IntArray) -> IntArray:
-        return multiply(self.slope, end_flow_w).scattered(self.zone_of_end, len(self.loss_w)).rounded()
+    def _marginal_w(self, slope: IntArray, end_flow_w: IntArray) -> IntArray:
+        return multiply(slope, end_flow_w).scattered(self.zone_of_end, len(self.loss_w)).rounded()
 
     def _asked_w(self, flow_w: IntArray) -> IntArray:
-        return self._marginal_w(flow_w[self.ends.line]) - self.limit_w
+        return self._marginal_w(self.slope, flow_w[self.ends.line]) - self.limit_w
 
     def slopes(self, line_count: int) -> FloatArray:
         """Return the marginal losses of each zone for each line's flow; shape (zones, lines)."""
@@ -147,24 +147,22 @@ class Losses:
     def missed(self, flow_w: IntArray, rules: MarketRules) -> BoolArray:
         """Return True for each zone whose row asks for too much or too little, compared with its true losses."""
         true_w = self.true_w(flow_w)
-        return np.asarray(
-            np.abs(self._asked_w(flow_w) - true_w) > true_w * TOLERANCE_PER_MILLE // 1000 + rules.tolerance_w
-        )
+        per_mille = TOLERANCE_PER_MILLE << np.clip(self.passes - _STRICT_PASSES, 0, 12)
+        return np.asarray(np.abs(self._asked_w(flow_w) - true_w) > true_w * per_mille // 1000 + rules.tolerance_w)
 
     def refined(self, flow_w: IntArray, zones: BoolArray, *, moves_slopes: bool = True) -> Losses:
         """Return the rows of the next pass, in which these zones follow the flows."""
-        end_w, is_changed = flow_w[self.ends.line], zones[self.zone_of_end]
-        lossy_w = np.abs(end_w[is_changed & (self.ends.resistance > 0)]).max(initial=0)
+        end_w, passes = flow_w[self.ends.line], self.passes + zones
+        lossy_w = np.abs(end_w[zones[self.zone_of_end] & (self.ends.resistance > 0)]).max(initial=0)
         step_w = (1 << max(0, int(lossy_w).bit_length() - _FLOW_BITS)) | 1
-        end_w, passes = (end_w + step_w // 2) // step_w * step_w, self.passes + zones * moves_slopes
-        count = passes[self.zone_of_end]
-        around_w = self.around_w + (end_w - self.around_w) // np.maximum(count, 1)
-        return replace(
-            self,
-            around_w=np.where(is_changed & moves_slopes & (count <= _SLOPE_PASSES), around_w, self.around_w),
-            near_w=np.where(is_changed, end_w, self.near_w),
-            passes=passes,
-        )
+        end_w = (end_w + step_w // 2) // step_w * step_w
+        moves = (zones & (passes <= (_SLOPE_PASSES if moves_slopes else 1)))[self.zone_of_end]
+        average_w = self.around_w + (end_w - self.around_w) // np.maximum(passes[self.zone_of_end], 1)
+        around_w, near_w = np.where(moves, average_w, self.around_w), np.where(moves, end_w, self.near_w)
+        marginal_w = self._marginal_w(scaled(self.ends.resistance, around_w), end_w)
+        exact_w = marginal_w - _sums(self.zone_of_end, self._line_loss_w(end_w), len(passes)) // 2
+        limit_w = np.where(zones, exact_w, self.limit_w)
+        return replace(self, around_w=around_w, near_w=near_w, limit_w=limit_w, passes=passes)
 
     def on_lines(self, lines: IntArray) -> Losses:
         """Return the losses of a network that has only these lines, in ascending order."""

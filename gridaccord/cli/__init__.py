@@ -109,7 +109,7 @@ def load(name: str) -> Any:
 
 def _hide_types_of_flags(command: Any, context: Any) -> None:
     """Remove `<bool>` from the help of a command and its subcommands, because a flag takes no value."""
-    for option in command.get_params(context):
+    for option in command.get_params(context) if context else command.params:
         if getattr(option, "is_flag", False):
             option.metavar = ""
     for subcommand in getattr(command, "commands", {}).values():

@@ -89,9 +89,8 @@ def _as_stated(first: Losses, found: ScheduleSet, region: str) -> Losses:
         raise RunError(
             f"region {region}: the losses in block {found.height} do not fit its grid; restore its grid file"
         )
-    lists = (stated.around_w, stated.near_w, stated.loss_w, stated.shadow_price)
-    around_w, near_w, loss_w, shadow_price = map(integers, lists)
-    return replace(first, around_w=around_w, near_w=near_w, loss_w=loss_w, shadow_price=shadow_price)
+    names = ("around_w", "near_w", "limit_w", "passes", "loss_w", "shadow_price")
+    return replace(first, **{name: integers(getattr(stated, name)) for name in names})  # type: ignore[arg-type]
 
 
 class GridStudy:

@@ -62,7 +62,9 @@ def read_outcome(coupled: CoupledInterval) -> IntervalResult:
     outages = tuple(_outage_flows(cut.network, clearing.outages, flow_w))
     broken = [NamedPower(one.name, abs(one.flow_mw - one.limit_mw)) for one in outages]
     if clearing.losses is not None:
-        broken.append(NamedPower("losses that nothing can produce", int(clearing.losses.violation_w.sum()) / W_PER_MW))
+        true_w = int(clearing.losses.true_w(flow_w).sum())
+        if abs(missing_w := true_w - int(clearing.loss_w.sum())) > true_w // 50:
+            broken.append(NamedPower("difference from the true losses", abs(missing_w) / W_PER_MW))
     return IntervalResult(
         interval=coupled.interval,
         objective=outcome.agreement.objective_micro_per_h / MICRO,

@@ -106,7 +106,7 @@ def scheduled_losses(clearing: Clearing, duration_s: int) -> ScheduledLosses | N
     if losses is None:
         return None
     surplus = divide_half_even(losses.surplus_exact() * duration_s, WATT_SECONDS_PER_MWH << PRICE_BITS)
-    lists = (losses.around_w, losses.near_w, losses.loss_w, losses.shadow_price)
+    lists = (losses.around_w, losses.near_w, losses.limit_w, losses.passes, losses.loss_w, losses.shadow_price)
     return ScheduledLosses(surplus, *(tuple(values.tolist()) for values in lists))
 
 

@@ -132,12 +132,15 @@ class ScheduledLosses(Record):
     surplus: Int64
     around_w: _Numbers
     near_w: _Numbers
+    limit_w: _Numbers
+    passes: _Numbers
     loss_w: _Numbers
     shadow_price: _Numbers
 
     def check(self) -> None:
         """Raise DecodeError unless the lists fit together."""
-        if len(self.around_w) != len(self.near_w) or len(self.loss_w) != len(self.shadow_price):
+        per_zone = (self.limit_w, self.passes, self.loss_w, self.shadow_price)
+        if len(self.around_w) != len(self.near_w) or len({*map(len, per_zone)}) != 1:
             raise DecodeError("the lists about losses differ in length")
 
 

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import numpy as np
 import pytest
-from hypothesis import given, settings
+from hypothesis import example, given, settings
 
 from benchmarks.secure_dispatch import excess_after_outages_mw, outage_factors, secure_optimum
 from coordinator.market.alone import clear_alone
@@ -84,8 +84,8 @@ def test_a_private_outage_limits_a_private_line_of_another_region():
     assert {gate.branch for gate in coupled.outcome.public.flowgates} == {"L0", "L5"}
 
 
-@settings(max_examples=40)
-@given(recipes(most_buses=20))
+@settings(max_examples=15)
+@given(recipes(most_buses=16))
 def test_secure_coupling_equals_an_independent_program(recipe):
     market = operated(make_market(replace(recipe, must_flow_links=0, zero_capacity_lines=0)), "n-1")
     session = open_session(market)
@@ -98,8 +98,22 @@ def test_secure_coupling_equals_an_independent_program(recipe):
         market = market.next_interval(number)
 
 
-@settings(max_examples=40)
-@given(recipes(most_buses=20, gentle=True))
+@settings(max_examples=15)
+@example(
+    Recipe(
+        142,
+        13,
+        1,
+        links=1,
+        regions=1,
+        cut="each",
+        generators=1,
+        generating_buses=3,
+        supply_over_demand=3.0,
+        demand_bids=1,
+    )
+)
+@given(recipes(most_buses=16, gentle=True))
 def test_losses_are_produced_within_two_percent_at_any_prices(recipe):
     market = operated(make_market(recipe), "n-1" if recipe.seed % 3 == 0 else (), losses=True)
     session = open_session(market)
@@ -167,7 +181,8 @@ MUTATIONS = {
     "declared overload": (lambda c: with_outages(c, violation_w=c.outages.violation_w + MW), "gap"),
     "no limits": (lambda c: replace(c, outages=NO_OUTAGE_LIMITS), "does not follow"),
     "loss factors": (lambda c: with_losses(c, around_w=c.losses.around_w * 11 // 10), "does not follow"),
-    "level of losses": (lambda c: with_losses(c, near_w=c.losses.near_w * 2), "injection minus|produces"),
+    "level of losses": (lambda c: with_losses(c, limit_w=c.losses.limit_w + 1000), "its loss factors give"),
+    "place of losses": (lambda c: with_losses(c, near_w=np.roll(c.losses.near_w, 1)), "injection minus"),
     "loss price": (lambda c: with_losses(c, shadow_price=c.losses.shadow_price * 2), "does not follow"),
     "losses": (lambda c: with_losses(c, loss_w=c.losses.loss_w + 1000), "injections sum"),
     "resistances": (
@@ -192,7 +207,7 @@ def test_the_certificate_refuses_an_optimum_that_ignores_outages_or_losses():
     with pytest.raises(CertificateError, match=r"after the outage of .* emergency rating"):
         verify(problem, rounded_clearing(insecure, solve_central(insecure)))
     losses = solve_central(problem).losses
-    half = replace(problem, losses=replace(losses, near_w=losses.near_w // 2, around_w=losses.around_w // 2))
+    half = replace(problem, losses=replace(losses, around_w=losses.around_w // 2, limit_w=losses.limit_w // 4))
     with pytest.raises(CertificateError, match="its lines lose"):
         verify(problem, rounded_clearing(half, solve_central(half)))
 

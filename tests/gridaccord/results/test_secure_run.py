@@ -121,7 +121,7 @@ def test_validators_that_restart_between_two_passes_reach_the_same_result(record
 
 
 @pytest.mark.parametrize("unoffered", [(), (Scheduled("b", 0, 7),)])
-@pytest.mark.parametrize("losses", [None, ScheduledLosses(-5, (1, 2), (3, 4), (5,), (6,))])
+@pytest.mark.parametrize("losses", [None, ScheduledLosses(-5, (1, 2), (3, 4), (5,), (6,), (7,), (8,))])
 def test_a_schedule_keeps_both_appendices(unoffered, losses):
     schedule = Schedule(1, (Scheduled("a", 2, 3),), unoffered, losses)
     assert Schedule.decode(schedule.encode()) == schedule

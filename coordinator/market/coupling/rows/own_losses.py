@@ -44,12 +44,12 @@ def joined_losses(
         zone[region.buses] = first + region.network.components
         first = int(zone[region.buses].max()) + 1
         if part is None:
-            per_zone.append(np.zeros((4, int(region.network.components.max()) + 1), dtype=np.int64))
+            per_zone.append(np.zeros((5, int(region.network.components.max()) + 1), dtype=np.int64))
             continue
         line = np.append(region.branches, tie_branches)[part.ends.line]
         is_to_end = region.buses[part.ends.bus] != network.from_bus[line]
         per_end[:, line + is_to_end * network.branch_count] = part.around_w, part.near_w
-        per_zone.append(np.stack([part.passes, part.loss_w, part.shadow_price, part.violation_w]))
+        per_zone.append(np.stack([part.limit_w, part.passes, part.loss_w, part.shadow_price, part.violation_w]))
     return Losses(ends, zone, *per_end, *np.hstack(per_zone))
 
 
