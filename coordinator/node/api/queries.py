@@ -19,6 +19,8 @@ from gridaccord_base.errors import GridAccordError
 from protos.gridaccord.v1 import service_pb2 as pb
 
 _T = TypeVar("_T")
+_PAGE_BYTES = 2**18
+"""A page of entries ends with the entry that reaches this size."""
 
 
 class NotFound(GridAccordError, LookupError):
@@ -85,6 +87,18 @@ class Queries(StoreThread[TransactionIndex]):
             present=value is not None,
             proof=state.tree.prove(key).encode(),
         )
+
+    def entries(self, prefix: bytes, after: bytes) -> pb.EntriesReply:
+        """Return a page of the latest final state: the entries with a prefix that follow the key `after`."""
+        page, size = pb.EntriesReply(), 0
+        for key, value in self._now().state.tree.items(prefix, after or None):
+            if size >= _PAGE_BYTES:
+                page.has_more = True
+                break
+            page.keys.append(key)
+            page.values.append(value)
+            size += len(key) + len(value)
+        return page
 
     def history(self, size: int, height: int, inclusion: bool) -> pb.HistoryReply:
         """Return a proof that the chain's first `size` block headers have not changed.

@@ -215,6 +215,13 @@ class LedgerService:
         await self._private(request.chain_id, context, request.owner)
         return await self._read(request.chain_id, context, "account", request.owner, request.asset)
 
+    async def entries(self, request: pb.EntriesRequest, context: Any) -> Any:
+        """Return a page of the state's entries."""
+        await self._private(request.chain_id, context)
+        if request.after and not request.after.startswith(request.prefix):
+            await context.abort(grpc.StatusCode.INVALID_ARGUMENT, "`after` must begin with `prefix`")
+        return await self._read(request.chain_id, context, "entries", request.prefix, request.after)
+
     async def history(self, request: pb.HistoryRequest, context: Any) -> Any:
         """Return a proof about the history of headers."""
         arguments = (request.size, request.height, request.inclusion)
@@ -324,6 +331,7 @@ def handlers(ledger: LedgerService, transport: Transport) -> Sequence[grpc.Gener
         "GetTransaction": ledger.transaction,
         "GetParticipant": ledger.participant,
         "ProveAccount": ledger.account,
+        "ListEntries": ledger.entries,
         "ProveHistory": ledger.history,
         "GetCheckpoint": ledger.checkpoint,
         "GetSettlement": ledger.settlement,

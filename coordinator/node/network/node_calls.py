@@ -19,10 +19,12 @@ from coordinator.interval.statements.signed import STATEMENT, Statement
 from coordinator.interval.statements.topics import Topic
 from coordinator.ledger.formats.block import decode_block, decode_payload
 from coordinator.ledger.formats.receipt import DONE, Receipt
+from coordinator.ledger.formats.state_tree import tree_of
 from coordinator.ledger.formats.transaction import Transaction, sign_transaction
 from coordinator.ledger.machine.genesis import Genesis
 from coordinator.ledger.machine.handlers import READINGS
 from coordinator.ledger.machine.readings import MeterBatch
+from coordinator.ledger.machine.view import View
 from coordinator.ledger.storage.keys import load_key
 from coordinator.node.network.client import Client
 from coordinator.node.setup.errors import CallFailed
@@ -226,6 +228,22 @@ class NodeCalls:
         """Return the receipt of a final transaction, with its proof. Raises CallFailed."""
         request = pb.TransactionRequest(chain_id=self.genesis.chain_id, digest=transaction)
         return await self.again(lambda client: _call(client, "GetTransaction", request))
+
+    async def view(self, *prefixes: bytes) -> View:
+        """Return the part of the latest state whose keys have these prefixes, without proofs. Raises CallFailed."""
+
+        async def attempt(client: Client) -> View:
+            entries: list[tuple[bytes, bytes]] = []
+            for prefix in prefixes:
+                request, has_more = pb.EntriesRequest(chain_id=self.genesis.chain_id, prefix=prefix), True
+                while has_more:
+                    page: pb.EntriesReply = await client.call("ListEntries", request)
+                    entries += zip(page.keys, page.values, strict=False)
+                    if has_more := page.has_more and bool(page.keys):
+                        request.after = page.keys[-1]
+            return View(tree_of(sorted(entries)))
+
+        return await self.again(attempt)
 
     async def blocks(self, from_height: int) -> AsyncIterator[bytes]:
         """Yield final blocks as they arrive. If a node fails or sends nothing, continue with the next node."""

@@ -138,6 +138,26 @@ class SubmitReply(_message.Message):
     detail: str
     def __init__(self, digest: _Optional[bytes] = ..., height: _Optional[int] = ..., code: _Optional[str] = ..., detail: _Optional[str] = ...) -> None: ...
 
+class EntriesRequest(_message.Message):
+    __slots__ = ("chain_id", "prefix", "after")
+    CHAIN_ID_FIELD_NUMBER: _ClassVar[int]
+    PREFIX_FIELD_NUMBER: _ClassVar[int]
+    AFTER_FIELD_NUMBER: _ClassVar[int]
+    chain_id: bytes
+    prefix: bytes
+    after: bytes
+    def __init__(self, chain_id: _Optional[bytes] = ..., prefix: _Optional[bytes] = ..., after: _Optional[bytes] = ...) -> None: ...
+
+class EntriesReply(_message.Message):
+    __slots__ = ("keys", "values", "has_more")
+    KEYS_FIELD_NUMBER: _ClassVar[int]
+    VALUES_FIELD_NUMBER: _ClassVar[int]
+    HAS_MORE_FIELD_NUMBER: _ClassVar[int]
+    keys: _containers.RepeatedScalarFieldContainer[bytes]
+    values: _containers.RepeatedScalarFieldContainer[bytes]
+    has_more: bool
+    def __init__(self, keys: _Optional[_Iterable[bytes]] = ..., values: _Optional[_Iterable[bytes]] = ..., has_more: _Optional[bool] = ...) -> None: ...
+
 class StatusRequest(_message.Message):
     __slots__ = ()
     def __init__(self) -> None: ...

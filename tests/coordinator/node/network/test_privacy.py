@@ -103,6 +103,17 @@ def test_only_validators_and_named_readers_get_blocks_and_accounts(consortium: C
     assert not own, "everybody can read its own account"
 
 
+def test_only_validators_and_named_readers_list_entries(consortium: Consortium) -> None:
+    request = pb.EntriesRequest(chain_id=consortium.genesis[REGION].chain_id)
+
+    async def refused(name: str) -> str:
+        async with caller(consortium, name) as client:
+            return await code_of(client, "ListEntries", request)
+
+    assert asyncio.run(refused(READER)) == ""
+    assert "shows its data to its validators only" in asyncio.run(refused("beta"))
+
+
 def test_the_stream_of_blocks_is_refused(consortium: Consortium) -> None:
     async def stream() -> None:
         async with caller(consortium, "beta") as client:
