@@ -17,6 +17,7 @@ from typing import Any
 from actors.cluster.fleet_handle import FleetHandle
 from actors.fleet.area_price import scheduled_lmp
 from actors.fleet.orders import Reason, Refusal, make_order
+from coordinator.day_ahead.books import DayPlan
 from coordinator.economy.contracts import NAME as CONTRACTS
 from coordinator.economy.contracts import blocks_to_pay
 from coordinator.interval.chain.hub_books import NAME as HUB
@@ -34,6 +35,7 @@ from coordinator.interval.statements.topics import ALONE, Interval, Step, Topic
 from coordinator.ledger.formats.receipt import Receipt
 from coordinator.ledger.machine.readings import MeterBatch, SignedColumn, decode_batch
 from coordinator.market.sites import electric_shares
+from coordinator.node.network.day_ahead_calls import read_day_ahead, register, set_plan
 from coordinator.node.network.node_calls import COLUMNS_PER_BATCH, NodeCalls, event_proof
 from coordinator.node.network.reading_intake import BatchMaker, ReadingIntake, RefusedReading
 from coordinator.node.setup.errors import CallFailed, ServiceError
@@ -176,6 +178,12 @@ class RegionGateway:
         await self._calls.close()
         if self._tie_flows is not None:
             await self._tie_flows.close()
+
+    async def set_plan(self, planned: DayPlan) -> None:
+        """Register the units and stores of a day, and set their plan. Raises DayAheadRefused, CallFailed."""
+        if (await read_day_ahead(self._calls)).plan(planned.day) != planned:
+            await register(self._calls, planned.day, planned.assets)
+            await set_plan(self._calls, planned)
 
     async def open_ties(self, from_s: int, until_s: int | None, only: str | None) -> None:
         """Announce an outage of tie-lines. It starts at `from_s` and ends at `until_s`, if that is given.

@@ -36,6 +36,7 @@ GENERATED: Mapping[str, Callable[[], str]] = {
     "metrics": tables.metrics,
     "run-tables": tables.run_tables,
     "ac-tables": tables.ac_tables,
+    "day-ahead-tables": tables.day_ahead_tables,
     "proof-tables": tables.proof_tables,
     "messages": messages.messages,
     "modules": modules.modules,

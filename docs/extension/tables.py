@@ -8,7 +8,7 @@ import pyarrow as pa
 
 from coordinator.node.setup.metrics import NodeMetrics
 from docs.extension.text import inline, sentence, table
-from gridaccord.results.tables import AC_TABLES, PROOFS, TABLES, Column, Table
+from gridaccord.results.tables import AC_TABLES, DAY_AHEAD_TABLES, PROOFS, TABLES, Column, Table
 from gridaccord.sweep.columns import COMBINATION, ERROR, FIGURES, LMP, LMP_MEAN, PROFIT, SEED
 
 
@@ -25,6 +25,11 @@ def proof_tables() -> str:
 def ac_tables() -> str:
     """Return the tables of the AC check with their columns."""
     return _sections(AC_TABLES)
+
+
+def day_ahead_tables() -> str:
+    """Return the tables of the day-ahead stage with their columns."""
+    return _sections(DAY_AHEAD_TABLES)
 
 
 def sweep_columns() -> str:

@@ -14,6 +14,7 @@ import typer
 from gridaccord.api import running
 from gridaccord.api.files import new_results_folder
 from gridaccord.scenario.scenario import read_scenario
+from gridaccord.study.day_ahead import COMMITTED
 from gridaccord.study.summary import RELAXED_COMMITMENT
 
 if TYPE_CHECKING:
@@ -52,12 +53,12 @@ def run(
         again = shlex.join(["gridaccord", "run", str(scenario), "--resume", "-o", str(folder)])
         typer.echo(f"interrupted; continue with: {again}", err=True)
         raise typer.Exit(_INTERRUPTED) from None
-    _show(result, as_json)
+    _show(result, as_json, COMMITTED if given.commitment else RELAXED_COMMITMENT)
     if not result.verified:
         raise typer.Exit(1)
 
 
-def _show(result: running.RunResult, as_json: bool) -> None:
+def _show(result: running.RunResult, as_json: bool, commitment: str) -> None:
     from gridaccord.report.ac import read_ac_summary
     from gridaccord.report.command import show, verdict
 
@@ -65,7 +66,7 @@ def _show(result: running.RunResult, as_json: bool) -> None:
         document = {
             "run": str(result.folder),
             "report": str(result.report),
-            "commitment": RELAXED_COMMITMENT,
+            "commitment": commitment,
             "totals": result.totals,
             **verdict(result.verification),
             "ac": read_ac_summary(result.folder),
@@ -98,7 +99,7 @@ class _Progress(running.RunListener):
         )
         for warning in prepared.warnings:
             self.say(f"warning: {warning}")
-        self.say(RELAXED_COMMITMENT)
+        self.say(COMMITTED if prepared.plans else RELAXED_COMMITMENT)
         self.say(f"flows follow the convention {prepared.folder.manifest().get('convention', 'pglib')}")
         columns = "".join(f"{_area(region):>{_price_width(region)}}" for region in regions)
         self._columns = f"{'':<26}{'demand MW':>10}{'traded MW':>11}{columns}  {asset}/MWh"

@@ -3,6 +3,7 @@
 lines    the figures of outages and losses
 figures  the data for the charts, from the tables of a run
 ac       the findings of the AC check
+day_ahead  the figures of the day-ahead stage
 layout   the positions of buses in a drawing
 network  the data for the drawing of the grid
 page     the page with its style, scripts and data

@@ -27,6 +27,9 @@ const CHECK_MEANINGS = {
   metered_exchange: "payments for metered exchange follow from the meters at tie-lines",
   zero_sum: "transfers and settlements sum to zero",
   neutral_accounts: "each area's balance equals what it received minus what it paid",
+  commitments: "plans rest on the owners' models, and keep minimum times and the energy limits of stores",
+  unit_limits: "schedules keep each unit's minimum, maximum and ramps, and leave the reserve free",
+  side_payments: "side payments follow from costs, schedules and meters, and sum to zero",
   audits: "every chain is valid from its genesis, block by block",
   tips: "no copy of a ledger has a different block, as far as it goes",
   complete: "a finished run has all its intervals, offers and schedules",
@@ -204,4 +207,4 @@ function showColumns() {
   ])));
 }
 
-for (const show of [showHead, showTiles, showGrid, showNetwork, showAc, showCarriers, showPrices, showMix, showLines, showMoney, showMisfits, showSuspects, showDisputes, showScores, showAgreement, showFaults, showProof, showColumns]) show();
+for (const show of [showHead, showTiles, showGrid, showNetwork, showAc, showCarriers, showPrices, showMix, showDayAhead, showLines, showMoney, showMisfits, showSuspects, showDisputes, showScores, showAgreement, showFaults, showProof, showColumns]) show();

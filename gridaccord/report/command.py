@@ -14,6 +14,7 @@ import pyarrow.parquet as pq
 import typer
 
 from gridaccord.report.ac import ac_summary, read_ac_summary
+from gridaccord.report.day_ahead import day_ahead_figures
 from gridaccord.report.figures import figures
 from gridaccord.report.network import coordinates_of, network_figures
 from gridaccord.report.page import page
@@ -83,7 +84,7 @@ def write_report(run: Path, unchecked: Sequence[str] = ()) -> Path:
     tables = read_tables(run / FOLDER)
     manifest = json.loads((run / MANIFEST).read_text(encoding="utf-8"))
     network = network_figures(tables, coordinates_of(run) if manifest.get("places") else {})
-    found = figures(tables) | {"network": network, "ac": ac_summary(tables)}
+    found = figures(tables) | {"network": network, "ac": ac_summary(tables), "day_ahead": day_ahead_figures(tables)}
     title = str(manifest.get("scenario", run.resolve().name))
     facts = _facts(manifest) | ({"not checked:": "; ".join(unchecked)} if unchecked else {})
     file.write_text(page(found, title, facts, manifest.get("places")), encoding="utf-8")
@@ -131,6 +132,7 @@ _QUESTIONS = {
         "zero_sum",
         "neutral_accounts",
     ),
+    "committed": ("commitments", "unit_limits", "side_payments"),
     "proven": ("audits", "tips"),
 }
 """The checks that answer each question about a run."""
@@ -139,6 +141,7 @@ _ANSWERS = {
     "optimal": "no other dispatch of the same offers costs less, and the prices fit it",
     "feasible": "supply meets demand, and no line carries more than its limit",
     "paid": "every bill follows from schedule, price and meter, and all money adds up",
+    "committed": "every planned unit keeps its limits, and every side payment follows the rule",
     "proven": "a quorum signed every block, and no copy of a ledger has a different one",
 }
 
@@ -155,12 +158,16 @@ def show(verification: Verification, file: Path) -> None:
     if not whole:
         answers["complete"] = "not checked: this is no finished run, so totals and answers cover the intervals so far"
     elif whole[0].failures:
-        answers |= dict.fromkeys(("optimal", "feasible", "paid"), "unknown: only a part of the run could be checked")
+        answers |= dict.fromkeys(
+            ("optimal", "feasible", "paid", "committed"), "unknown: only a part of the run could be checked"
+        )
     more = {"outages": ", also after an outage", "losses": "; the losses are produced"}
     answers["feasible"] += "".join(more.get(check.name, "") for check in verification.checks if not check.failures)
     if used := _last_resorts(file.parent):
         answers["feasible"] = f"only with {' and '.join(used)}, which the market allows as a last resort"
     for question, names in _QUESTIONS.items():
+        if question == "committed" and not any(check.checked for check in verification.checks if check.name in names):
+            continue
         failed = sum(len(check.failures) for check in verification.checks if check.name in names)
         typer.echo(f"  {question:<14} {f'NO: {failed:,} conditions fail' if failed else answers[question]}")
     for line in verification.unchecked:

@@ -21,7 +21,7 @@ import pyarrow.compute as pc
 from actors.fleet.area_price import PricedDemand, weighted_lmp
 from coordinator.node.setup.members import validator_of
 from gridaccord.report.lines import loss_figures, outage_figures
-from gridaccord.results.tables import AC_TABLES, PROOFS, TABLES
+from gridaccord.results.tables import AC_TABLES, DAY_AHEAD_TABLES, PROOFS, TABLES
 from topology.grid import ELECTRICITY
 
 Json = dict[str, object]
@@ -425,7 +425,7 @@ def _refused(table: pa.Table) -> list[Json]:
 def _columns(tables: Tables) -> list[Json]:
     """Return the columns of every table with their units and meanings, from the metadata of its file."""
     found = []
-    for table in (*TABLES, *PROOFS, *(one for one in AC_TABLES if one.name in tables)):
+    for table in (*TABLES, *PROOFS, *(one for one in (*AC_TABLES, *DAY_AHEAD_TABLES) if one.name in tables)):
         schema = tables[table.name].schema
         columns = [
             {

@@ -8,7 +8,17 @@ from importlib.resources import files
 
 from gridaccord.report.figures import Json
 
-_PARTS = ("style.css", "values.js", "charts.js", "sankey.js", "market.js", "network.js", "carriers.js", "agreement.js")
+_PARTS = (
+    "style.css",
+    "values.js",
+    "charts.js",
+    "sankey.js",
+    "market.js",
+    "network.js",
+    "carriers.js",
+    "day_ahead.js",
+    "agreement.js",
+)
 
 
 def page(figures: Json, title: str, facts: Mapping[str, str], places: object = None) -> str:

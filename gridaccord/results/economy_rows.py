@@ -49,3 +49,12 @@ def certificate_rows(region: RegionHistory) -> Iterator[Row]:
     for interval, resource, owner, energy_wh in certificates.holdings():
         place = (interval.start_s * 1000, region.name, resource, lots[interval, resource].kind)
         yield (*place, owner, energy_wh / _WH_PER_MWH)
+
+
+def side_payment_rows(region: RegionHistory) -> Iterator[Row]:
+    """Yield a row for each paid day and each unit or consumer."""
+    for day, found in region.day_ahead.days.items():
+        for line in found.lines or ():
+            of_unit = (line.resource, line.cost / MICRO, line.revenue / MICRO, None)
+            basis = of_unit if line.resource else (None, None, None, line.withdrawn_wh / 10**6)
+            yield (day.start_s * 1000, region.name, line.owner, *basis, line.amount, line.amount / MICRO)

@@ -6,6 +6,7 @@ needed to value stored energy. `scenario.yaml` names the case that has the true 
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 
@@ -14,11 +15,15 @@ import pyarrow.parquet as pq
 from actors.fleet.plan import STORES
 from actors.fleet.production import honest_offers, operation, stored_price
 from actors.fleet.storage import UNITS_PER_WH, stored_after
+from coordinator.commitment.bands import bands
+from coordinator.commitment.costs import switches, switching_costs_micro
+from coordinator.day_ahead.history import PlannedDay
 from coordinator.interval.statements.schedules import Curve
 from coordinator.interval.statements.topics import Interval
 from coordinator.market.offers import MICRO
 from gridaccord.results.region_history import RegionHistory
 from gridaccord.results.tables import FOLDER, PRODUCTION, Row
+from gridaccord.runner.day_ahead import stored_plans
 from gridaccord.runner.run_folder import RunFolder
 from gridaccord.runner.run_market import stored_market
 from gridaccord.scenario.cases import SECONDS_PER_HOUR
@@ -49,7 +54,9 @@ def true_costs(run: Path) -> Costs | None:
     own = {store.resource for store in scenario.own_stores}
     others = [one.model_copy(update={"units": tuple({*one.units} - own)}) for one in scenario.strategies]
     scenario = scenario.model_copy(update={"own_stores": (), "strategies": tuple(others)})
-    return honest_offers(stored_market(RunFolder(run), scenario).plans.values())
+    market = stored_market(RunFolder(run), scenario)
+    market = market.with_plans(stored_plans(RunFolder(run), market)) if scenario.commitment else market
+    return honest_offers(market.plans.values())
 
 
 def production_rows(
@@ -61,6 +68,7 @@ def production_rows(
     stores = {store.name: store for store in RunFolder(run).stores()}
     stored = {name: store.stored_wh * UNITS_PER_WH for name, store in stores.items()}
     rows: dict[Interval, Row] = {}
+    switching_micro = _switching_micro(regions)
     for interval in known:
         dispatched = list(_dispatched(regions, interval, costs))
         done, worth = operation(dispatched), None
@@ -76,8 +84,19 @@ def production_rows(
             )
             worth = gained * SECONDS_PER_HOUR / (duration_s * UNITS_PER_WH * W_PER_MW * MICRO)
             stored |= after
-        rows[interval] = (done.production_cost, done.flexed_cost, worth, done.shed_mw, done.curtailed_mw)
+        cost = done.production_cost + switching_micro[interval] / MICRO * SECONDS_PER_HOUR / interval.duration_s
+        rows[interval] = (cost, done.flexed_cost, worth, done.shed_mw, done.curtailed_mw)
     return rows
+
+
+def _switching_micro(regions: Sequence[RegionHistory]) -> Counter[Interval]:
+    """Return the cost of the planned starts and stops in each interval."""
+    found = Counter[Interval]()
+    for day in (day for region in regions for day in region.day_ahead.days.values()):
+        for unit, own in zip(day.planned.assets.units, day.planned.plan.units, strict=True):
+            costs = zip(day.planned.intervals, switching_costs_micro(unit, own.on), strict=True)
+            found.update({interval: cost for interval, cost in costs if day.binds(unit.name, interval)})
+    return found
 
 
 def sites_of(regions: Sequence[RegionHistory]) -> dict[str, str]:
@@ -114,3 +133,28 @@ def production_totals(run: Path) -> dict[str, float | None]:
         total = name.removesuffix("_per_h") if name.endswith("_per_h") else f"{name}h"
         totals[total] = None if is_partial or None in values else sum(v * h for v, h in zip(values, hours, strict=True))
     return totals
+
+
+def commitment_rows(region: RegionHistory) -> Iterator[Row]:
+    """Yield a row for each planned interval and unit or store."""
+    for day in region.day_ahead.days.values():
+        intervals = day.planned.intervals
+        schedules = [region.schedules.get(interval) for interval in intervals]
+        scheduled = [{row.resource: row.power_w for row in one.schedule.rows} if one else {} for one in schedules]
+        for name, number, switched, powers_w, cost_micro in _planned(day):
+            interval, power_w = intervals[number], scheduled[number].get(name)
+            who = (interval.start_s * 1000, region.name, name, region.resources[name].kind)
+            powers_mw = (None if one is None else one / W_PER_MW for one in (*powers_w, power_w))
+            yield (*who, *switched, *powers_mw, cost_micro / MICRO, not day.binds(name, interval))
+
+
+def _planned(day: PlannedDay) -> Iterator[tuple[str, int, tuple[bool | None, bool], tuple[int, ...], int]]:
+    assets, plan = day.planned.assets, day.planned.plan
+    for unit, own in zip(assets.units, plan.units, strict=True):
+        switched, costs = dict(switches(unit, own.on)), switching_costs_micro(unit, own.on)
+        for number, (is_on, band) in enumerate(zip(own.on, bands(unit, own), strict=True)):
+            powers_w = (own.power_w[number], own.reserve_w[number], *band)
+            yield unit.name, number, (is_on, is_on and number in switched), powers_w, costs[number]
+    for store, planned_w in zip(assets.stores, plan.stores, strict=True):
+        for number, power_w in enumerate(planned_w):
+            yield store.name, number, (None, False), (power_w, 0, power_w, power_w), 0

@@ -6,6 +6,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from coordinator.consensus.signing import Ed25519Scheme
+from coordinator.day_ahead.books import FITTED_EVENT
+from coordinator.day_ahead.history import DayAheadHistory
 from coordinator.economy import origin
 from coordinator.economy.remittances import REMITTED_EVENT, Remitted
 from coordinator.escrow.ledger.chains import ESCROW_EVENT
@@ -108,6 +110,7 @@ class RegionHistory:
     """The heights at which devices were registered after genesis."""
     loss_refunds_micro: dict[Interval, int] = field(default_factory=dict)
     """The surplus of loss prices that consumers got back."""
+    day_ahead: DayAheadHistory = field(default_factory=DayAheadHistory)
 
     @staticmethod
     def empty(name: str, genesis: Genesis, view: View) -> RegionHistory:
@@ -135,6 +138,11 @@ class RegionHistory:
         found = self.offers.get(interval, {})
         return {name: found[name] for name in sorted(found, key=str.encode)}
 
+    def owner_in(self, interval: Interval, name: str) -> str:
+        """Return who is billed for a resource in an interval: its present owner, if the chain has forgotten it."""
+        position = RegionIntervals.of(self.view).position(interval, name)
+        return self.resources[name].owner if position is None else position.owner
+
     def bills_of(self, interval: Interval) -> list[Bill]:
         """Return all versions of an interval's bill."""
         return [bill for bill in self.bills if bill.interval == interval]
@@ -142,6 +150,7 @@ class RegionHistory:
     def add_block(self, found: LedgerBlock) -> None:
         """Add the next block."""
         for transaction, receipt in found.done():
+            self.day_ahead.add(transaction, receipt)
             if transaction.kind == OFFERS:
                 self._add_offers(Offers.decode(transaction.content))
             elif transaction.kind == OPEN:
@@ -157,6 +166,8 @@ class RegionHistory:
         for event in (event for receipt in found.receipts for event in receipt.events):
             if event.kind == ESCROW_EVENT:
                 self._add_escrow_event(decode_escrow_event(event.payload))
+            elif event.kind == FITTED_EVENT:
+                self._add_offers(Offers.decode(event.payload))
             elif event.kind == REMITTED_EVENT:
                 self.recovered_micro += Remitted.decode(event.payload).amount
             elif event.kind == LOSS_REFUND_EVENT:

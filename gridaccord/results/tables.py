@@ -617,6 +617,43 @@ AC_TABLES = (
     Table("ac_assumptions", "assumption of the AC check", (Column("assumption", _TEXT, "", "what was assumed"),)),
 )
 """The tables that a run has only after an AC check."""
+DAY_AHEAD_TABLES = (
+    Table(
+        "commitment",
+        "planned interval and unit or store",
+        (
+            _INTERVAL,
+            _REGION,
+            _RESOURCE,
+            _KIND,
+            Column("on", _FLAG, "", "whether the plan has the unit running; null for a store"),
+            Column("starts", _FLAG, "", "whether the unit was off in the interval before, and is on now"),
+            Column("planned_mw", _REAL, "MW", "injection that the plan expects"),
+            Column("reserve_mw", _REAL, "MW", "power that the unit holds back as reserve"),
+            Column("lowest_mw", _REAL, "MW", "bottom of the band in which it may offer"),
+            Column("highest_mw", _REAL, "MW", "top of the band in which it may offer"),
+            Column("scheduled_mw", _REAL, "MW", "injection that the market scheduled; null without a schedule"),
+            Column("switching_cost_eur", _REAL, "EUR", "cost of a start or stop in this interval"),
+            Column("released", _FLAG, "", "whether it had been released from the plan"),
+        ),
+    ),
+    Table(
+        "side_payments",
+        "paid day and planned unit, or paid day and consumer",
+        (
+            Column("day", _TIME, "UTC", "start of the plan's first interval"),
+            _REGION,
+            _OWNER,
+            Column("resource", _TEXT, "", "the unit; null for a consumer, whose row covers all its resources"),
+            Column("cost_eur", _REAL, "EUR", "registered cost of the unit's starts, stops and schedules"),
+            Column("revenue_eur", _REAL, "EUR", "value of the unit's schedules at the prices of its bus"),
+            Column("withdrawn_mwh", _REAL, "MWh", "energy that the consumer withdrew, as first billed"),
+            Column("amount_micro", _WHOLE, _MICRO, "what the owner receives; negative for a consumer"),
+            Column("amount_eur", _REAL, "EUR", "the same amount in EUR"),
+        ),
+    ),
+)
+"""The tables that a run has only with a day-ahead plan."""
 
 
 def write_tables(folder: Path, tables: Sequence[Table], rows: Mapping[str, Sequence[Row]]) -> dict[str, int]:
@@ -639,4 +676,5 @@ def _data(table: Table, rows: Sequence[Row]) -> pa.Table:
 def read_tables(folder: Path) -> dict[str, pa.Table]:
     """Return every table of a run by its name. Raises OSError if one is missing."""
     ac = AC_TABLES if all((folder / f"{table.name}.parquet").is_file() for table in AC_TABLES) else ()
-    return {table.name: pq.read_table(folder / f"{table.name}.parquet") for table in (*TABLES, *PROOFS, *ac)}
+    planned = DAY_AHEAD_TABLES if (folder / "commitment.parquet").is_file() else ()
+    return {one.name: pq.read_table(folder / f"{one.name}.parquet") for one in (*TABLES, *PROOFS, *ac, *planned)}

@@ -10,6 +10,7 @@ from dataclasses import asdict, dataclass
 from actors.cluster.backend import Backend, Part
 from actors.cluster.machines.homes import elsewhere, set_hosts
 from actors.cluster.region_gateway import RegionGateway, RegionInterval
+from coordinator.day_ahead.books import DayPlan
 from coordinator.interval.statements.grids import GridChange
 from coordinator.interval.statements.topics import Interval
 from coordinator.node.setup.errors import ServiceError
@@ -41,6 +42,8 @@ class Run:
     """The outages in the series of the case."""
     grid_changes: tuple[tuple[str, GridChange], ...] = ()
     """The other changes of the network, each with the region that announces it."""
+    plans: tuple[Mapping[str, DayPlan], ...] = ()
+    """The day-ahead plans of each day, by region."""
 
 
 class Driver:
@@ -97,6 +100,7 @@ class Driver:
         interval, silent = run.intervals[number], self._silent(number)
         self._events.add("interval_opened", interval=run.times[number], number=number, silent=[*silent])
         self._report_lasting_faults(number)
+        await self._set_plans(interval)
         await self._network.enter(number)
         await self._announce_outages(number + 1)
         await self._announce_grid_changes(number)
@@ -115,6 +119,11 @@ class Driver:
         run.folder.save_interval(number, reached, {one.region: one.snapshots for one in done})
         self._report_interval(number, done, time.monotonic() - started)
         return reached
+
+    async def _set_plans(self, interval: Interval) -> None:
+        """Put the plans that begin with this interval on the regions' chains."""
+        plans = [pair for day in self._run.plans for pair in day.items() if pair[1].day.start_s == interval.start_s]
+        await asyncio.gather(*(self._regions[region].set_plan(planned) for region, planned in plans))
 
     def _silent(self, number: int) -> list[str]:
         """Return the regions that are silent in this interval.

@@ -10,6 +10,7 @@ from actors.fleet.devices import device_keys
 from actors.fleet.plan import PER_MILLE, FleetPlan, PlannedTie, shards
 from actors.fleet.strategies import check_strategies
 from coordinator.node.setup.errors import ConfigurationError
+from gridaccord.runner.day_ahead import make_plans, plans_for_chains, store_plans, stored_plans
 from gridaccord.runner.driver import Run
 from gridaccord.runner.network import check_network_faults
 from gridaccord.runner.ports import free_ports
@@ -42,16 +43,24 @@ def prepare(scenario: Scenario, folder: RunFolder, *, resume: bool) -> Run:
     _check_silence(scenario, len(market.regions), len(market.intervals))
     changes = grid_changes(market.case.grid, market.region_of_site, market.intervals, scenario.faults)
     ties = {region: _metered_ties(scenario, market, region) for region in market.regions}
+    planned_stores, days = [site.store for site in market.parameters.stores], []
+    if not has_begun:
+        _ports(scenario)  # Refuses a wrong address before anything is written. Planning may take long.
+        folder.begin(scenario, again=resume)
+    if scenario.commitment:
+        days = stored_plans(folder, market) if has_begun else make_plans(market)
+        market = market.with_plans(days)
     plans = {region: replace(plan, ties=ties[region]) for region, plan in market.plans.items()}
     keys = {region: dict(device_keys(plan)) for region, plan in plans.items()}
     if not has_begun:
-        ports = _ports(scenario)
-        folder.begin(scenario, again=resume)
         folder.write_manifest(scenario, RUNNING, places=market.places, convention=market.case.grid.convention)
         store_market(folder, market)
         meters = {name: list(key_of.items()) for name, key_of in keys.items()}
-        folder.write_stores([site.store for site in market.parameters.stores])
+        folder.write_stores(planned_stores)
+        if days:
+            store_plans(folder, days)
         stores = stores_of(scenario, market.case, market.intervals)
+        ports = _ports(scenario)
         write_consortium(scenario, market.region_of_site, market.intervals, stores, meters, ports, folder.consortium)
     return Run(
         scenario,
@@ -59,9 +68,10 @@ def prepare(scenario: Scenario, folder: RunFolder, *, resume: bool) -> Run:
         case_intervals(market.intervals),
         tuple(interval.time for interval in market.intervals),
         tuple(_part(scenario, folder, market.owners[name], plan, keys[name]) for name, plan in plans.items()),
-        market.warnings,
+        (*market.warnings, *(line for day in days for line in day.warnings)),
         market.outages,
         grid_changes=changes,
+        plans=tuple(map(plans_for_chains, days)),
     )
 
 

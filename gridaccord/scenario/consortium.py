@@ -23,6 +23,7 @@ from coordinator.node.setup.consortium import (
     create_consortium,
 )
 from coordinator.node.setup.contract_file import ContractTerms
+from coordinator.node.setup.day_ahead_genesis import DayAheadSettings
 from coordinator.node.setup.errors import ConfigurationError
 from coordinator.node.setup.home import checked_chain_name
 from coordinator.node.setup.interval_genesis import RENEWABLE_KINDS, ExtraResource, IntervalSettings, TieMeters
@@ -194,5 +195,6 @@ def write_consortium(
         ),
         chains=(hub, *chains),
         intervals=_interval_settings(scenario, intervals, owners, extra, contracts),
+        day_ahead=DayAheadSettings() if scenario.commitment else None,
     )
     create_consortium(consortium, output, datetime.datetime.now(datetime.UTC))

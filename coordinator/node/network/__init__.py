@@ -7,5 +7,6 @@ access          decides who may call which method, how often and for how long
 transport       one stream between each pair of nodes, for all chains
 client          calls the API of a node
 node_calls      a gateway's calls to nodes, with failover if a node does not answer
+day_ahead_calls  the calls of owners and operators in the day-ahead stage
 reading_intake  filters out the readings of broken meters
 """

@@ -15,6 +15,7 @@ interval_files    reads the grid files in a node's folder
 contract_file     contracts in YAML files
 roles             the role of a chain: hub or region
 interval_genesis  prepares market intervals for a new consortium
+day_ahead_genesis  prepares the day-ahead stage for a new consortium
 members           the keys of an organization, and how it joins a consortium
 consortium        creates the folders of all organizations
 """

@@ -42,9 +42,11 @@ from pydantic import Field
 from coordinator.consensus.errors import DecodeError
 from coordinator.consensus.signing import Ed25519Scheme
 from coordinator.consensus.validators import max_faulty
+from coordinator.day_ahead.module import DAY_AHEAD
 from coordinator.ledger.machine.genesis import FORMAT, Genesis, decode_genesis, encode_genesis, machine_of, start
 from coordinator.ledger.machine.versions import NEWEST_VERSION
 from coordinator.node.setup.certificates import AUTHORITY, AUTHORITY_DAYS, record_issued, write_private
+from coordinator.node.setup.day_ahead_genesis import DayAheadSettings
 from coordinator.node.setup.errors import ConfigurationError
 from coordinator.node.setup.home import (
     ChainName,
@@ -146,6 +148,8 @@ class Consortium(Strict):
     chains: Annotated[tuple[ConsortiumChain, ...], Field(min_length=1)]
     intervals: IntervalSettings | None = None
     certificate_days: Annotated[int, Field(ge=1, le=3650)] = 398
+    day_ahead: DayAheadSettings | None = None
+    """Lets regions decide a day ahead which units run. It needs `intervals`. `{}` takes the defaults."""
 
     def seats(self, chain: ConsortiumChain) -> tuple[str, ...]:
         """Return the organizations that validate a chain."""
@@ -223,6 +227,8 @@ def _check(consortium: Consortium) -> None:
 def _cut_grid(consortium: Consortium, base: Path) -> CutGrid | None:
     """Return the grid, divided into regions, or None if the consortium file has no `intervals` section."""
     if consortium.intervals is None:
+        if consortium.day_ahead is not None:
+            raise ConfigurationError("day_ahead: there is no market to plan for; add the section `intervals`")
         return None
     regions = [chain.name for chain in consortium.chains if chain.role is ChainRole.REGION]
     if not regions:
@@ -330,10 +336,12 @@ def _documents(
         if chain.role is ChainRole.HUB:
             sections |= hub_sections(chain.escrow or _windows(consortium, chain))
             sections |= grid.hub_sections() if grid is not None else {}
+            sections |= consortium.day_ahead.hub_sections(grid) if consortium.day_ahead and grid else {}
         elif chain.role is ChainRole.REGION:
             assert hub is not None, "a consortium with regions has a hub, and the hub comes first"
             sections |= region_sections(chain.name, chain, hub, consortium.seats(chain))
             sections |= grid.region_sections(chain.name) if grid is not None else {}
+            sections |= {DAY_AHEAD.name: {}} if consortium.day_ahead else {}
         documents[chain.name] = _genesis(consortium, chain, sections, members, now)
         if chain.role is ChainRole.HUB:
             hub = decode_genesis(documents[chain.name])

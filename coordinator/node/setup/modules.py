@@ -8,6 +8,8 @@ from __future__ import annotations
 
 from importlib.metadata import entry_points
 
+from coordinator.day_ahead.board import DAY_AHEAD_HUB
+from coordinator.day_ahead.module import DAY_AHEAD
 from coordinator.economy.contracts import CONTRACTS
 from coordinator.economy.origin import ORIGIN
 from coordinator.escrow.ledger.handlers import ESCROW_HUB, ESCROW_REGION
@@ -41,6 +43,8 @@ MODULES = (
     RECOVERY,
     CONTRACTS,
     ORIGIN,
+    DAY_AHEAD_HUB,
+    DAY_AHEAD,
     PREDECESSOR,
     *installed_modules(),
 )

@@ -10,6 +10,8 @@ from google.protobuf.message import Message
 from pydantic import TypeAdapter, ValidationError
 
 from coordinator.consensus.errors import DecodeError
+from coordinator.day_ahead.board import BoardChange
+from coordinator.day_ahead.books import Release
 from coordinator.economy.origin import Claim, Reissue, Transfer
 from coordinator.economy.remittances import Allowance
 from coordinator.escrow.ledger.handlers import RegionChange
@@ -44,6 +46,7 @@ _TRANSACTIONS: Mapping[str, type[Message] | type[Record]] = {
     "claim_origin": Claim,
     "reissue_origin": Reissue,
     "allow_debits": Allowance,
+    "day_ahead_release": Release,
 }
 _CHANGES: Mapping[str, type[Message] | type[Record]] = {
     "validators": pb.Validators,
@@ -57,6 +60,7 @@ _CHANGES: Mapping[str, type[Message] | type[Record]] = {
     "interval_rules": IntervalChange,
     "sealing_rules": SealingChange,
     "coupling_rules": CouplingChange,
+    "day_ahead_rules": BoardChange,
     "region": RegionChange,
     "resource": NamedResource,
 }

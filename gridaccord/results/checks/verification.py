@@ -10,6 +10,7 @@ from pathlib import Path
 
 from gridaccord.results.checks.audits import audits
 from gridaccord.results.checks.completeness import Completeness
+from gridaccord.results.checks.day_ahead.plans import DayAheadChecks
 from gridaccord.results.checks.ledgers import LedgerChecks
 from gridaccord.results.checks.market import MarketChecks
 from gridaccord.results.checks.money import MoneyChecks
@@ -30,10 +31,11 @@ def verify_record(record: RunRecord) -> Verification:
         whole = Completeness(record)
         for part in (market, money, whole, ledgers):
             part.run()
-    checks = (*market.checks, *money.checks, *ledgers.checks, whole.check)
-    return Verification(
-        checks, tuple(ledgers.proofs), (*whole.unchecked, *ledgers.unchecked), tuple(market.lines.outage_rows)
-    )
+    planned = DayAheadChecks(record, is_finished=whole.check.checked > 0)
+    planned.run()
+    checks = (*market.checks, *money.checks, *planned.checks, *ledgers.checks, whole.check)
+    unchecked = (*whole.unchecked, *planned.unchecked, *ledgers.unchecked)
+    return Verification(checks, tuple(ledgers.proofs), unchecked, tuple(market.lines.outage_rows))
 
 
 def write_verification(run: Path, verification: Verification) -> dict[str, int]:

@@ -1,0 +1,175 @@
+"""A region's entries about the day-ahead stage, and its transactions and events.
+
+A day is an `Interval` that spans all intervals of a plan. It may begin at any interval.
+
+Key                     entry
+model/<name>            Models with one unit or store: the latest that the resource's owner has registered
+plan/<day>              DayPlan; kept until its side payments are made and no later plan can continue it
+released/<day><name>    the first interval in which the resource no longer follows the plan
+fitted                  the last interval whose offers were fitted to a plan
+billed/<interval>       Deliveries; kept until the side payments of the day are made
+withdrawn/<day><owner>  the energy in Wh that an owner's resources have withdrawn so far; kept as long
+paid/<day>              present once the side payments of the day are made
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+
+from coordinator.commitment.bands import state_after
+from coordinator.commitment.model import Assets, Plan, Powers, Store, Unit
+from coordinator.commitment.storage import energies_wh
+from coordinator.interval.statements.topics import Interval
+from coordinator.ledger.formats.codec import Int64, Int128, Record
+from coordinator.ledger.machine.view import Records, View
+
+NAME = "day_ahead"
+PREFIX = NAME.encode() + b"/"
+MODELS, PLAN, RELEASE = "day_ahead_models", "day_ahead_plan", "day_ahead_release"
+FITTED_EVENT, RELEASED_EVENT, PAID_EVENT = "fitted_offer", "released", "side_payments"
+MODEL_KEY, PLAN_KEY, RELEASED_KEY, FITTED_KEY = b"model/", b"plan/", b"released/", b"fitted"
+BILLED_KEY, WITHDRAWN_KEY, PAID_KEY = b"billed/", b"withdrawn/", b"paid/"
+ASSETS_MAX = 1000
+"""The most units and stores in a plan. Each may need an event in one block."""
+
+
+@dataclass(frozen=True, slots=True)
+class Models(Record):
+    """The transaction `day_ahead_models`: the costs and limits of the signer's units and stores on one day."""
+
+    day: Interval
+    assets: Assets
+
+
+@dataclass(frozen=True, slots=True)
+class DayPlan(Record):
+    """The transaction `day_ahead_plan`. `reserve_w` is the region's share of the reserve that all regions need."""
+
+    day: Interval
+    assets: Assets
+    plan: Plan
+    reserve_w: Powers
+
+    @property
+    def intervals(self) -> list[Interval]:
+        """The intervals of the day."""
+        length_s = self.assets.duration_s
+        return [Interval(self.day.start_s + number * length_s, length_s) for number in range(self.assets.count)]
+
+    @property
+    def names(self) -> list[str]:
+        """The names of the units, then those of the stores."""
+        return names_of(self.assets)
+
+
+def names_of(assets: Assets) -> list[str]:
+    """Return the names of the units, then those of the stores."""
+    return [*(unit.name for unit in assets.units), *(store.name for store in assets.stores)]
+
+
+@dataclass(frozen=True, slots=True)
+class Release(Record):
+    """The transaction `day_ahead_release`: a resource leaves all plans, for example because it has failed."""
+
+    resource: str
+
+
+@dataclass(frozen=True, slots=True)
+class Released(Record):
+    """The event `released`: a resource does not follow the plan of a day from the interval `first` on."""
+
+    day: Interval
+    resource: str
+    first: Interval
+
+
+@dataclass(frozen=True, slots=True)
+class SidePayment(Record):
+    """A line of a day's side payments, in micro-units. A unit receives `amount`; for a consumer it is negative.
+
+    A consumer's line has no `resource`, and sums up all resources of its owner.
+    """
+
+    owner: str
+    amount: Int128
+    resource: str = ""
+    cost: Int128 = 0
+    revenue: Int128 = 0
+    withdrawn_wh: Int128 = 0
+
+
+@dataclass(frozen=True, slots=True)
+class SidePayments(Record):
+    """The event `side_payments`. A day with many lines has several events."""
+
+    day: Interval
+    lines: tuple[SidePayment, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class Delivery(Record):
+    """A unit's schedule in an interval, and the metered energy in its first bill."""
+
+    owner: str
+    power_w: Int64
+    price: Int64
+    metered_wh: Int64
+
+
+@dataclass(frozen=True, slots=True)
+class Deliveries(Record):
+    """The deliveries of an interval, in the order of the plan's units. A unit without a schedule has None."""
+
+    units: tuple[Delivery | None, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class DayAhead:
+    """The entries of the module. Anyone may read them; only its handlers write them."""
+
+    records: Records
+
+    @staticmethod
+    def of(view: View) -> DayAhead:
+        """Return the entries in a state."""
+        return DayAhead(Records(view, PREFIX))
+
+    def days(self) -> list[Interval]:
+        """Return the days that have a plan, in order."""
+        return [Interval.of_key(key[len(PLAN_KEY) :]) for key, _ in self.records.items(PLAN_KEY)]
+
+    def plan(self, day: Interval) -> DayPlan | None:
+        """Return the plan of a day, or None."""
+        return self.records.find(PLAN_KEY + day.encode(), DayPlan)
+
+    def plan_at(self, time_s: int) -> DayPlan | None:
+        """Return the plan that covers a time, or None."""
+        return next((self.plan(day) for day in self.days() if day.start_s <= time_s < day.end_s), None)
+
+    def released(self, day: Interval, name: str) -> Interval | None:
+        """Return the first interval in which a resource no longer follows the plan of a day, or None."""
+        return self.records.find(RELEASED_KEY + day.encode() + name.encode(), Interval)
+
+    def assets(self, day: Interval, duration_s: int) -> Assets:
+        """Return the units and stores that are registered for a day, by name.
+
+        If a plan ends as the day begins, they begin in the state in which that plan leaves them.
+        """
+        registered = (Models.decode(value) for _, value in self.records.items(MODEL_KEY))
+        models = [one.assets for one in registered if one.day == day]
+        units = {unit.name: unit for assets in models for unit in assets.units}
+        stores = {store.name: store for assets in models for store in assets.stores}
+        earlier = self.plan_at(day.start_s - 1)
+        if earlier is not None and earlier.day.end_s == day.start_s:
+            self._continue(earlier, units, stores)
+        return Assets(day.duration_s // duration_s, duration_s, tuple(units.values()), tuple(stores.values()))
+
+    def _continue(self, earlier: DayPlan, units: dict[str, Unit], stores: dict[str, Store]) -> None:
+        kept = {name for name in earlier.names if self.released(earlier.day, name) is None}
+        for unit, planned in zip(earlier.assets.units, earlier.plan.units, strict=True):
+            if unit.name in kept and unit.name in units:
+                units[unit.name] = replace(units[unit.name], before=state_after(unit, planned))
+        for store, power_w in zip(earlier.assets.stores, earlier.plan.stores, strict=True):
+            if store.name in kept and store.name in stores:
+                left_wh = max(energies_wh(store, power_w, earlier.assets.duration_s)[-1], 0)
+                stores[store.name] = replace(stores[store.name], initial_wh=min(left_wh, stores[store.name].max_wh))

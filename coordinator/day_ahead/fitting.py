@@ -1,0 +1,75 @@
+"""Fits the offers of an interval to the plan, once they are final and before the market clears them.
+
+An owner keeps its own prices, but only for the power within the unit's band. If its offer is missing or lies outside
+the band, the unit offers the band at its registered costs. A store offers exactly its planned power.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from coordinator.commitment.bands import Band, offers, within
+from coordinator.commitment.model import Output
+from coordinator.day_ahead.books import FITTED_EVENT, FITTED_KEY, DayAhead, DayPlan
+from coordinator.interval.chain.region import OwnOffer, RegionIntervals, are_offers_final
+from coordinator.interval.chain.region.books import OFFER_KEY
+from coordinator.interval.chain.region.connections import resource_at_gate
+from coordinator.interval.statements.schedules import Curve, Offers
+from coordinator.interval.statements.signed import Statement
+from coordinator.interval.statements.topics import Interval, Step
+from coordinator.ledger.errors import Rejected
+from coordinator.ledger.machine.view import Context
+
+
+def _plan_to_fit(context: Context) -> DayPlan | None:
+    """Return the plan of the interval whose gate closed last, unless its offers are fitted already."""
+    gate = RegionIntervals(context).gate
+    if gate is None or context.records.find(FITTED_KEY, Interval) == gate:
+        return None
+    return DayAhead(context.records).plan_at(gate.start_s)
+
+
+def fit_offers(context: Context) -> None:
+    """Replace the offers that do not follow the plan, and report each new offer in an event."""
+    region, planned = RegionIntervals(context), _plan_to_fit(context)
+    gate = region.gate
+    if planned is None or gate is None or not are_offers_final(context.view, gate):
+        return
+    context.records.put(FITTED_KEY, gate.encode())
+    given = region.offers(gate)
+    for name, output in _planned_offers(planned, planned.intervals.index(gate)):
+        resource, released = resource_at_gate(region, gate, name), DayAhead(context.records).released(planned.day, name)
+        if resource is None or (released is not None and released <= gate):
+            continue
+        # The connection may have shrunk since the plan was made.
+        band = Band(max(output.min_w, resource.lowest_w), min(output.max_w, resource.highest_w))
+        if band.low_w > band.high_w:
+            continue
+        curve = _fitted(given.get(name), band) or Curve.of(within(output, band).offer(name, ""))
+        if curve != given.get(name):
+            region.records.put(OFFER_KEY + gate.encode() + name.encode(), OwnOffer(resource.owner, curve).encode())
+            context.emit(FITTED_EVENT, Offers(gate, ((name, curve),)).encode())
+
+
+def _planned_offers(planned: DayPlan, number: int) -> Iterator[tuple[str, Output]]:
+    for unit, own in zip(planned.assets.units, planned.plan.units, strict=True):
+        yield unit.name, offers(unit, own)[number]
+    for store, power_w in zip(planned.assets.stores, planned.plan.stores, strict=True):
+        yield store.name, Output(power_w[number])
+
+
+def _fitted(curve: Curve | None, band: Band) -> Curve | None:
+    """Return the part of an offer that lies in a band, or None if it has none, or the band leaves no choice."""
+    if curve is None or band.low_w == band.high_w:
+        return None
+    output = Output.of(curve.offer("", ""))
+    shared = Band(max(band.low_w, output.min_w), min(band.high_w, output.max_w))
+    if shared.low_w > shared.high_w or output.min_w < 0:
+        return None
+    return Curve.of(within(output, shared).offer("", ""))
+
+
+def guard_schedule(context: Context, content: bytes) -> None:
+    """Refuse a schedule of offers that have not been fitted to the plan."""
+    if _plan_to_fit(context) is not None and Statement.decode(content).topic.step is Step.SCHEDULE:
+        raise Rejected("not_fitted", "the offers are fitted to the plan at the end of the block; schedule them later")

@@ -1,0 +1,44 @@
+"""The ledger module for the day-ahead stage on a region's chain.
+
+Transactions
+day_ahead_models   `Models`, from the owner or agent of the resources
+day_ahead_plan     `DayPlan`, from the region's operator, before the gate of its first interval closes
+day_ahead_release  `Release`, from the owner, the agent or the operator
+
+Events
+fitted_offer       `Offers` with the offer that replaces one that did not follow the plan
+released           `Released`
+side_payments      `SidePayments`
+
+An interval without a plan is cleared from its offers alone.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from coordinator.day_ahead.books import MODELS, NAME, PLAN, RELEASE
+from coordinator.day_ahead.fitting import fit_offers, guard_schedule
+from coordinator.day_ahead.paying import on_billed
+from coordinator.day_ahead.planning import on_models, on_plan, on_release
+from coordinator.interval.chain.region import BILLED_EVENT, INTERVAL_REGION
+from coordinator.interval.statements.signed import STATEMENT
+from coordinator.ledger.errors import GenesisError
+from coordinator.ledger.machine.state import Module
+from coordinator.ledger.machine.view import Context
+
+
+def _genesis(context: Context, section: Mapping[str, object]) -> None:
+    if not any(context.view.items(INTERVAL_REGION.prefix)):
+        raise GenesisError(f"{NAME}: the chain has no market intervals; add the section `intervals`")
+
+
+DAY_AHEAD = Module(
+    name=NAME,
+    handlers={MODELS: on_models, PLAN: on_plan, RELEASE: on_release},
+    guards={STATEMENT: guard_schedule},
+    listeners={BILLED_EVENT: on_billed},
+    end_of_block=fit_offers,
+    genesis=_genesis,
+)
+"""The ledger module. It needs `interval_region`, and must come after `sealing`, which ends the opening of offers."""

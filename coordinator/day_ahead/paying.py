@@ -1,0 +1,118 @@
+"""Makes the side payments of a day, once all its intervals have their first bill.
+
+A unit receives its registered costs for the day, less the value of its schedules, if that is more than nothing. It
+receives nothing if it was released, or if it delivered less than 90 % of its scheduled energy. The region's consumers
+pay, in proportion to the energy that they withdrew during the day. Later versions of bills change nothing.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Sequence
+from dataclasses import replace
+
+from coordinator.commitment.costs import day_cost_micro, shares_micro
+from coordinator.commitment.model import Unit
+from coordinator.day_ahead.books import (
+    BILLED_KEY,
+    PAID_EVENT,
+    PAID_KEY,
+    WITHDRAWN_KEY,
+    DayAhead,
+    DayPlan,
+    Deliveries,
+    Delivery,
+    SidePayment,
+    SidePayments,
+)
+from coordinator.escrow.ledger.money import money, set_sum
+from coordinator.escrow.protocol.netting import WATT_SECONDS_PER_MWH, WATT_SECONDS_PER_WH
+from coordinator.interval.chain.region import Billed, RegionIntervals, pay
+from coordinator.interval.chain.region.books import SCHEDULE_KEY
+from coordinator.interval.statements.topics import Interval
+from coordinator.ledger.machine.view import Context
+from coordinator.market.fixed_point import PRICE_BITS, divide_half_even
+
+DELIVERED_PERCENT = 90
+_LINES_PER_EVENT = 200
+
+
+def on_billed(context: Context, payload: bytes) -> None:
+    """Note the first bill of an interval, and pay for the days that are complete."""
+    books, billed = DayAhead(context.records), Billed.decode(payload)
+    if billed.version != 1:
+        return
+    if (planned := books.plan_at(billed.interval.start_s)) and not _is_paid(context, planned.day):
+        _note(context, planned, billed.interval)
+    for day in books.days():
+        if not _is_paid(context, day) and (planned := books.plan(day)) and _is_complete(context, planned):
+            _pay(context, planned)
+
+
+def _is_paid(context: Context, day: Interval) -> bool:
+    return context.records.get(PAID_KEY + day.encode()) is not None
+
+
+def _note(context: Context, planned: DayPlan, interval: Interval) -> None:
+    """Keep what the side payments need of an interval, because the region may forget it before the day ends."""
+    if context.records.get(BILLED_KEY + interval.encode()) is not None:
+        return
+    positions, withdrawn_wh = RegionIntervals(context).positions(interval), Counter[str]()
+    found = (positions.get(unit.name) for unit in planned.assets.units)
+    units = tuple(Delivery(one.owner, one.power_w, one.price, one.metered_wh) if one else None for one in found)
+    context.records.put(BILLED_KEY + interval.encode(), Deliveries(units).encode())
+    for position in positions.values():
+        withdrawn_wh[position.owner] += max(0, -position.metered_wh)
+    for owner, energy_wh in withdrawn_wh.items():
+        key = WITHDRAWN_KEY + planned.day.encode() + owner.encode()
+        set_sum(context.records, key, money(context.records, key) + energy_wh)
+
+
+def _is_complete(context: Context, planned: DayPlan) -> bool:
+    """Return whether no interval of the day can still get a schedule or waits for its first bill."""
+    region = RegionIntervals(context)
+    last = region.scheduled_topic
+    if last is None or last.interval.end_s < planned.day.end_s:
+        return False
+    unbilled = (one for one in planned.intervals if context.records.get(BILLED_KEY + one.encode()) is None)
+    return not any(any(region.records.items(SCHEDULE_KEY + one.encode())) for one in unbilled)
+
+
+def _pay(context: Context, planned: DayPlan) -> None:
+    records, day = context.records, planned.day
+    billed = [records.find(BILLED_KEY + one.encode(), Deliveries) for one in planned.intervals]
+    prefix = WITHDRAWN_KEY + day.encode()
+    withdrawn_wh = {key[len(prefix) :].decode(): money(records, key) for key, _ in records.items(prefix)}
+    lines = []
+    for place, (unit, own) in enumerate(zip(planned.assets.units, planned.plan.units, strict=True)):
+        line = _claim(unit, own.on, [one.units[place] if one else None for one in billed], planned.assets.duration_s)
+        if line is not None:
+            is_due = bool(withdrawn_wh) and DayAhead(records).released(day, unit.name) is None
+            lines.append(line if is_due else replace(line, amount=0))
+    shares = shares_micro(sum(line.amount for line in lines), list(withdrawn_wh.values()))
+    pairs = zip(withdrawn_wh.items(), shares, strict=True)
+    # Consumers come first, so that the neutral account has the money for the units.
+    lines = [*(SidePayment(owner, -share, withdrawn_wh=wh) for (owner, wh), share in pairs), *lines]
+    for line in lines:
+        if line.amount:
+            pay(RegionIntervals(context), line.owner, line.amount)
+    for first in range(0, len(lines) or 1, _LINES_PER_EVENT):
+        context.emit(PAID_EVENT, SidePayments(day, tuple(lines[first : first + _LINES_PER_EVENT])).encode())
+    for key in (*(key for key, _ in records.items(prefix)), *(BILLED_KEY + one.encode() for one in planned.intervals)):
+        records.delete(key)
+    records.put(PAID_KEY + day.encode(), b"\x01")
+
+
+def _claim(unit: Unit, on: Sequence[bool], billed: Sequence[Delivery | None], duration_s: int) -> SidePayment | None:
+    """Return a unit's line, or None if it had no schedule. An interval without a schedule has no cost of production."""
+    done = [one for one in billed if one is not None]
+    if not done:
+        return None
+    outputs = tuple(unit.output(number) if one else None for number, one in enumerate(billed))
+    cost = day_cost_micro(replace(unit, outputs=outputs), on, [one.power_w if one else 0 for one in billed], duration_s)
+    worth = sum(one.power_w * one.price for one in done) * duration_s
+    revenue = divide_half_even(worth, WATT_SECONDS_PER_MWH << PRICE_BITS)
+    scheduled_ws = sum(one.power_w for one in done) * duration_s
+    delivered_ws = sum(min(one.metered_wh * WATT_SECONDS_PER_WH, one.power_w * duration_s) for one in done)
+    has_delivered = 100 * delivered_ws >= DELIVERED_PERCENT * scheduled_ws
+    return SidePayment(done[-1].owner, max(0, cost - revenue) if has_delivered else 0, unit.name, cost, revenue)

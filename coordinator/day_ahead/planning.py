@@ -1,0 +1,149 @@
+"""Accepts the models of units and stores from their owners, and the region's plan from its operator."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from coordinator.commitment.check import check_assets, check_plan
+from coordinator.commitment.model import Assets, CommitmentError, Unit
+from coordinator.day_ahead.books import (
+    ASSETS_MAX,
+    MODEL_KEY,
+    PAID_KEY,
+    PLAN_KEY,
+    RELEASED_EVENT,
+    RELEASED_KEY,
+    DayAhead,
+    DayPlan,
+    Models,
+    Release,
+    Released,
+    names_of,
+)
+from coordinator.interval.chain.region import RegionIntervals
+from coordinator.interval.chain.region.books import OFFER_KEY, PREFIX
+from coordinator.interval.statements.schedules import Curve, check_curve
+from coordinator.interval.statements.topics import INTERVAL_BYTES, Interval
+from coordinator.ledger.errors import Rejected
+from coordinator.ledger.formats.state_tree import KEY_MAX
+from coordinator.ledger.machine.view import Context
+from coordinator.market.errors import OfferError
+from coordinator.market.offers import MarketRules
+
+PLANS_AHEAD_MAX = 7
+_NAME_BYTES_MAX = KEY_MAX - len(PREFIX + OFFER_KEY) - INTERVAL_BYTES
+_SWITCH_MAX_MICRO = 10**15
+
+
+def on_models(context: Context, content: bytes) -> None:
+    """Store the models of the signer's resources. They replace earlier ones, but change no plan."""
+    region, models = RegionIntervals(context), Models.decode(content)
+    day, assets = models.day, models.assets
+    _check_day(region, day, assets)
+    for name in names_of(assets):
+        if len(name.encode()) > _NAME_BYTES_MAX:
+            raise Rejected("bad_model", f"{name[:60]!r}: a name of over {_NAME_BYTES_MAX} bytes can have no offers")
+        resource = region.resource(name)
+        if resource is None or not resource.obeys(context.signer):
+            problem = f"{context.signer} is neither the owner nor the agent of a resource named {name[:60]!r}"
+            raise Rejected("not_owner", f"{problem} in this region")
+    for unit in assets.units:
+        _check_costs(unit)
+        _check_connection(region, unit.name, 0, max((one.max_w for one in unit.outputs if one), default=0))
+    for store in assets.stores:
+        _check_connection(region, store.name, -max(store.charge_w), max(store.discharge_w))
+    singles = [replace(assets, units=(unit,), stores=()) for unit in assets.units]
+    for single in (*singles, *(replace(assets, units=(), stores=(store,)) for store in assets.stores)):
+        context.records.put(MODEL_KEY + names_of(single)[0].encode(), Models(day, single).encode())
+
+
+def _check_day(region: RegionIntervals, day: Interval, assets: Assets) -> None:
+    """Raise Rejected unless the assets are well-formed, and the day consists of their intervals, all still open."""
+    length_s, opens_s, names = region.parameters.duration_s, region.parameters.opens_s, names_of(assets)
+    if (assets.duration_s, assets.count * length_s, (day.start_s - opens_s) % length_s) != (
+        length_s,
+        day.duration_s,
+        0,
+    ):
+        raise Rejected("no_such_interval", f"a day consists of intervals of {length_s} s, which begin at {opens_s} s")
+    if day.start_s < region.first_open_s:
+        raise Rejected("gate_closed", f"the gate of the interval at {day.start_s} s is closed; plan a later day")
+    if not len({*names}) == len(names) <= ASSETS_MAX:
+        raise Rejected("bad_model", f"give at most {ASSETS_MAX} units and stores, and each of them once")
+    try:
+        check_assets(assets, MarketRules())
+    except CommitmentError as error:
+        raise Rejected("bad_model", str(error)) from None
+
+
+def _check_costs(unit: Unit) -> None:
+    if max([unit.stop_cost_micro, *(cost for _, cost in unit.start_costs)]) > _SWITCH_MAX_MICRO:
+        raise Rejected("bad_model", f"unit {unit.name}: a start or stop may cost {_SWITCH_MAX_MICRO} micro-units")
+    try:
+        for output in dict.fromkeys(filter(None, unit.outputs)):
+            check_curve(unit.name, "of the unit", Curve.of(output.offer(unit.name, "")), MarketRules())
+    except OfferError as error:
+        raise Rejected("bad_model", str(error)) from None
+
+
+def _check_connection(region: RegionIntervals, name: str, lowest_w: int, highest_w: int) -> None:
+    resource = region.resource(name)
+    if resource is not None and not resource.lowest_w <= lowest_w <= highest_w <= resource.highest_w:
+        limits = f"{resource.lowest_w} to {resource.highest_w} W"
+        raise Rejected("bad_model", f"{name} exceeds the limits of its connection ({limits})")
+
+
+def on_plan(context: Context, content: bytes) -> None:
+    """Check a plan against the registered models, and store it. It replaces the plans that begin with it or later."""
+    region, books, given = RegionIntervals(context), DayAhead(context.records), DayPlan.decode(content)
+    day, assets = given.day, given.assets
+    if context.signer != region.parameters.operator:
+        raise Rejected("not_operator", f"only {region.parameters.operator}, the region's operator, may set its plan")
+    _check_day(region, day, assets)
+    earlier = [other for other in books.days() if other.start_s < day.start_s]
+    if earlier and earlier[-1].end_s > day.start_s:
+        raise Rejected("planned", f"an earlier plan lasts until {earlier[-1].end_s} s; begin the day there")
+    if sum(other.start_s >= region.first_open_s for other in earlier) >= PLANS_AHEAD_MAX:
+        raise Rejected("too_early", f"{PLANS_AHEAD_MAX} plans have not begun yet; submit again later")
+    _check_registered(assets, books.assets(day, assets.duration_s))
+    if len(given.reserve_w) != assets.count or min(given.reserve_w) < 0:
+        raise Rejected("bad_plan", "give a required reserve of 0 W or more for each interval")
+    try:
+        check_plan(assets, given.plan)
+    except CommitmentError as error:
+        raise Rejected("bad_plan", str(error)) from None
+    for other in books.days():
+        is_over = other.end_s < region.first_open_s and context.records.get(PAID_KEY + other.encode()) is not None
+        if is_over or other.start_s >= day.start_s:
+            _forget(context, other)
+    context.records.put(PLAN_KEY + day.encode(), content)
+
+
+def _check_registered(assets: Assets, registered: Assets) -> None:
+    known = dict(zip(names_of(registered), (*registered.units, *registered.stores), strict=True))
+    for name, model in zip(names_of(assets), (*assets.units, *assets.stores), strict=True):
+        if known.get(name) != model:
+            problem = "its owner has registered no such model for this day, or it begins in another state"
+            raise Rejected("other_model", f"{name[:60]!r}: {problem}; plan again")
+
+
+def _forget(context: Context, day: Interval) -> None:
+    for prefix in (PLAN_KEY, RELEASED_KEY, PAID_KEY):
+        for key, _ in context.records.items(prefix + day.encode()):
+            context.records.delete(key)
+
+
+def on_release(context: Context, content: bytes) -> None:
+    """Take a resource out of all plans, from the first open interval on."""
+    region, books, name = RegionIntervals(context), DayAhead(context.records), Release.decode(content).resource
+    resource, parameters = region.resource(name), region.parameters
+    if resource is None or not (resource.obeys(context.signer) or context.signer == parameters.operator):
+        raise Rejected("not_owner", f"{context.signer} may not release a resource named {name[:60]!r} in this region")
+    plans = (books.plan(day) for day in books.days() if day.end_s > region.first_open_s)
+    days = [one.day for one in plans if one and name in one.names and books.released(one.day, name) is None]
+    if not days:
+        raise Rejected("not_planned", f"{name} follows no plan in an open interval")
+    for day in days:
+        first = Interval(max(day.start_s, region.first_open_s), parameters.duration_s)
+        context.records.put(RELEASED_KEY + day.encode() + name.encode(), first.encode())
+        context.emit(RELEASED_EVENT, Released(day, name, first).encode())

@@ -1,0 +1,192 @@
+"""One region's side of the day-ahead stage, as rounds in which every present region sends a message and hears all.
+
+The region needs only its own grid. To rehearse the day, the regions couple all its intervals side by side. The first
+present region does the hub's calculations, and the others check them. If a region falls silent or sends an invalid
+message, the others begin again without it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Generator, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from copy import copy
+from dataclasses import dataclass
+from typing import Any, NamedTuple
+
+from coordinator.commitment.disclosure import RegionDay
+from coordinator.commitment.rehearsal import Rehearsal, Rehearsed, step_table
+from coordinator.commitment.stage import Planned, region_stage
+from coordinator.commitment.turn import MessageError
+from coordinator.consensus.errors import DecodeError
+from coordinator.interval.party.region_party import RegionKnowledge
+from coordinator.ledger.formats.codec import Long, Record
+from coordinator.market.coupling.excluded_region import ExcludedRegion
+from coordinator.market.coupling.hub import Hub
+from coordinator.market.coupling.public import PublicNetwork
+from coordinator.market.coupling.region import RegionAgent
+from coordinator.market.coupling.session import DEFAULT_ROUND_LIMIT
+from coordinator.market.errors import CertificateError, ProtocolError, RoundLimitError
+from protos.gridaccord.v1 import coupling_pb2 as pb
+from topology.regions import RegionGrid
+
+Heard = Mapping[str, bytes]
+
+
+class Outcome(NamedTuple):
+    """A region's plan, and for each region that the plan leaves out, the reason."""
+
+    planned: Planned
+    left_out: dict[str, str]
+
+
+def talk(
+    known: RegionKnowledge, day: RegionDay, ties_out: Sequence[tuple[str, ...]], joined: Collection[str]
+) -> Generator[bytes, Heard, Outcome]:
+    """Yield the region's message in each round, and receive those of all regions that spoke. Alone, it needs no round.
+
+    `ties_out` has the tie-lines that are out of service in each interval. Raises CommitmentError, SolverError.
+    """
+    names = known.public.interconnection.region_names
+    left_out = {name: "it did not join in time" for name in names if name not in joined and name != day.region}
+    while True:
+        present = [name for name in names if name not in left_out]
+        attempt = _attempt(known, day, ties_out, present)
+        try:
+            said = next(attempt)
+            while True:
+                heard = (yield said) if len(present) > 1 else {day.region: said}
+                if silent := [name for name in present if name not in heard]:
+                    left_out |= dict.fromkeys(silent, "it fell silent, or no longer waits for this region")
+                    break
+                said = attempt.send({name: heard[name] for name in present})
+        except StopIteration as end:
+            return Outcome(end.value, left_out)
+        except MessageError as error:
+            if error.region == day.region or error.region not in present:
+                raise
+            left_out[error.region] = str(error)
+
+
+def _attempt(
+    known: RegionKnowledge, day: RegionDay, ties_out: Sequence[tuple[str, ...]], present: Sequence[str]
+) -> Generator[bytes, Heard, Planned]:
+    # The stage tells networks apart by the identity of their grid.
+    networks = {ties: (copy(known.grid), known.public.without_ties(ties)) for ties in dict.fromkeys(ties_out)}
+    hours = [_Coupling(known, number, *networks[ties], present) for number, ties in enumerate(ties_out)]
+    stage = region_stage(day, present, known.rules)
+    reply: Any = None
+    while True:
+        try:
+            request = stage.send(reply)
+        except StopIteration as end:
+            planned: Planned = end.value
+            return planned
+        reply = (yield from _side_by_side(hours, request)) if isinstance(request, Rehearsal) else (yield request)
+
+
+@dataclass(frozen=True, slots=True)
+class _Bundle(Record):
+    """A region's messages for the intervals whose coupling has not ended."""
+
+    messages: tuple[Long, ...]
+
+
+def _side_by_side(hours: Sequence[_Coupling], request: Rehearsal) -> Generator[bytes, Heard, list[Rehearsed]]:
+    running = {number: hour.couple(request) for number, hour in enumerate(hours)}
+    said, found = {number: next(one) for number, one in running.items()}, {}
+    while said:
+        heard = yield _Bundle(tuple(said.values())).encode()
+        parts = {name: _unbundled(name, data, len(said)) for name, data in heard.items()}
+        for place, number in enumerate(list(said)):
+            try:
+                said[number] = running[number].send({name: own[place] for name, own in parts.items()})
+            except StopIteration as end:
+                found[number] = end.value
+                del said[number]
+    return [found[number] for number in running]
+
+
+def _unbundled(region: str, data: bytes, count: int) -> tuple[bytes, ...]:
+    try:
+        messages = _Bundle.decode(data).messages
+    except DecodeError as error:
+        raise MessageError(region, str(error)) from None
+    if len(messages) != count:
+        raise MessageError(region, f"it is about {len(messages)} intervals, not {count}")
+    return messages
+
+
+class _Coupling:
+    """A region's part in the coupling of one interval. It keeps its flowgates from one rehearsal to the next."""
+
+    def __init__(
+        self, known: RegionKnowledge, number: int, grid: RegionGrid, public: PublicNetwork, present: Sequence[str]
+    ) -> None:
+        self._known, self._number, self._grid, self._public = known, number, grid, public
+        self._names = public.interconnection.region_names
+        self._leader = present[0]
+        self._absent = {
+            name: ExcludedRegion(index, public, known.asset)
+            for index, name in enumerate(self._names)
+            if name not in present
+        }
+        self._agent = RegionAgent(grid, known.rules, known.secret, known.asset)
+        self._agent.join(public)
+        self._hub = Hub(public, known.rules, known.asset)
+        self._rehearsals = 0
+
+    def couple(self, request: Rehearsal) -> Generator[bytes, Heard, Rehearsed]:
+        """Couple the interval. Raises MessageError, which names the region at fault, and RoundLimitError."""
+        known, agent, hub, absent = self._known, self._agent, self._hub, self._absent.items()
+        # No real interval has these times, so the salts of a rehearsal reveal nothing about real offers.
+        self._rehearsals += 1
+        interval = pb.Interval(start_s=self._number, duration_s=self._rehearsals)
+        steps = step_table(request.offers[self._number], self._grid, known.rules)
+        with self._blaming():
+            heard = yield agent.commit(interval, steps, known.window)
+            commitments = self._in_order(heard, {name: one.commit(interval) for name, one in absent})
+            hub.start(interval, commitments, silent=[one.index for _, one in absent])
+            for number in range(1, DEFAULT_ROUND_LIMIT + 1):
+                heard = yield agent.submit()
+                stand_ins = {name: one.submit(interval, number, hub.gates) for name, one in absent}
+                result = yield from self._result(self._in_order(heard, stand_ins))
+                heard = yield agent.inject(result)
+                injections = self._in_order(heard, {name: one.inject(interval) for name, one in absent})
+                own_state = hub.copy().boundary_state(injections)
+                state = (yield own_state if self._leads else b"")[self._leader]
+                hub.adopt_state(injections, state)
+                heard = yield agent.vote(state)
+                decision = hub.tally(self._in_order(heard, {name: one.vote(result) for name, one in absent}))
+                agent.open_round(decision.opening)
+                if decision.agreement:
+                    agent.close()
+                    return Rehearsed(self._grid, self._public, agent.limits(), agent.clearing.loss_w.astype(float))
+            for name, vote in heard.items():
+                if not pb.Vote.FromString(vote).intervals[0].accept:
+                    raise MessageError(name, f"it still objects after {DEFAULT_ROUND_LIMIT} rounds")
+        raise RoundLimitError(f"a tie-line is overloaded after {DEFAULT_ROUND_LIMIT} rounds; check its limits")
+
+    @property
+    def _leads(self) -> bool:
+        return self._leader == self._grid.name
+
+    def _result(self, submissions: Sequence[bytes]) -> Generator[bytes, Heard, bytes]:
+        """Return the leader's result. All regions, the leader too, find an invalid submission after the same round."""
+        try:
+            proposed = self._hub.copy().clear(submissions) if self._leads else b""
+        except (ProtocolError, CertificateError):
+            proposed = b""
+        result = (yield proposed)[self._leader]
+        self._hub.adopt(submissions, result)
+        return result
+
+    def _in_order(self, heard: Heard, stand_ins: Heard) -> list[bytes]:
+        return [stand_ins[name] if name in stand_ins else heard[name] for name in self._names]
+
+    @contextmanager
+    def _blaming(self) -> Iterator[None]:
+        try:
+            yield
+        except (ProtocolError, CertificateError) as error:
+            region = self._names[error.region] if 0 <= error.region < len(self._names) else self._leader
+            raise MessageError(region, str(error)) from None

@@ -1,0 +1,123 @@
+"""The calls with which owners and operators take part in the day-ahead stage. Each is safe to repeat."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Collection, Generator, Mapping
+from contextlib import suppress
+from typing import TypeVar
+
+from coordinator.commitment.model import Assets
+from coordinator.day_ahead import board, books
+from coordinator.day_ahead.board import Board, Leave, Post, Rounds, round_key
+from coordinator.day_ahead.books import DayAhead, DayPlan, Models
+from coordinator.interval.statements.topics import Interval
+from coordinator.node.network.node_calls import NodeCalls
+from coordinator.node.setup.errors import CallFailed, ServiceError
+
+_LOOK_S = 0.1
+_LOOK_MOST_S = 2.0
+_NOT_AWAITED = "not_awaited"
+_T = TypeVar("_T")
+
+Talk = Generator[bytes, Mapping[str, bytes], _T]
+"""A region's side of the rounds: it yields its message, and receives those of all regions that have spoken."""
+
+
+class DayAheadRefused(ServiceError):
+    """A chain refused a transaction of the day-ahead stage."""
+
+
+async def _submit(calls: NodeCalls, kind: str, content: bytes, harmless: str = "") -> None:
+    reply = await calls.send(kind, content)
+    if reply.code not in ("", harmless):
+        raise DayAheadRefused(f"chain {calls.genesis.name}: {kind}: {reply.code}: {reply.detail}")
+
+
+async def read_day_ahead(region: NodeCalls) -> DayAhead:
+    """Return the models and plans on a region's chain. Raises CallFailed."""
+    keys = (books.MODEL_KEY, books.PLAN_KEY, books.RELEASED_KEY)
+    return DayAhead.of(await region.view(*(books.PREFIX + key for key in keys)))
+
+
+async def register(region: NodeCalls, day: Interval, assets: Assets) -> None:
+    """Register units and stores for a day. Raises DayAheadRefused, CallFailed."""
+    await _submit(region, books.MODELS, Models(day, assets).encode())
+
+
+async def set_plan(region: NodeCalls, planned: DayPlan) -> None:
+    """Put a plan on the region's chain. Raises DayAheadRefused, CallFailed."""
+    await _submit(region, books.PLAN, planned.encode())
+
+
+class HubRounds:
+    """A region's part in the rounds of one day on the hub's chain. All methods raise DayAheadRefused and CallFailed."""
+
+    def __init__(self, hub: NodeCalls, region: str, day: Interval) -> None:
+        self._hub = hub
+        self._region = region
+        self._day = day
+
+    async def talk(
+        self,
+        begin: Callable[[Collection[str]], Talk[_T]],
+        on_round: Callable[[int, list[str]], None],
+        *,
+        alone: bool = False,
+    ) -> _T:
+        """Join the day, and carry the messages of `begin(regions that have joined)` until it returns.
+
+        With `alone`, the region does not join, and `begin` must return without a message.
+        Rounds that the hub has already are read from there, so an interrupted region catches up. A region that the hub
+        no longer waits for hears only itself. `on_round` gets the number of each round, and the regions that spoke.
+        """
+        if alone:
+            await self.leave()
+        heard = {self._region: b""} if alone else await self._exchange(0, b"")
+        talk, number = begin(heard.keys()), 0
+        on_round(number, [*heard])
+        said = await asyncio.to_thread(_step, talk, None)
+        while not isinstance(said, StopIteration):
+            number += 1
+            heard = await self._exchange(number, said)
+            on_round(number, [*heard])
+            said = await asyncio.to_thread(_step, talk, heard)
+        result: _T = said.value
+        return result
+
+    async def leave(self) -> None:
+        """Tell the other regions not to wait. If the hub does not answer, its deadline has the same effect."""
+        with suppress(CallFailed):
+            await _submit(self._hub, board.LEAVE, Leave(self._day, self._region).encode())
+
+    async def _exchange(self, number: int, message: bytes) -> dict[str, bytes]:
+        if len(message) > board.MESSAGE_MAX:
+            problem = f"a message has {len(message):,} bytes, and the hub carries {board.MESSAGE_MAX:,}"
+            raise DayAheadRefused(f"region {self._region}: {problem}; plan fewer intervals at once")
+        if self._region not in await self._messages(number):
+            await _submit(self._hub, board.POST, Post(self._day, self._region, number, message).encode(), _NOT_AWAITED)
+        pause_s = _LOOK_S
+        while (rounds := await self._rounds()) and self._region in rounds.present and rounds.round <= number:
+            await asyncio.sleep(pause_s)
+            pause_s = min(1.2 * pause_s, _LOOK_MOST_S)
+        heard = await self._messages(number) if rounds and self._region in rounds.present else {}
+        if heard.get(self._region, message) != message:
+            problem = "it has sent other messages about this day before, so its data has changed"
+            raise DayAheadRefused(f"region {self._region}: {problem}; run the command again to plan alone")
+        return heard | {self._region: message}
+
+    async def _rounds(self) -> Rounds | None:
+        view = await self._hub.view(board.PREFIX + board.DAY_KEY + self._day.encode())
+        return Board.of(view).days().get(self._day)
+
+    async def _messages(self, number: int) -> dict[str, bytes]:
+        view = await self._hub.view(board.PREFIX + round_key(self._day, number))
+        return Board.of(view).messages(self._day, number)
+
+
+def _step(talk: Talk[_T], heard: Mapping[str, bytes] | None) -> bytes | StopIteration:
+    """Return the next message, or the end of the talk. A thread cannot raise StopIteration into a coroutine."""
+    try:
+        return next(talk) if heard is None else talk.send(heard)
+    except StopIteration as end:
+        return end

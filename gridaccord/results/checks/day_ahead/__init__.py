@@ -1,0 +1,5 @@
+"""The verification of the day-ahead stage.
+
+unit_rules  recomputes a unit's limits, cost and revenue, by the documented rules
+plans       checks all plans, schedules and side payments of a run
+"""

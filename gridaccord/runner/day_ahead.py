@@ -1,0 +1,82 @@
+"""The day-ahead plans of a run. They are made once, before the chains start, and kept in the run's folder."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+
+from coordinator.commitment.disclosure import Turn
+from coordinator.commitment.stage import Planned, Stage
+from coordinator.consensus.errors import DecodeError
+from coordinator.day_ahead.books import DayPlan
+from coordinator.interval.statements.topics import Interval
+from coordinator.ledger.formats.codec import Int64, Record
+from coordinator.ledger.storage.files import replace_file
+from coordinator.node.setup.errors import ConfigurationError
+from gridaccord.runner.run_folder import RunFolder
+from gridaccord.scenario.day_ahead.inputs import days
+from gridaccord.scenario.day_ahead.planning import PlannedDay, planned_days
+from gridaccord.scenario.market import ScenarioMarket
+from topology.dc import build_dc_network
+from topology.regions import RegionCut, cut_network
+from topology.varying import Values, varied_grid
+
+_FILE = "plans.bin"
+
+
+@dataclass(frozen=True, slots=True)
+class _Day(Record):
+    plans: tuple[tuple[str, DayPlan], ...]
+    turn: Turn
+    reserve_w: tuple[Int64, ...]
+    is_settled: bool
+
+
+@dataclass(frozen=True, slots=True)
+class _Days(Record):
+    MAGIC = b"gridaccord plans 1"
+    days: tuple[_Day, ...]
+
+
+def make_plans(market: ScenarioMarket) -> list[PlannedDay]:
+    """Take all regions through the day-ahead stage in this process. Raises CommitmentError, SolverError."""
+
+    def cut_with(values: Values) -> RegionCut:
+        grid = varied_grid(market.case.grid, values)
+        return cut_network(build_dc_network(grid), tuple(market.region_of_site[bus.id] for bus in grid.buses))
+
+    return [*planned_days(market.intervals, market.region_days, cut_with, market.parameters.rules)]
+
+
+def plans_for_chains(day: PlannedDay) -> dict[str, DayPlan]:
+    """Return each region's plan as its chain takes it."""
+    span = Interval(day.intervals[0].start_s, day.intervals[-1].end_s - day.intervals[0].start_s)
+    return {
+        region: DayPlan(span, own.assets, day.stage.planned[region].plan, tuple(own.reserve_w))
+        for region, own in day.inputs.items()
+    }
+
+
+def store_plans(folder: RunFolder, planned: Sequence[PlannedDay]) -> None:
+    """Write the plans, so that the run keeps them if it is resumed with another solver."""
+    common = (next(iter(day.stage.planned.values())) for day in planned)
+    stored = (
+        _Day(tuple(plans_for_chains(day).items()), one.turn, one.reserve_w, one.is_settled)
+        for day, one in zip(planned, common, strict=True)
+    )
+    replace_file(folder.path / _FILE, _Days(tuple(stored)).encode())
+
+
+def stored_plans(folder: RunFolder, market: ScenarioMarket) -> list[PlannedDay]:
+    """Return the plans with which a run began. Raises ConfigurationError."""
+    path, found = folder.path / _FILE, []
+    try:
+        stored = list(zip(days(market.intervals), _Days.decode(path.read_bytes()).days, strict=True))
+    except (OSError, DecodeError, ValueError):
+        raise ConfigurationError(f"{path}: the file is missing or damaged; restore it") from None
+    for numbers, day in stored:
+        given = market.region_days(numbers.start, len(numbers))
+        inputs = {region: replace(given[region], assets=own.assets) for region, own in day.plans}
+        planned = {region: Planned(own.plan, day.turn, day.reserve_w, day.is_settled) for region, own in day.plans}
+        found.append(PlannedDay(market.intervals[numbers.start : numbers.stop], inputs, Stage(planned, 0)))
+    return found

@@ -1,0 +1,90 @@
+"""Regions that each know only their own grid reach the plan of the stage in one process, also if one of them fails."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from pathlib import Path
+
+import pytest
+
+from coordinator.commitment.turn import MessageError
+from coordinator.day_ahead.talking import Outcome, talk
+from coordinator.interval.party.region_party import RegionKnowledge
+from coordinator.market.coupling.interval_state import PublicationWindow
+from coordinator.market.coupling.public import PublicNetwork
+from coordinator.market.coupling.region import RegionAgent
+from coordinator.market.offers import MarketRules
+from gridaccord.runner.day_ahead import make_plans
+from gridaccord.scenario.market import ScenarioMarket, market_of
+from gridaccord.scenario.scenario import read_scenario
+from tests.coordinator.day_ahead.support import scenario_file
+from topology.case_files import read_case
+from topology.dc import build_dc_network
+from topology.regions import cut_network
+
+GARBAGE = b"\x00\x00\x00\x04" + b"\x00\x00\x00\x01\xff" * 4
+"""A bundle with an invalid message for each of the four intervals."""
+Spoil = Callable[[int, str, bytes], bytes | None]
+"""Takes a round, a region and its message. Returns what the others hear."""
+
+
+def market(folder: Path, **changes: object) -> ScenarioMarket:
+    scenario = read_scenario(scenario_file(folder, **changes))
+    return market_of(scenario, read_case(scenario.case))
+
+
+def talked(given: ScenarioMarket, spoil: Spoil = lambda number, region, said: said) -> dict[str, Outcome]:
+    """Carry the messages as the hub does. A region that fails or falls silent has no outcome."""
+    grid, rules = given.case.grid, MarketRules()
+    cut = cut_network(build_dc_network(grid), tuple(given.region_of_site[bus.id] for bus in grid.buses))
+    secrets = {one.name: one.name.encode().ljust(32) for one in cut.regions}
+    equivalents = [RegionAgent(one, rules, secrets[one.name]).boundary_equivalent() for one in cut.regions]
+    public, days = PublicNetwork(cut.interconnection, equivalents), given.region_days(0, len(given.intervals))
+    known = {
+        one.name: RegionKnowledge(one, public, rules, secrets[one.name], "EUR", PublicationWindow())
+        for one in cut.regions
+    }
+    talks = {name: talk(own, days[name], [()] * len(given.intervals), known) for name, own in known.items()}
+    heard: dict[str, bytes] = {}
+    outcomes = {}
+    for number in range(1000):
+        said = {}
+        for name in heard if number else talks:
+            try:
+                said[name] = spoil(number, name, talks[name].send(heard) if number else next(talks[name]))
+            except StopIteration as end:
+                outcomes[name] = end.value
+            except MessageError:
+                pass
+        if not (heard := {name: message for name, message in said.items() if message is not None}):
+            return outcomes
+    raise AssertionError("the rounds do not end")
+
+
+@pytest.mark.parametrize("keys", [{}, {"security": "n-1", "losses": True}])
+def test_the_rounds_give_the_plan_of_one_process(tmp_path: Path, keys: dict[str, object]) -> None:
+    given = market(tmp_path, **keys)
+    (day,), outcomes = make_plans(given), talked(given)
+    for region, expected in day.stage.planned.items():
+        found = outcomes[region]
+        assert not found.left_out
+        assert [unit.on for unit in found.planned.plan.units] == [unit.on for unit in expected.plan.units]
+        assert found.planned.turn.cost_micro == pytest.approx(expected.turn.cost_micro, rel=1e-3)
+
+
+@pytest.mark.parametrize(
+    ("culprit", "message"),
+    [("west", None), ("north", None), ("west", GARBAGE), ("north", GARBAGE), ("east", b"?")],
+    ids=["silent leader", "silent", "invalid leader", "invalid", "malformed"],
+)
+def test_the_others_go_on_without_a_silent_or_invalid_region(
+    tmp_path: Path, culprit: str, message: bytes | None
+) -> None:
+    given = market(tmp_path)
+    for first in (1, 3):
+        outcomes = talked(
+            given, lambda number, name, said, first=first: message if name == culprit and number >= first else said
+        )  # type: ignore[misc]
+        others = [name for name in given.regions if name != culprit]
+        assert [[*outcomes[name].left_out] for name in others] == [[culprit]] * 2
+        assert outcomes[others[0]].planned.turn == outcomes[others[1]].planned.turn
