@@ -39,7 +39,7 @@ def outage_factors(network: DcNetwork) -> tuple[IntArray, FloatArray]:
     weighted = ends * (network.susceptance_w_per_rad / _MW)[:, None]
     grounded = ends.T @ weighted
     first = np.unique(network.components, return_index=True)[1]
-    grounded[first, first] += np.abs(grounded).max()
+    grounded[first, first] += 1 + np.abs(grounded).max()
     passed = weighted @ np.linalg.solve(grounded, ends.T)
     outages = np.flatnonzero(network.security.can_fail & (np.abs(1 - passed.diagonal()) > 1e-7))
     factors = passed[:, outages] / (1 - passed.diagonal()[outages])
