@@ -43,6 +43,7 @@ _SLOW = (
     "benchmarks/test_lost_hosts.py",
     "actors/cluster/test_ray_cluster.py",
     "gridaccord/runner/test_network.py",
+    "coordinator/day_ahead/test_run.py",
     "actors/cluster/test_confinement.py",
     "gridaccord/runner/test_interruptions.py",
     "gridaccord/runner/test_machines.py",

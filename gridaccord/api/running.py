@@ -115,6 +115,8 @@ def run(
     with locked_folder(folder.path, create=not resume):
         doing = "continuing the run" if resume else "creating keys, ledgers and devices"
         listener.say(f"{given.name}: {doing} in {folder.path}")
+        if given.commitment and not folder.consortium.exists():
+            listener.say("the areas first decide which units run; this can take a minute for each day")
         is_old = resume and is_of_first_release(folder, given)
         if not is_old or folder.manifest().get("state") != COMPLETE:
             if is_old:

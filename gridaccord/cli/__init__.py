@@ -8,6 +8,7 @@ accounts/    commands for payments, bills and contracts
 proofs/      commands that check a ledger, or prove a fact in it
 example      `gridaccord example`
 simulate     `gridaccord simulate`
+plan         `gridaccord plan`
 run          `gridaccord run`
 __main__     `python -m gridaccord.cli`
 """
@@ -71,6 +72,7 @@ COMMANDS = {
     "party": (ACCOUNTS, "gridaccord.cli.accounts.party"),
     "origin": (ACCOUNTS, "gridaccord.cli.accounts.origin"),
     "submit": (ACCOUNTS, "gridaccord.cli.consortium.serve"),
+    "plan": (OPERATE, "gridaccord.cli.plan"),
     "outcome": (ACCOUNTS, "gridaccord.cli.accounts.pay"),
     "prove": (PROOFS, "gridaccord.cli.proofs.prove"),
     "verify": (PROOFS, "gridaccord.cli.proofs.prove"),

@@ -57,6 +57,7 @@ LONG_WALKS = [
         "guides/change-grid",
     ],
     ["guides/gateway"],
+    ["guides/day-ahead"],
 ]
 """Pages that are read one after another, in the same folder."""
 
