@@ -14,7 +14,7 @@ import typer
 
 from coordinator.commitment.costs import switches
 from coordinator.commitment.disclosure import RegionDay
-from coordinator.commitment.model import INTERVALS_MAX, MILLION
+from coordinator.commitment.model import INTERVALS_MAX, MILLION, Assets
 from coordinator.day_ahead import board, books
 from coordinator.day_ahead.books import DayPlan, names_of
 from coordinator.day_ahead.talking import Outcome, talk
@@ -35,6 +35,7 @@ from gridaccord.scenario.cases import SECONDS_PER_HOUR, MarketInterval, interval
 from gridaccord.scenario.day_ahead.inputs import region_days
 from gridaccord.scenario.units import unit_offers
 from topology.case_files import read_case
+from topology.errors import suggestion
 from topology.grid import Case, load_name
 
 _ROUNDING_W = 2000
@@ -51,6 +52,9 @@ def plan(
     chain: Annotated[str, typer.Option("--chain", help="The region. Default: the only one of the node.")] = "",
     alone: Annotated[bool, typer.Option("--alone", help="Plan without other regions, and expect no trade.")] = False,
     again: Annotated[bool, typer.Option("--again", help="Replace the day's plan, and drop all later ones.")] = False,
+    without: Annotated[
+        list[str] | None, typer.Option(metavar="RESOURCE", help="Leave a registered unit or store out of the plan.")
+    ] = None,
     as_json: AsJson = False,
     quiet: Annotated[bool, typer.Option("--quiet", help="Show no progress.")] = False,
 ) -> None:
@@ -63,7 +67,7 @@ def plan(
     region = _region(opened, chain)
     intervals = _intervals(case, str(forecast), start, hours)
     operator = _Operator(opened, region, intervals, (lambda _: None) if quiet else partial(typer.echo, err=True))
-    found = asyncio.run(operator.run(case, alone=alone, again=again))
+    found = asyncio.run(operator.run(case, without or (), alone=alone, again=again))
     if as_json:
         typer.echo(json.dumps(found, indent=2))
     else:
@@ -109,15 +113,15 @@ class _Operator:
         self._hub_name = _chains_with(home, board.NAME)[0]
         self._calls, self._hub = NodeCalls(home.path, region), NodeCalls(home.path, self._hub_name)
 
-    async def run(self, case: Case, *, alone: bool, again: bool) -> dict[str, object]:
+    async def run(self, case: Case, without: Sequence[str], *, alone: bool, again: bool) -> dict[str, object]:
         """Register and plan. Return the result as values for JSON."""
         try:
-            return await self._run(case, alone, again)
+            return await self._run(case, without, alone, again)
         finally:
             await self._calls.close()
             await self._hub.close()
 
-    async def _run(self, case: Case, alone: bool, again: bool) -> dict[str, object]:
+    async def _run(self, case: Case, without: Sequence[str], alone: bool, again: bool) -> dict[str, object]:
         view = await self._calls.view(PARAMETERS_PREFIX, RESOURCES_PREFIX)
         here, name = RegionIntervals.of(view), self._calls.organization
         public = read_public(self._home.chain_folder(self._hub_name), here.parameters.topology)
@@ -141,7 +145,10 @@ class _Operator:
         if not is_operator:
             return found
         assets = (await read_day_ahead(self._calls)).assets(self._day, here.parameters.duration_s)
+        assets = _without(assets, without)
         site_of = {one: resources[one].bus for one in names_of(assets)}
+        for new in (one for one, site in site_of.items() if site not in known.grid.network.site_ids):
+            raise ConfigurationError(f"{new} is at a bus that the grid of genesis lacks; add --without {new}")
         others = [[offer for offer in own if offer.id not in site_of] for own in offers]
         day = replace(expected, assets=assets, site_of=site_of, offers=others)
         # An interruption is no Exception. The region then stays on the hub, so that it can catch up.
@@ -182,6 +189,14 @@ class _Operator:
                 self._say(f"round {number}: {', '.join(regions)}")
 
         return await rounds.talk(partial(talk, known, day, ties_out), show, alone=alone)
+
+
+def _without(assets: Assets, names: Sequence[str]) -> Assets:
+    for unknown in (name for name in names if name not in names_of(assets)):
+        problem = f"{unknown} is not registered for this day{suggestion(unknown, names_of(assets))}"
+        raise ConfigurationError(f"--without: {problem}")
+    units = tuple(one for one in assets.units if one.name not in names)
+    return replace(assets, units=units, stores=tuple(one for one in assets.stores if one.name not in names))
 
 
 def _doubts(outcome: Outcome) -> list[str]:
