@@ -18,6 +18,7 @@ from unittest.mock import patch
 import ray
 
 from actors.cluster.sources import source_archive
+from coordinator.node.setup.errors import ServiceError
 
 _ENVIRONMENT = {
     "RAY_USAGE_STATS_ENABLED": "0",
@@ -37,7 +38,8 @@ def connect(address: str | None, own_cpus: int | None = None) -> None:
     """Connect to the cluster at `address`. The default is RAY_ADDRESS or, if that is unset, a new local cluster.
 
     If the cluster is already running, its workers get a copy of this source code, because their machines may have a
-    different version installed. Raises ConnectionError if the cluster does not answer.
+    different version installed. Raises ConnectionError if the cluster does not answer, and ServiceError if it does not
+    start or refuses this process.
 
     In a new local cluster, workers import the installed package instead, which saves several seconds. The local cluster
     has `own_cpus` logical CPUs, by default one for each core. `ray.shutdown` stops it.
@@ -81,7 +83,17 @@ def confined_to_machine() -> Iterator[None]:
 
 def _start(address: str, **options: Any) -> None:
     quiet: dict[str, Any] = {"include_dashboard": False, "log_to_driver": False, "logging_level": logging.ERROR}
-    ray.init(address=address, **quiet, **options)
+    try:
+        ray.init(address=address, **quiet, **options)
+    except ConnectionError:
+        raise
+    except Exception as error:  # Ray reports a timeout or another version of itself with no class of its own.
+        cause = " ".join(str(error).split())[:300]
+        if address == OWN_CLUSTER:
+            remedy = "try again when the machine is less busy, or use `run --in-process`"
+            raise ServiceError(f"Ray did not start ({cause}); {remedy}") from error
+        remedy = "use the cluster's versions of Python and Ray, and its token"
+        raise ServiceError(f"cannot join the Ray cluster at {address} ({cause}); {remedy}") from error
 
 
 def _check_answers(address: str) -> None:
