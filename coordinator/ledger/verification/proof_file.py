@@ -16,7 +16,7 @@ from __future__ import annotations
 import json
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, replace
 
 from pydantic import TypeAdapter, ValidationError
 
@@ -39,6 +39,7 @@ from coordinator.ledger.machine.genesis import ChainIdentity, Format2Genesis, Fo
 from coordinator.ledger.machine.view import View
 from coordinator.ledger.storage.store import Store
 from coordinator.ledger.verification.proofs import prove_finality, verify_history
+from coordinator.ledger.verification.trusted import TrustedCheckpoint
 
 FORMAT = "gridaccord-proof-1"
 _OF_FORMAT_2 = "gridaccord-ledger-2-proof-1"
@@ -194,9 +195,9 @@ Say = Callable[[Shown], str]
 """A function that describes the proven data in one sentence. Raises InvalidProof or DecodeError."""
 
 
-def verified(proof: ProofFile, say: Say, scheme: Scheme) -> str:
+def verified(proof: ProofFile, say: Say, scheme: Scheme, checkpoint: TrustedCheckpoint | None = None) -> str:
     """Verify a proof, and return its statement. Raises InvalidProof with the name of the check that failed."""
-    header = proven_header(proof, scheme)
+    header = proven_header(proof, scheme, checkpoint)
     known = {entry.key: entry.value for entry in proof.entries}
     state = PartialState(lambda key: _shown_entry(known, key))
     with _named("content"):
@@ -208,7 +209,7 @@ def verified(proof: ProofFile, say: Say, scheme: Scheme) -> str:
     return statement
 
 
-def proven_header(proof: ProofFile, scheme: Scheme) -> Header:
+def proven_header(proof: ProofFile, scheme: Scheme, checkpoint: TrustedCheckpoint | None = None) -> Header:
     """Return the final header to which all entries and the receipt of a proof lead. Raises InvalidProof."""
     salt_size = len(NO_SALT)
     if isinstance(proof.chain, Format2Identity):
@@ -218,6 +219,9 @@ def proven_header(proof: ProofFile, scheme: Scheme) -> Header:
                 raise InvalidProof("chain: its id and validators do not follow from its genesis document")
     with _named("finality"):
         header = _final_header(proof.chain, proof.finality, scheme)
+    if checkpoint is not None:
+        changes = [decode_header(change.header) for change in proof.finality.new_validators]
+        checkpoint.check_signers(changes, decode_header(proof.finality.certified))
     for entry in proof.entries:
         with _named(f"entry {entry.key.decode('ascii', 'replace')}"):
             hashed = value_hash(entry.salt, entry.value)
@@ -339,14 +343,24 @@ def prove(
 
 
 def proven_finality(store: Store, header: Header) -> Finality:
-    """Return the proof that a stored header is final."""
-    certificate, certified, history = prove_finality(store, header.height)
-    changes = (
-        NewValidators(one.header.encode(), one.certificate.encode(), one.next_validators)
-        for one in store.boundaries()
-        if one.header.epoch < certified.epoch and one.header.validators_root != one.header.next_validators_root
-    )
+    """Return the proof that a stored header is final.
+
+    The certificate comes from the validators of the last block, so the proof suits a recent checkpoint.
+    """
+    last = max(header.height, store.state.header.height)
+    ends = [one for one in store.boundaries() if one.header.height < last]
+    ends = [one for one in ends if one.header.validators_root != one.header.next_validators_root]
+    certificate, certified, history = prove_finality(store, header.height, ends[-1].header.height + 1 if ends else 0)
+    changes = (NewValidators(one.header.encode(), one.certificate.encode(), one.next_validators) for one in ends)
     return Finality(tuple(changes), certificate.encode(), certified.encode(), history, header.encode())
+
+
+def recertified(store: Store, proof: ProofFile) -> ProofFile:
+    """Return the same proof with a certificate of the validators in office. Raises InvalidProof, DecodeError."""
+    header = store.header_by_digest(decode_header(proof.finality.header).digest)
+    if header is None:
+        raise InvalidProof("the proof's block is not in this ledger; the proof is forged, or the node is behind")
+    return replace(proof, finality=proven_finality(store, header))
 
 
 def proven_entry(tree: StateTree, key: bytes, value: bytes) -> Entry:

@@ -31,6 +31,7 @@ from coordinator.ledger.verification.proof_file import (
     proven_finality,
     proven_header,
 )
+from coordinator.ledger.verification.trusted import TrustedCheckpoint
 from coordinator.node.parties.entries import own_keys
 from coordinator.node.parties.requests import Page
 
@@ -89,12 +90,18 @@ class Excerpt:
         return replace(self.whole, statement=statement, kind=kind, subject=subject, entries=entries)
 
 
-def join_pages(pages: Sequence[ProofFile], chain_id: bytes, public_key: bytes, scheme: Scheme) -> Excerpt:
+def join_pages(
+    pages: Sequence[ProofFile],
+    chain_id: bytes,
+    public_key: bytes,
+    scheme: Scheme,
+    checkpoint: TrustedCheckpoint | None = None,
+) -> Excerpt:
     """Check that all entries are from one final state of this chain, and join them. Raises InvalidProof."""
     whole = replace(pages[0], entries=tuple(entry for page in pages for entry in page.entries))
     if whole.chain.chain_id != chain_id or len(whole.subject) != 1:
         raise InvalidProof("the answer is no excerpt of the expected chain; ask another node")
-    excerpt = Excerpt(whole.subject[0], proven_header(whole, scheme), whole)
+    excerpt = Excerpt(whole.subject[0], proven_header(whole, scheme, checkpoint), whole)
     if excerpt.participant.public_key != public_key:
         raise InvalidProof("the answer is about another party; ask another node")
     return excerpt

@@ -2,6 +2,7 @@
 
 card.yaml             `Card`: public, and the same for all parties of a region
 keys/participant.key  Ed25519, the party's only secret
+checkpoint.txt        optional: a `TrustedCheckpoint`, against which every answer is checked
 """
 
 from __future__ import annotations
@@ -12,11 +13,12 @@ from typing import Annotated
 from pydantic import Field
 
 from coordinator.ledger.storage.keys import load_key
+from coordinator.ledger.verification.trusted import TrustedCheckpoint
 from coordinator.node.parties.remote import RemoteRegion
 from coordinator.node.setup.home import Key, Strict, read_settings
 from coordinator.node.setup.identity import Credentials
 
-CARD, KEY = "card.yaml", "keys/participant.key"
+CARD, KEY, CHECKPOINT = "card.yaml", "keys/participant.key", "checkpoint.txt"
 
 
 class CardNode(Strict):
@@ -41,4 +43,6 @@ def open_party(folder: Path | str) -> RemoteRegion:
     card = read_settings(Path(folder, CARD), Card)
     nodes = [(node.address, bytes.fromhex(node.public_key)) for node in card.nodes]
     credentials = Credentials(b"", b"", card.authority.encode())
-    return RemoteRegion(bytes.fromhex(card.chain_id), nodes, credentials, load_key(Path(folder, KEY)))
+    file = Path(folder, CHECKPOINT)
+    checkpoint = TrustedCheckpoint.read(file) if file.exists() else None
+    return RemoteRegion(bytes.fromhex(card.chain_id), nodes, credentials, load_key(Path(folder, KEY)), checkpoint)

@@ -14,6 +14,7 @@ from coordinator.ledger.errors import InvalidProof
 from coordinator.ledger.formats.receipt import Receipt
 from coordinator.ledger.formats.transaction import Transaction, sign_transaction
 from coordinator.ledger.verification.proof_file import decode_proof_file, proven_header
+from coordinator.ledger.verification.trusted import TrustedCheckpoint
 from coordinator.node.network.client import Client
 from coordinator.node.parties.excerpts import Excerpt, join_pages
 from coordinator.node.parties.requests import PARTY_CALLS_PER_S, Page, sign_request
@@ -38,6 +39,7 @@ class RemoteRegion:
     nodes: Sequence[tuple[str, bytes]]
     credentials: Credentials
     signer: Signer
+    checkpoint: TrustedCheckpoint | None = None
 
     async def read(self, last: int = 0) -> Excerpt:
         """Return the party's proven entries, with bills and payments of the `last` intervals. Raises CallFailed."""
@@ -48,7 +50,7 @@ class RemoteRegion:
                 reply = await client.call("ReadOwn", self._request(node, wanted))
                 pages.append(decode_proof_file(reply.proof.encode()))
                 if not (wanted := reply.next_page):
-                    return join_pages(pages, self.chain_id, self.signer.public_key, Ed25519Scheme())
+                    return join_pages(pages, self.chain_id, self.signer.public_key, Ed25519Scheme(), self.checkpoint)
                 await asyncio.sleep(1 / PARTY_CALLS_PER_S)
             raise CallFailed(f"{client.address}: the answer has over {_PAGES_MAX:,} pages; ask for fewer intervals")
 
@@ -66,7 +68,7 @@ class RemoteRegion:
         async def ask(client: Client, node: bytes) -> Receipt:
             reply = await client.call("SubmitOwn", self._request(node, signed.encoded), _FINAL_WITHIN_S)
             proof = decode_proof_file(reply.proof.encode())
-            proven_header(proof, Ed25519Scheme())
+            proven_header(proof, Ed25519Scheme(), self.checkpoint)
             if proof.chain.chain_id != self.chain_id or proof.outcome is None:
                 raise InvalidProof("the answer has no receipt of the expected chain")
             receipt = Receipt.decode(proof.outcome.receipt)

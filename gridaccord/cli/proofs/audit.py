@@ -16,9 +16,12 @@ import typer
 
 from coordinator.consensus.signing import Ed25519Scheme
 from coordinator.interval.chain.region import RegionIntervals
+from coordinator.ledger.errors import InvalidProof
 from coordinator.ledger.machine.readings import reading_rules
+from coordinator.ledger.storage.store import Store
 from coordinator.ledger.verification.audit import AuditReport, Finding
 from coordinator.ledger.verification.audit import audit as audit_ledger
+from coordinator.ledger.verification.trusted import TrustedCheckpoint
 from coordinator.node.setup.modules import MODULES
 from gridaccord.results.run_ledgers import chain_file, is_region
 
@@ -33,6 +36,13 @@ ChainId = Annotated[
     str | None,
     typer.Option(metavar="HEX", help="The id that the chain must have. `gridaccord init` shows it."),
 ]
+CheckpointFile = Annotated[
+    Path | None,
+    typer.Option(
+        metavar="FILE",
+        help="A recent checkpoint from somebody you trust. It exposes forgeries by former validators.",
+    ),
+]
 AsJson = Annotated[bool, typer.Option("--json", help="Print one JSON object.")]
 Quiet = Annotated[bool, typer.Option("--quiet", help="Show no progress.")]
 
@@ -43,15 +53,19 @@ def audit(
     as_json: AsJson = False,
     quiet: Quiet = False,
     bills: Annotated[bool, typer.Option("--bills/--no-bills", help="Compare bills with meter readings.")] = True,
+    checkpoint: CheckpointFile = None,
 ) -> None:
     """Verify a ledger's certificates, hashes, roots and invariants, and check its bills against the readings.
 
     An error message names the table, the height and the field in which the error was found.
     """
     file = path / LEDGER_FILE if path.is_dir() else path
+    trusted = None if checkpoint is None else TrustedCheckpoint.read(checkpoint)
     started = time.monotonic()
     progress = _ignore if quiet else _Progress(time.monotonic)
     report = audit_ledger(file, MODULES, Ed25519Scheme(), chain_id=read_chain_id(chain_id), progress=progress)
+    if trusted is not None and report.valid:
+        report = replace(report, finding=_other_history(file, trusted))
     if bills and report.valid and is_region(file):
         report = replace(report, finding=_wrong_bill(file, report))
     seconds = time.monotonic() - started
@@ -59,11 +73,20 @@ def audit(
         document = {"valid": report.valid, **asdict(report), "seconds": round(seconds, 3)}
         typer.echo(json.dumps(document, indent=2, allow_nan=False))
     else:
-        _show(report, seconds, trusted=chain_id is not None)
+        _show(report, seconds, trusted=chain_id is not None or trusted is not None)
     if report.finding is not None:
         if not as_json:
             typer.echo(f"error: {report.finding}", err=True)
         raise typer.Exit(1)
+
+
+def _other_history(ledger: Path, checkpoint: TrustedCheckpoint) -> Finding | None:
+    try:
+        with Store.open(ledger, read_only=True) as store:
+            checkpoint.check_ledger(store)
+    except InvalidProof as error:
+        return Finding("blocks", None, "checkpoint", str(error))
+    return None
 
 
 def _wrong_bill(ledger: Path, report: AuditReport) -> Finding | None:

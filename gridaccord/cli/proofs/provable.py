@@ -30,6 +30,7 @@ from coordinator.ledger.machine.registry import reputation
 from coordinator.ledger.machine.view import View
 from coordinator.ledger.storage.store import Store
 from coordinator.ledger.verification.proof_file import Found, ProofFile, Shown, prove, transaction_of, verified
+from coordinator.ledger.verification.trusted import TrustedCheckpoint
 from coordinator.market.offers import MICRO
 from coordinator.node.parties.excerpts import Excerpt
 from gridaccord.cli.accounts.contract import described, printable
@@ -78,13 +79,13 @@ def prove_own(excerpt: Excerpt, kind: str, given: Sequence[str]) -> ProofFile:
         raise InvalidProof(f"among the entries of {excerpt.party}: {error}") from None
 
 
-def sentence_of(proof: ProofFile, scheme: Scheme) -> str:
+def sentence_of(proof: ProofFile, scheme: Scheme, checkpoint: TrustedCheckpoint | None = None) -> str:
     """Verify a proof, and return its sentence. Raises InvalidProof."""
     one = KINDS.get(proof.kind)
     if one is None or len(proof.subject) != len(one.arguments):
         raise InvalidProof(f"kind: this version knows no proof of {printable(proof.kind)[:60]!r} with these arguments")
     _check_format(proof.chain, proof.kind)
-    return verified(proof, lambda shown: _sentence(one, shown, proof.subject), scheme)
+    return verified(proof, lambda shown: _sentence(one, shown, proof.subject), scheme, checkpoint)
 
 
 def _check_format(chain: ChainIdentity, kind: str) -> None:

@@ -62,7 +62,7 @@ def test_a_transaction_is_proven_in_every_epoch(chain: Chain) -> None:
         receipt = chain.store.receipts(height)[0]
         proof = make(chain, sender, Found(receipt))
         assert proof.statement == f"{'alice' if height > 3 else f'v{height - 1}'} done"
-        assert len(proof.finality.new_validators) == (height > 2 * EPOCH)
+        assert len(proof.finality.new_validators) == 1
 
 
 def forged(chain: Chain, proof: ProofFile, validators: ValidatorSet, header: Header) -> ProofFile:

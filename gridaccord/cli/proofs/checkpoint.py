@@ -1,0 +1,58 @@
+"""`gridaccord checkpoint` names the validators in office, and `recertify` lets them vouch for an old proof."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from coordinator.consensus.signing import Ed25519Scheme
+from coordinator.ledger.storage.store import Store
+from coordinator.ledger.verification.proof_file import FILE_MAX, decode_proof_file, recertified
+from coordinator.ledger.verification.trusted import TrustedCheckpoint
+from coordinator.node.setup.errors import ConfigurationError
+from gridaccord.cli.proofs.provable import sentence_of
+from gridaccord.results.run_ledgers import ChainFile, chain_files
+
+NodeFolder = Annotated[Path, typer.Argument(metavar="HOME", help="The folder of a node, also in a run.")]
+
+
+def checkpoint(
+    home: NodeFolder,
+    chain: Annotated[str, typer.Option(help="Name of the chain. Needed if the node has several.")] = "",
+    output: Annotated[Path | None, typer.Option("-o", "--output", metavar="FILE", help="Write it here.")] = None,
+) -> None:
+    """Show a checkpoint of a chain. With it, verifiers refuse what former validators sign."""
+    files = _ledgers(home)
+    if chain not in files and (chain or len(files) > 1):
+        raise ConfigurationError(f"{home}: choose a chain with --chain; the node has {', '.join(files)}")
+    with Store.open(files[chain or next(iter(files))].path, read_only=True) as store:
+        text = TrustedCheckpoint.of(store).text
+    typer.echo(text, nl=False)
+    if output is not None:
+        output.write_text(text, encoding="utf-8")
+
+
+def recertify(
+    home: NodeFolder,
+    file: Annotated[Path, typer.Argument(metavar="FILE", help="A proof that `gridaccord prove` wrote.")],
+    output: Annotated[Path, typer.Option("-o", "--output", metavar="FILE", help="Write the new proof here.")],
+) -> None:
+    """Update a proof after a change of validators, so that it suits a newer checkpoint."""
+    with file.open("rb") as stream:
+        proof = decode_proof_file(stream.read(FILE_MAX + 1))
+    ledger = next((one for one in _ledgers(home).values() if one.genesis.chain_id == proof.chain.chain_id), None)
+    if ledger is None:
+        raise ConfigurationError(f"{home}: has no ledger of the proof's chain; ask one of that chain's validators")
+    with Store.open(ledger.path, read_only=True) as store:
+        proof = recertified(store, proof)
+    typer.echo(sentence_of(proof, Ed25519Scheme()))
+    output.write_text(proof.to_json(), encoding="utf-8")
+
+
+def _ledgers(home: Path) -> dict[str, ChainFile]:
+    files = chain_files(home, "")
+    if not files:
+        raise ConfigurationError(f"{home}: there is no ledger; give the folder of a node")
+    return files
