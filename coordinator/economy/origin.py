@@ -197,6 +197,12 @@ class Certificates:
         """Return an owner's certificates in Wh, by interval and unit."""
         return {(interval, resource): energy for interval, resource, who, energy in self.holdings() if who == owner}
 
+    def keys_of(self, owner: str, interval: Interval) -> list[bytes]:
+        """Return the state's keys of an owner's certificates and of its matched consumption in an interval."""
+        matched = matching.MATCHED + interval.encode() + owner.encode()
+        keys = [key for key, _ in self.records.items(_held(owner, interval.encode()))]
+        return [ORIGIN.prefix + key for key in (*keys, matched) if self.records.get(key) is not None]
+
     def used_wh(self, interval: Interval, meter: str) -> int:
         """Return how much of a meter's withdrawal is covered by claims."""
         return _number(self.records.get(_USED + interval.encode() + meter.encode()))

@@ -48,6 +48,7 @@ COMMANDS = {
     "serve": (OPERATE, "gridaccord.cli.consortium.serve"),
     "status": (OPERATE, "gridaccord.cli.consortium.serve"),
     "grid": (OPERATE, "gridaccord.cli.consortium.grid"),
+    "web": (OPERATE, "gridaccord.web.command"),
     "backup": (OPERATE, "gridaccord.backup.command"),
     "restore": (OPERATE, "gridaccord.backup.command"),
     "migrate": (OPERATE, "gridaccord.cli.consortium.migrate"),
@@ -76,6 +77,8 @@ COMMANDS = {
     "outcome": (ACCOUNTS, "gridaccord.cli.accounts.pay"),
     "prove": (PROOFS, "gridaccord.cli.proofs.prove"),
     "verify": (PROOFS, "gridaccord.cli.proofs.prove"),
+    "checkpoint": (PROOFS, "gridaccord.cli.proofs.checkpoint"),
+    "recertify": (PROOFS, "gridaccord.cli.proofs.checkpoint"),
     "trace": (PROOFS, "gridaccord.cli.proofs.trace"),
     "audit": (PROOFS, "gridaccord.cli.proofs.audit"),
 }

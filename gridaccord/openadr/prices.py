@@ -128,7 +128,7 @@ class Program:
         interval = Interval(start_s, parameters.duration_s)
         price = self.known.get((interval, bus))
         if price is None:
-            price = _price_per_mwh(books, interval, bus)
+            price = price_per_mwh(books, interval, bus)
             if price is None:
                 return None
             self.known[interval, bus] = price
@@ -160,7 +160,7 @@ def _price_descriptor(currency: str) -> Json:
     return {**descriptor, "units": _UNITS, "currency": currency}
 
 
-def _price_per_mwh(books: RegionIntervals, interval: Interval, bus: str) -> float | None:
+def price_per_mwh(books: RegionIntervals, interval: Interval, bus: str) -> float | None:
     """Return the price at a bus or, if `bus` is empty, the region's average price of electricity."""
     positions, resources = books.positions(interval), books.resources()
     if bus:

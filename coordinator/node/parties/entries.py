@@ -1,7 +1,8 @@
 """Selects the entries of a region's state that a party may read. Nothing else decides what a party gets to see.
 
 They are the market's parameters and last gate, and the party's registration, account, schedules, bills, contracts with
-their payments, and the proposals that need its consent. A bill belongs to whoever owned the resource in that interval.
+their payments, certificates of origin, and the proposals that need its consent. A bill belongs to whoever owned the
+resource in that interval.
 """
 
 from __future__ import annotations
@@ -9,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from coordinator.economy.contracts import books as contracts
+from coordinator.economy.origin import Certificates
 from coordinator.economy.terms import RENT
 from coordinator.interval.chain.region import books as region
 from coordinator.interval.chain.region_records import Position
@@ -42,7 +44,8 @@ def own_keys(view: View, party: str, last: int, first_part: int = 0) -> Iterator
         positions = _mentioning(view, _SCHEDULE + interval, names)
         billed = [key for key, value in positions if Position.decode(value).owner in names]
         paid = (_PAID + interval + key.removeprefix(_CONTRACT) for key in agreed)
-        yield billed + [key for key in paid if view.get(key) is not None]
+        origin = (Certificates.of(view).keys_of(name, Interval.decode(interval)) for name in sorted(names))
+        yield billed + [key for key in paid if view.get(key) is not None] + [key for keys in origin for key in keys]
 
 
 def _mentioning(view: View, prefix: bytes, names: set[str]) -> Iterator[tuple[bytes, bytes]]:

@@ -1,0 +1,230 @@
+"""The routes of `gridaccord web`, who may use them, and how much work they may cause.
+
+One thread reads the ledgers. All visitors share one summary of the market, and all operators one status. Lookups of
+blocks and requests of customers each have a share of the thread's time, so that neither can crowd out the other or the
+node. Requests beyond a share are refused at once.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import secrets
+import time
+from collections.abc import Awaitable, Callable, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from importlib.resources import files
+from typing import TypeVar
+
+from cachetools import LRUCache
+from starlette.applications import Starlette
+from starlette.exceptions import HTTPException
+from starlette.requests import Request
+from starlette.responses import JSONResponse, PlainTextResponse, Response
+from starlette.routing import Route
+from starlette.types import Message, Receive, Scope, Send
+
+from coordinator.consensus.errors import DecodeError
+from coordinator.node.network.access import Bucket
+from coordinator.node.setup.errors import PeerRefused
+from gridaccord.serving.limits import Limits
+from gridaccord.web import blocks, operators
+from gridaccord.web.customers import Customers
+from gridaccord.web.ledgers import Folder
+from gridaccord.web.market import Market
+from gridaccord_base.errors import GridAccordError
+
+LIMITS = Limits(body_bytes=4096, client_s=10.0)
+REQUESTS_PER_S, REQUESTS_BURST = 300, 600
+"""The limit for each client address."""
+_PAGES = {"/": "market", "/block": "block", "/customer": "customer", "/operator": "operator", "/verify": "verify"}
+_FROM_REPORT = ("style.css", "values.js", "charts.js")
+_TYPES = {"css": "text/css", "js": "text/javascript", "py": "text/plain"}
+_POLICY = (
+    "default-src 'none'; script-src 'self'; style-src 'self'; style-src-attr 'unsafe-inline'; img-src data:;"
+    " connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
+)
+_HEADERS = (
+    (b"content-security-policy", _POLICY.encode()),
+    (b"x-content-type-options", b"nosniff"),
+    (b"referrer-policy", b"no-referrer"),
+    (b"cache-control", b"no-store"),
+)
+_RETRY = {"Retry-After": "1"}
+_FRESH_S, _COST_OF_MISTAKE = 1.0, 10
+_T = TypeVar("_T")
+
+
+class Share:
+    """A share of the time of the thread that reads the ledgers."""
+
+    def __init__(self, thread: ThreadPoolExecutor, share: float, burst_s: float = 5.0, waiting_max: int = 16) -> None:
+        self._thread, self._time = thread, Bucket(share, burst_s)
+        self._places = asyncio.Semaphore(waiting_max)
+
+    async def run(self, work: Callable[..., _T], *arguments: object) -> _T:
+        """Return the result of the work. Raises HTTPException if the share is used up, or too much work waits."""
+        if self._places.locked() or self._time.take(0):
+            raise HTTPException(429, "the server is busy; try again", _RETRY)
+        used_s = 0.0
+
+        def timed() -> _T:
+            nonlocal used_s
+            began_s = time.thread_time()
+            try:
+                return work(*arguments)
+            finally:
+                used_s = time.thread_time() - began_s
+
+        async with self._places:
+            try:
+                return await asyncio.get_running_loop().run_in_executor(self._thread, timed)
+            finally:
+                self._time.take(used_s)
+
+
+class _Recent:
+    """An answer that all callers share. While a new one is being made, callers get the previous one."""
+
+    def __init__(self, make: Callable[[], Awaitable[object]]) -> None:
+        self._make, self._making = make, asyncio.Lock()
+        self._body, self._until_s = b"", 0.0
+
+    async def response(self) -> Response:
+        if not (self._body and self._making.locked()):
+            async with self._making:
+                if time.monotonic() >= self._until_s:
+                    await self._refresh()
+        if not self._body:
+            raise HTTPException(503, "the ledgers cannot be read now; the server's log has the reason", _RETRY)
+        return Response(self._body, media_type="application/json")
+
+    async def _refresh(self) -> None:
+        began_s = time.monotonic()
+        try:
+            self._body = bytes(JSONResponse(await self._make()).body)
+        except GridAccordError:
+            self._body = b""
+            raise
+        finally:  # An answer that takes long to make is kept longer.
+            self._until_s = time.monotonic() + _FRESH_S + min(10.0, 4 * (time.monotonic() - began_s))
+
+
+class Site:
+    """The ASGI application. `token` is the operator's secret. If `hosts` is not empty, it answers only these names."""
+
+    def __init__(self, folder: Folder, token: str, hosts: Sequence[str] = ()) -> None:
+        self._folder, self._token, self._hosts = folder, f"Bearer {token}".encode(), {one.lower() for one in hosts}
+        self._thread = ThreadPoolExecutor(1, "ledgers")
+        self._public, self._private = Share(self._thread, 0.05), Share(self._thread, 0.25)
+        self._market, self._customers = Market(folder), Customers(folder)
+        self._clients: LRUCache[str, Bucket] = LRUCache(4096)
+        self._recent_market, self._recent_status = _Recent(self._market_now), _Recent(self._status_now)
+        routes = [
+            Route("/api/market", self._get_market),
+            Route("/api/blocks/{digest}", self._block_by_hash),
+            Route("/api/chains/{chain}/blocks/{height}", self._block_at),
+            Route("/api/chains/{chain}/checkpoint", self._checkpoint),
+            Route("/api/chains/{chain}/own/{subject}", self._own, methods=["POST"]),
+            Route("/api/operator", self._operator),
+            *_fixed_routes(),
+        ]
+        expected = (HTTPException, GridAccordError)
+        self._routed = Starlette(routes=routes, exception_handlers=dict.fromkeys(expected, _explain))
+
+    def close(self) -> None:
+        """End the thread that reads the ledgers."""
+        self._thread.shutdown()
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        request = Request(scope)
+        address = request.client.host if request.client else ""
+        calls = self._clients.setdefault(address, Bucket(REQUESTS_PER_S, REQUESTS_BURST))
+
+        async def with_headers(message: Message) -> None:
+            if message["type"] == "http.response.start":
+                if message["status"] in (400, 401, 403, 404):  # Else strangers could use up the customers' share.
+                    calls.take(_COST_OF_MISTAKE)
+                message["headers"] = [*message["headers"], *_HEADERS]
+            await send(message)
+
+        await (self._refusal(request, calls) or self._routed)(scope, receive, with_headers)
+
+    def _refusal(self, request: Request, calls: Bucket) -> Response | None:
+        if calls.take():
+            calls.give_back()
+            return _problem(429, "too many requests from this address; try again", _RETRY)
+        host = request.headers.get("Host", "").lower()
+        # Otherwise a foreign page could point its own name at the loopback address, and read the answers.
+        if self._hosts and host not in self._hosts and host.rpartition(":")[0] not in self._hosts:
+            return _problem(421, "this server does not have this name; its operator can add it with --name")
+        return None
+
+    async def _market_now(self) -> object:
+        document = await asyncio.get_running_loop().run_in_executor(self._thread, self._market.document)
+        return document | {"audience": self._customers.audience.hex(), "now_ms": time.time_ns() // 10**6}
+
+    async def _status_now(self) -> object:
+        metering = await asyncio.get_running_loop().run_in_executor(self._thread, operators.metering, self._folder)
+        return metering | await operators.health(self._folder)
+
+    async def _get_market(self, request: Request) -> Response:
+        return await self._recent_market.response()
+
+    async def _block_by_hash(self, request: Request) -> Response:
+        return JSONResponse(await self._public.run(blocks.block_by_hash, self._folder, request.path_params["digest"]))
+
+    async def _block_at(self, request: Request) -> Response:
+        chain, height = request.path_params["chain"], request.path_params["height"]
+        if not (height.isascii() and height.isdecimal() and len(height) <= 18):
+            raise HTTPException(400, "the height of a block is a whole number, such as 120")
+        return JSONResponse(await self._public.run(blocks.block_at, self._folder, chain, int(height)))
+
+    async def _checkpoint(self, request: Request) -> Response:
+        return PlainTextResponse(await self._public.run(blocks.checkpoint, self._folder, request.path_params["chain"]))
+
+    async def _own(self, request: Request) -> Response:
+        asked = request.path_params["chain"], request.path_params["subject"], await request.body()
+        return JSONResponse(await self._private.run(self._customers.answer, *asked))
+
+    async def _operator(self, request: Request) -> Response:
+        if not secrets.compare_digest(request.headers.get("Authorization", "").encode(), self._token):
+            raise HTTPException(401, "the token is missing or wrong", {"WWW-Authenticate": "Bearer"})
+        return await self._recent_status.response()
+
+
+def _fixed_routes() -> list[Route]:
+    """Return the routes of the pages, scripts and styles. No path of a request ever reaches the file system."""
+    here, report = files("gridaccord.web"), files("gridaccord.report")
+    shell = here.joinpath("shell.html").read_text(encoding="utf-8")
+    routes = []
+    for path, name in _PAGES.items():
+        page = shell.replace("{{page}}", name).replace("{{main}}", here.joinpath(f"{name}.html").read_text("utf-8"))
+        routes.append(_fixed(path, page, "text/html"))
+    own = ("web.css", "shell.js", "proof.js", "verify.py", *(f"{name}.js" for name in _PAGES.values()))
+    for folder, names in ((report, _FROM_REPORT), (here, own)):
+        for name in names:
+            routes.append(_fixed(f"/{name}", folder.joinpath(name).read_text("utf-8"), _TYPES[name.partition(".")[2]]))
+    return routes
+
+
+def _fixed(path: str, text: str, media_type: str) -> Route:
+    content = text.encode()
+
+    async def answer(request: Request) -> Response:
+        return Response(content, media_type=media_type)
+
+    return Route(path, answer)
+
+
+async def _explain(request: Request, error: Exception) -> Response:
+    if isinstance(error, HTTPException):
+        return _problem(error.status_code, error.detail, dict(error.headers or {}))
+    if isinstance(error, PeerRefused | DecodeError):
+        return _problem(403 if isinstance(error, PeerRefused) else 400, str(error))
+    logging.getLogger(__name__).error("%s", error)  # The message has paths of this machine.
+    return _problem(503, "the ledgers cannot be read now; the server's log has the reason", _RETRY)
+
+
+def _problem(status: int, detail: str, headers: dict[str, str] | None = None) -> Response:
+    return JSONResponse({"status": status, "detail": detail}, status, headers)

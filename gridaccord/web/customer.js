@@ -1,0 +1,263 @@
+// A customer's page. The browser signs each request with the customer's key, checks the entries in the answer, and
+// decodes every bill, contract and certificate from the checked bytes.
+
+const { hex, unhex, join, uint, sized, record, layouts, abs } = Proof;
+const PAGES_MAX = 200, BILLS_AT_ONCE = 12, PRICE_UNIT = 2n ** 20n;
+let signer, region, intervalS = 3600, spanDays = 1, loads = 0, own;
+
+// Requests.
+
+async function signerOf(file) {
+  const seed = (await file.slice(0, 200).text()).trim();
+  if (!/^[0-9a-f]{64}$/i.test(seed)) throw new Error("This is not a key. Choose the file participant.key, from the folder keys.");
+  if (!crypto.subtle) throw new Error("Your browser can use a key only at an address with https or localhost.");
+  const imported = (extractable) => crypto.subtle.importKey("pkcs8", unhex(`302e020100300506032b657004220420${seed}`), "Ed25519", extractable, ["sign"]);
+  const { x } = await crypto.subtle.exportKey("jwk", await imported(true));
+  return { key: await imported(false), publicKey: Uint8Array.from(atob(x.replaceAll("-", "+").replaceAll("_", "/")), (one) => one.charCodeAt(0)) };
+}
+
+// Send a request as coordinator/node/parties/requests.py defines it, in a protobuf envelope of type 4.
+async function askOwn(chain, subject, content) {
+  const { audience } = await ask("market");
+  const payload = join(signer.publicKey, unhex(audience), uint(Math.floor(Date.now() / 1000), 8), sized(content));
+  const signature = await crypto.subtle.sign("Ed25519", signer.key, join("gridaccord/sign1", unhex(chain.id), uint(4, 4), payload));
+  const length = payload.length < 128 ? [payload.length] : [128 + (payload.length % 128), payload.length >> 7];
+  return ask(`chains/${chain.id}/own/${subject}`, { method: "POST", body: join([8, 4, 18], length, payload, [26, 64], new Uint8Array(signature)) });
+}
+
+// Return the checked entries of the last intervals, from all pages.
+async function excerpt(chain, last) {
+  let whole, wanted = join(uint(last, 4), new Uint8Array(16));
+  for (let pages = 0; pages < PAGES_MAX; pages++) {
+    const answer = await askOwn(chain, "entries", wanted), page = await proven(answer, chain.id);
+    Proof.need(!whole || Proof.same(page.header.digest, whole.header.digest), "pages: they are from different blocks");
+    whole = { ...page, names: answer.names, entries: [...(whole?.entries ?? []), ...page.entries] };
+    if (!answer.next) return whole;
+    wanted = unhex(answer.next);
+  }
+  throw new Error("There is too much to show. Choose a shorter period, or use the command gridaccord bills.");
+}
+
+function decoded(shown) {
+  Proof.need(new Set(shown.entries.map((entry) => hex(entry.key))).size === shown.entries.length, "entries: an entry is repeated");
+  const under = (prefix) => shown.entries.filter(({ key }) => Proof.same(key.subarray(0, prefix.length), join(prefix)))
+    .map(({ key, value }) => ({ rest: key.subarray(prefix.length), value }));
+  const timed = (prefix, layout) => under(prefix).map(({ rest, value }) => {
+    const { start, duration } = record(rest.subarray(0, 12), "start:u8 duration:u4");
+    return { start: Number(start), duration, rest: rest.subarray(16), ...record(value, layout) };
+  });
+  const [party] = under("participant/"), [rules] = under("interval_region/parameters"), [account] = under("account/");
+  Proof.need(party && rules && Proof.same(party.value.subarray(0, 32), signer.publicKey), "entries: the answer is about another customer");
+  const payments = timed("contracts/paid/", "amount:i8");
+  return {
+    shown, name: Proof.utf8(party.rest), ...record(rules.value, layouts.PARAMETERS), balance: account ? record(account.value, layouts.ACCOUNT).balance : 0n,
+    bills: timed("interval_region/schedule/", layouts.POSITION).map((one) => ({ ...one, resource: Proof.utf8(one.rest) })),
+    contracts: under("contracts/contract/").map(({ rest, value }) => {
+      const terms = record(value, layouts.CONTRACT), isPayee = [Proof.utf8(party.rest), ...shown.names].includes(terms.payee);
+      const paid = payments.filter((one) => Proof.same(one.rest, rest)).map((one) => ({ start: one.start, cost: isPayee ? -one.amount : one.amount }));
+      return { ...terms, id: hex(rest), isPayee, paid };
+    }),
+    matched: timed("origin/matched/", layouts.MATCHED), held: timed("origin/held/", "energy:u8"),
+  };
+}
+
+// Numbers. A household sees kWh and fractions of cents, a power plant MWh.
+
+const total = (rows, field) => rows.reduce((before, row) => before + row[field], 0n);
+const scale = { wh: 1e3, unit: "kWh", places: 4 };
+const energy = (wh, digits = 3) => number(Number(wh) / scale.wh, digits);
+const withUnit = (wh) => `${energy(wh)} ${scale.unit}`;
+const cash = (micro, places = scale.places) => number(Number(micro) / MICRO, places);
+const inAsset = (micro) => `${cash(micro)} ${own.asset}`;
+const price = (fine) => `${number((Number(fine) / Number(PRICE_UNIT) / MICRO) * (scale.wh / 1e6), scale.places)} ${own.asset}/${scale.unit}`;
+const saveProof = (shown, kind, subject) => button("Save proof", async () => save(`${kind}.json`, await Proof.write(shown, kind, subject)));
+
+function item(summary, details) {
+  const made = el("details", { class: "item" }, el("summary", {}, summary.map((part) => el("span", {}, part))));
+  made.addEventListener("toggle", () => { if (made.open && made.children.length === 1) made.append(...details()); });
+  return made;
+}
+
+// Repeat the chain's computation in whole numbers: schedule × price + deviation × (price ± spread), rounded half to even.
+function computed(bill) {
+  const scheduled = bill.power * bill.duration, deviation = bill.energy * 3600n - scheduled, unit = 3600n * 1000000n * PRICE_UNIT;
+  const deviationPrice = deviation > 0n ? bill.price - bill.spread : bill.price + bill.spread, exact = scheduled * bill.price + deviation * deviationPrice;
+  const whole = abs(exact) / unit, twice = 2n * (abs(exact) % unit), rounded = whole + (twice > unit || (twice === unit && whole % 2n) ? 1n : 0n);
+  const [scheduledWh, deviationWh] = [scheduled, deviation].map((part) => Number(part) / 3600);
+  return {
+    agrees: (exact < 0n ? -rounded : rounded) === bill.credited,
+    parts: [["Scheduled", scheduledWh, bill.price, (scheduled * bill.price) / unit], ["Difference at the meter", deviationWh, deviationPrice, (deviation * deviationPrice) / unit]],
+  };
+}
+
+function billDetails(bill) {
+  if (!bill.version) return [note(`${withUnit(-(bill.power * bill.duration) / 3600n)} are scheduled at ${price(bill.price)}. The bill follows when the meter has been read.`)];
+  const { agrees, parts } = computed(bill);
+  return [
+    grid(["", scale.unit, `${own.asset}/${scale.unit}`, own.asset], parts.map(([name, wh, fine, micro]) => [name, energy(-wh), price(fine).split(" ")[0], cash(-micro)]), "tnnn",
+      [bill.estimated ? "Estimated" : "Metered", energy(-bill.energy), "", cash(-bill.credited)]),
+    note([
+      "Energy that you take is positive, and energy that you feed in is negative. ",
+      bill.spread ? `A difference from the schedule has a price that is worse by ${price(bill.spread)}. ` : "",
+      bill.estimated ? "A reading was missing or suspected, so the energy is an estimate. " : "", bill.version > 1n ? `This is version ${bill.version} of the bill. ` : ""]),
+    el("div", { class: "row" }, [saveProof(own.shown, "bill", [bill.resource, Proof.time(bill.start)]),
+      pill(agrees ? "good" : "bad", agrees ? "✓ recomputed in your browser" : "✕ your browser gets another sum")]),
+  ];
+}
+
+function showBills(count) {
+  const bills = [...own.bills].sort((one, other) => other.start - one.start);
+  put("bills", bills.slice(0, count).map((bill) => item([
+    [when(bill.start), " ", el("small", {}, [bill.resource, bill.estimated ? " · estimated" : ""])],
+    bill.version ? withUnit(-bill.energy) : "", bill.version ? el("b", {}, inAsset(-bill.credited)) : pill("", "scheduled"),
+  ], () => billDetails(bill))), bills.length ? [] : note("You have no bills in this period."),
+  bills.length > count ? el("div", { class: "row" }, button(`Show more (${number(bills.length - count)} left)`, () => showBills(count * 4))) : []);
+}
+
+function contractDetails(one) {
+  const reasons = { formula: "its formula failed", price: "a bus had no price", unpaid: "a debt was not paid", owner: "its meter changed owner" };
+  return [
+    facts([
+      ["Sides", `${one.payer} pays ${one.payee}`], ["Period", `${dayAndYear(one.start)} to ${dayAndYear(one.ended)}`],
+      one.problem && ["Ended because", reasons[one.problem] ?? one.problem], ["Applies to", `${one.covers ? `${Number(one.covers) / 1e4} % of ` : ""}${one.resources[0]}`],
+      one.resources.length > 1 && ["Shared with", plural(one.resources.length - 1, "other resource")],
+      ["Payment per interval", [el("code", {}, one.formula), note(`The result and all prices are in millionths of ${own.asset}. "billed" is what the market paid.`)]],
+      one.values.length && ["With", el("code", {}, one.values.map(([name, value]) => `${name} = ${value.toLocaleString("en-US")}`).join("; "))],
+      (one.payerDeposit || one.payeeDeposit) && ["Deposits", `${one.payer}: ${inAsset(one.payerDeposit)}; ${one.payee}: ${inAsset(one.payeeDeposit)}`],
+      ["Notice", `${number(Number(one.notice) / 86400, Number(one.notice) % 86400 ? 2 : 0)} days`],
+      one.owed && ["Unpaid", `${one.owed > 0n ? one.payer : one.payee} owes ${inAsset(abs(one.owed))}`],
+    ]),
+    el("details", {}, [el("summary", {}, "Your cost in each interval"), el("div", { class: "rows" }, grid(["Interval", own.asset, ""], one.paid.toReversed().map((paid) => (
+      [when(paid.start), cash(paid.cost), saveProof(own.shown, "payment", [one.id, Proof.time(paid.start)])])), "snn"))]),
+    el("div", { class: "row" }, saveProof(own.shown, "contract", [one.id])),
+  ];
+}
+
+function showContracts() {
+  const nowS = Math.max(0, ...own.bills.map((bill) => bill.start)) || Number(own.shown.header.timeMs) / 1000;
+  const state = (one) => (one.owed ? pill("bad", "unpaid") : one.ended <= nowS ? pill("", "ended") : one.start > nowS ? pill("", "not begun") : pill("good", "in force"));
+  put("contracts", own.contracts.length ? [note("A contract adds its payments to the bills of the market, or refunds them."), ...own.contracts.map((one) => item([
+    [one.name, " ", el("small", {}, `with ${one.isPayee ? one.payer : one.payee}`)], state(one), el("b", {}, inAsset(total(one.paid, "cost"))),
+  ], () => contractDetails(one)))] : note("You have no contracts. You pay the prices of the market."));
+}
+
+const covered = (one) => ({ ...one, covered: one.claimed < one.used ? one.claimed : one.used });
+function showCertificates() {
+  const starts = [...new Set([...own.matched, ...own.held].map((one) => one.start))].sort((one, other) => other - one);
+  const at = (rows, start, field) => energy(total(rows.filter((one) => one.start === start), field)), matched = own.matched.map(covered);
+  put("certificates", starts.length ? [
+    note("A certificate shows that renewable energy was produced in the same interval. Those that you hold can be sold or claimed."),
+    el("div", { class: "rows" }, grid(["Interval", `Used, ${scale.unit}`, "Covered", "Held"], starts.map((start) => (
+      [when(start), at(matched, start, "used"), at(matched, start, "covered"), at(own.held, start, "energy")])), "snnn")),
+  ] : note("You have no certificates in this period."));
+}
+
+function showSummary() {
+  const billed = own.bills.filter((bill) => bill.version), paid = own.contracts.flatMap((one) => one.paid), length = Number(own.duration);
+  const taken = billed.filter((bill) => bill.energy < 0n), given = billed.filter((bill) => bill.energy > 0n);
+  const marketCost = -total(billed, "credited"), contractCost = total(paid, "cost"), cost = marketCost + contractCost;
+  const used = total(own.matched, "used"), share = used ? Number(total(own.matched.map(covered), "covered")) / Number(used) : null;
+  const flow = (micro) => `${cash(abs(micro), 2)} ${micro < 0n ? "earned" : "paid"}`;
+  put("tiles",
+    tile(cost < 0n ? "You earned" : "You paid", cash(abs(cost), 2), own.asset, paid.length ? `${flow(marketCost)} in the market, ${flow(contractCost)} under contracts` : "at the prices of the market"),
+    tile("Taken from the grid", energy(-total(taken, "energy"), 1), scale.unit, known(share) ? `${percent(share)} covered by certificates` : ""),
+    tile("Fed into the grid", energy(total(given, "energy"), 1), scale.unit, ""),
+    tile("Balance", cash(own.balance, 2), own.asset, "on your account"));
+  const all = [...billed, ...paid].map((one) => one.start).sort((one, other) => one - other), [first, last] = [all[0], all.at(-1)];
+  put("period", `${own.name}${all.length ? ` · ${when(first)} to ${when(last + length)}` : ""} · times in ${ZONE}`);
+  byId("energy").hidden = !all.length;
+  if (!all.length) return;
+  const starts = Array.from({ length: (last - first) / length + 1 }, (_, at) => first + at * length);
+  const layer = (name, color, rows, field, factor) => {
+    const sums = starts.map(() => 0);
+    for (const row of rows) sums[(row.start - first) / length] += Number(row[field]) * factor;
+    return { name, color, values: sums };
+  };
+  setAxis(starts);
+  chosen = starts.length - 1;
+  // Axes have at most two decimals, so small sums are drawn in hundredths.
+  const [factor, costUnit] = scale.places > 2 ? [100 / MICRO, `${own.asset} cents`] : [1 / MICRO, own.asset];
+  for (const [name, unit, layers] of [
+    ["energy", scale.unit, [layer("Taken", "#0072b2", taken, "energy", -1 / scale.wh), layer("Fed in", "#e69f00", given, "energy", -1 / scale.wh)]],
+    ["cost", costUnit, [layer("Market", "#009e73", billed, "credited", -factor), layer("Contracts", "#cc79a7", paid, "cost", factor)]],
+  ]) {
+    fit(`${name}-chart`, (width) => stackedBars({ width, height: 230, title: `Your ${name} in each interval`, unit, layers, format: (value) => `${number(value, 3)} ${unit}` }));
+    put(`${name}-key`, legend(layers.map((one) => [one.name, one.color])));
+  }
+}
+
+// Readings are not entries of the state. Each has a proof of its own, which the browser fetches on request.
+
+async function checkReading(meter, row) {
+  const subject = [meter, Proof.time(row.start_s)];
+  put("reading-check", await (async () => {
+    const shown = await proven(await askOwn(region, "reading", join(sized(meter), uint(row.start_s, 8))), region.id);
+    await Proof.write(shown, "reading", subject);
+    Proof.need(BigInt(`0x${hex(shown.outcome.content.subarray(-8))}`) === BigInt(row.register_wh), "reading: the chain has another value");
+    return [goodMark(`The reading of ${when(row.end_s)} is on the chain`, shown), el("div", { class: "row" }, saveProof(shown, "reading", subject))];
+  })().catch((error) => badMark("This reading is not proven", error)));
+}
+
+const lastIntervals = () => Math.ceil((spanDays * 86400) / intervalS);
+async function showReadings() {
+  const meter = byId("meter").value;
+  put("reading-check");
+  if (!meter) return put("readings", note("You have no meters in this region."));
+  const { readings } = await askOwn(region, "readings", join(sized(meter), uint(lastIntervals(), 4)));
+  if (meter !== byId("meter").value) return;
+  const rows = readings.reverse().map((row) => [
+    [when(row.end_s), row.version ? " (corrected)" : ""].join(""), number(Number(row.register_wh) / 1000, 3), button("Check", () => checkReading(meter, row))]);
+  put("readings", rows.length
+    ? [note("These values are as the server lists them. Check one to compare it with the chain."), el("div", { class: "rows" }, grid(["Time", "Meter, kWh", ""], rows, "tnn"))]
+    : note("This meter has no readings yet."));
+}
+
+const load = attempt(async () => {
+  const turn = ++loads;
+  byId("inside").hidden = true;
+  put("check", note("Loading and checking your data …"));
+  try {
+    intervalS = Number(decoded(await excerpt(region, 0)).duration);
+    const found = decoded(await excerpt(region, lastIntervals()));
+    if (turn !== loads) return;
+    own = found;
+  } catch (error) {
+    put("check");
+    return put("check", badMark("Your data is not proven, so it is not shown", error));
+  }
+  const isLarge = own.bills.some((bill) => abs(bill.energy) >= 100000n || abs(bill.power) >= 100000n);
+  Object.assign(scale, isLarge ? { wh: 1e6, unit: "MWh", places: 2 } : { wh: 1e3, unit: "kWh", places: 4 });
+  put("check", goodMark(`Proven as of ${exactly(own.shown.header.timeMs)}`, own.shown));
+  byId("inside").hidden = false;
+  showSummary();
+  showBills(BILLS_AT_ONCE);
+  showContracts();
+  showCertificates();
+  const { meters, total: count } = await askOwn(region, "meters", []);
+  put("meter", meters.map((name) => el("option", { value: name }, name)), count > meters.length ? el("option", { disabled: "" }, `and ${number(count - meters.length)} more`) : []);
+  byId("meter").hidden = !meters.length;
+  await showReadings();
+});
+
+// Return the regions that know the key. If none does, throw the most helpful refusal.
+async function ownRegions() {
+  const regions = (await ask("market")).chains.filter((chain) => chain.role === "region" && chain.height), found = [], errors = [];
+  for (const chain of regions) await askOwn(chain, "meters", []).then(({ total: meters }) => found.push({ ...chain, meters }), (error) => errors.push(error));
+  const other = errors.find((error) => !error.message.startsWith("no participant"));
+  if (!found.length) throw other ?? new Error("No region on this server knows this key. Ask your provider to register it.");
+  if (other) throw other;
+  return found.sort((one, next) => next.meters - one.meters);
+}
+
+entitle("My energy", "Your own data, checked by your own browser");
+byId("key").addEventListener("change", attempt(async ({ target }) => {
+  const [file] = target.files;
+  if (!file) return;
+  signer = await signerOf(file).finally(() => { target.value = ""; });
+  const regions = await ownRegions();
+  [byId("door").hidden, byId("bar").hidden] = [true, false];
+  choices("region", regions.map((chain) => [area(chain.name), () => { region = chain; load(); }]));
+}));
+choices("span", [["Day", 1], ["Week", 7], ["Month", 31]].map(([name, days]) => [name, () => { spanDays = days; if (region) load(); }]));
+byId("meter").addEventListener("change", attempt(showReadings));
+byId("leave").addEventListener("click", () => location.reload());

@@ -1,0 +1,167 @@
+"""What everybody may see: the average price of each region, and the hub's flows and settlements between regions.
+
+Nothing here names a participant. Settlements are added up by region, and payments between accounts are left out.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from dataclasses import dataclass, field
+
+from coordinator.escrow.ledger.chains import ESCROW_EVENT
+from coordinator.escrow.protocol.types import HUB, Decided, Kind, Opened, Outcome, SettlementId, decode_event
+from coordinator.interval.chain.hub import END_EVENT
+from coordinator.interval.chain.hub_books import Ended, HubIntervals, Parameters
+from coordinator.interval.chain.hub_shipments import shipments_nonce
+from coordinator.interval.chain.region import RegionIntervals
+from coordinator.interval.statements.topics import Interval, claim_nonce, exchange_nonce, netting_nonce
+from coordinator.ledger.formats.receipt import Receipt
+from coordinator.ledger.machine.registry import CURRENT, committee
+from coordinator.market.offers import MICRO
+from coordinator.node.setup.home import INTERCONNECTION
+from gridaccord.openadr.prices import price_per_mwh
+from gridaccord.web.flows import borders
+from gridaccord.web.ledgers import Chain, Folder, Json, OpenLedger
+from topology.region_files import read_interconnection
+from topology.regions import Interconnection
+
+INTERVALS, _SETTLEMENTS = 168, 48
+
+
+@dataclass
+class _Hub:
+    """The hub's recent intervals and settlements, read up to the block at `height`."""
+
+    grid: Interconnection | None = None
+    height: int = -1
+    intervals: dict[Interval, Json] = field(default_factory=dict)
+    settlements: dict[SettlementId, tuple[bytes, Json]] = field(default_factory=dict)
+    """The nonce and the public data of each netting."""
+    _purposes: dict[bytes, tuple[int, str]] = field(default_factory=dict)
+    _ended_height: int = 0
+
+    def follow(self, ledger: OpenLedger) -> None:
+        """Read the new blocks. The first call starts with the oldest interval that is shown."""
+        execute, view = ledger.connection.execute, ledger.state.view
+        if self.height < 0:
+            self.grid = (
+                read_interconnection(file) if (file := ledger.path.with_name(INTERCONNECTION)).exists() else None
+            )
+            query = "SELECT height FROM receipts WHERE instr(receipt, ?) ORDER BY height DESC LIMIT 1 OFFSET ?"
+            (self.height,) = execute(query, (END_EVENT.encode(), INTERVALS)).fetchone() or (0,)
+            self._ended_height = self.height
+        parameters = HubIntervals.of(view).parameters
+        query = "SELECT receipt FROM receipts WHERE height > ? AND (instr(receipt, ?) OR instr(receipt, ?))"
+        marks = (self.height, END_EVENT.encode(), ESCROW_EVENT.encode())
+        for (row,) in execute(query + " ORDER BY height, place", marks):
+            receipt = Receipt.decode(row)
+            for event in receipt.events:
+                if event.kind == END_EVENT:
+                    self._end(ledger, Ended.decode(event.payload), parameters)
+                elif event.kind == ESCROW_EVENT:
+                    self._settle(decode_event(event.payload), receipt.height)
+        self.height = max(self.height, ledger.state.header.height)
+        self.intervals = dict(list(self.intervals.items())[-INTERVALS:])
+        self.settlements = dict(list(self.settlements.items())[-_SETTLEMENTS:])
+        self._purposes = dict(list(self._purposes.items())[-(3 + len(parameters.regions)) * INTERVALS :])
+
+    def _end(self, ledger: OpenLedger, ended: Ended, parameters: Parameters) -> None:
+        interval, about = ended.interval, (ended.interval, parameters.topology, parameters.asset)
+        self._purposes[netting_nonce(*about)] = interval.start_s, "scheduled trade"
+        self._purposes[exchange_nonce(*about)] = interval.start_s, "metered difference"
+        self._purposes[shipments_nonce(interval)] = interval.start_s, "contracts"
+        self._purposes |= {claim_nonce(*about, name): (interval.start_s, "repayment") for name in parameters.regions}
+        self.intervals[interval] = {
+            "coupled": ended.coupled,
+            "excluded": [parameters.regions[number] for number in ended.excluded],
+            "borders": borders(ledger, self.grid, ended, self._ended_height) if ended.coupled and self.grid else [],
+            "height": ended.height,
+        }
+        self._ended_height = ended.height
+
+    def _settle(self, event: object, height: int) -> None:
+        if isinstance(event, Opened) and event.opening.open.kind is Kind.NETTING:
+            amounts = Counter[str]()
+            for leg in event.opening.open.legs:
+                amounts["" if leg.region == HUB else leg.region] += leg.amount
+            received = {region: amount / MICRO for region, amount in amounts.items()}
+            nonce = event.opening.open.nonce
+            self.settlements[event.sid] = nonce, {"received": received, "state": "open", "height": height}
+        elif isinstance(event, Decided) and event.sid in self.settlements:
+            state = "paid" if event.outcome is Outcome.COMMIT else "aborted"
+            self.settlements[event.sid][1].update(state=state, height=height)
+
+    def shown_settlements(self) -> list[Json]:
+        """Return the settlements with their intervals and purposes, the newest first."""
+        shown = []
+        for nonce, rest in reversed(self.settlements.values()):
+            start_s, purpose = self._purposes.get(nonce, (None, "other"))
+            shown.append({"start_s": start_s, "purpose": purpose, **rest})
+        return shown
+
+
+class Market:
+    """The public data of a folder. Intervals that were read once stay in memory."""
+
+    def __init__(self, folder: Folder) -> None:
+        self._folder = folder
+        self._hubs: dict[Chain, _Hub] = {}
+        self._prices: dict[Chain, dict[Interval, float | None]] = {}
+
+    def document(self) -> Json:
+        """Return the chains, the recent intervals, and the recent settlements."""
+        chains, hub, asset, regions = list[Json](), _Hub(), "", dict[str, None]()
+        prices: dict[str, dict[Interval, float | None]] = {}
+        for chain in self._folder.chains():
+            with chain.opened() as ledger:
+                chains.append(_described(chain, ledger))
+                if chain.is_hub:
+                    hub, rules = self._hubs.setdefault(chain, _Hub()), HubIntervals.of(ledger.state.view).parameters
+                    hub.follow(ledger)
+                    asset, regions = rules.asset, dict.fromkeys(rules.regions)
+                elif chain.is_region:
+                    books = RegionIntervals.of(ledger.state.view)
+                    prices[chain.name] = self._prices[chain] = _prices(books, self._prices.get(chain, {}))
+                    asset, regions[chain.name] = books.parameters.asset, None
+        intervals = sorted({*hub.intervals, *(interval for known in prices.values() for interval in known)})
+        run = self._folder.run and self._folder.run.manifest()
+        return {
+            "title": run.get("scenario") if run else "Electricity market",
+            "run": run.get("state") if run else None,
+            "asset": asset,
+            "chains": chains,
+            "regions": list(regions),
+            "intervals": [
+                {
+                    "start_s": interval.start_s,
+                    "duration_s": interval.duration_s,
+                    "prices": {name: known.get(interval) for name, known in prices.items()},
+                    **hub.intervals.get(interval, {"coupled": None, "excluded": [], "borders": [], "height": None}),
+                }
+                for interval in intervals[-INTERVALS:]
+            ],
+            "settlements": hub.shown_settlements(),
+        }
+
+
+def _described(chain: Chain, ledger: OpenLedger) -> Json:
+    header = ledger.state.header
+    return {
+        "name": chain.name,
+        "id": chain.genesis.chain_id.hex(),
+        "role": "hub" if chain.is_hub else "region" if chain.is_region else "chain",
+        "validators": len(committee(ledger.state.view, CURRENT).members),
+        "height": header.height,
+        "time_ms": header.time_ms,
+        "digest": header.digest.hex(),
+    }
+
+
+def _prices(books: RegionIntervals, known: dict[Interval, float | None]) -> dict[Interval, float | None]:
+    """Return the average prices of a region's last intervals. The price of an interval never changes."""
+    if (topic := books.scheduled_topic) is None:
+        return {}
+    length_s, end_s = topic.interval.duration_s, topic.interval.end_s
+    starts = range(end_s - length_s, max(books.parameters.opens_s, end_s - INTERVALS * length_s) - 1, -length_s)
+    intervals = (Interval(start_s, length_s) for start_s in starts)
+    return {one: known[one] if one in known else price_per_mwh(books, one, "") for one in intervals}

@@ -1,0 +1,85 @@
+// The operator's page: what needs attention first, then the nodes and the meters. The token stays in this tab.
+
+// Texts of the node put commands in backticks.
+const withCode = (text) => capital(text).split("`").map((part, at) => (at % 2 ? el("code", {}, part) : part));
+const someOf = (rows, total) => (total > rows.length ? note(`These are the first ${number(rows.length)} of ${number(total)}.`) : []);
+
+function showAlerts(alerts, hasNodes) {
+  // One cause often alerts several nodes. Problems with the same remedy stand together.
+  const grouped = (rows, field) => [...Map.groupBy(rows, (one) => one[field])];
+  const line = ([problem, same]) => el("p", {}, [el("b", {}, `${same.map((one) => one.node).join(", ")}: `), withCode(problem)]);
+  put("alerts", alerts.length
+    ? grouped(alerts, "remedy").map(([remedy, same]) => el("div", { class: "alert" }, [grouped(same, "problem").map(line), el("p", { class: "soft" }, withCode(remedy))]))
+    : note(hasNodes ? "Nothing needs your attention." : "No node is running in this folder, so there are no alerts."));
+}
+
+function showNodes(nodes) {
+  byId("health").hidden = !nodes.length;
+  put("nodes", nodes.map((one) => el("div", {}, [
+    el("h3", {}, [one.name, " ", one.answers ? "" : pill("bad", "does not answer")]),
+    one.answers ? grid(["Chain", "State", "Height", "Finality", "Waiting"], one.chains.map((chain) => [
+      chain.name, pill(chain.healthy ? "good" : "bad", chain.healthy ? chain.role : "stalled"), number(chain.height),
+      known(chain.finality_ms) ? `${number(chain.finality_ms)} ms` : null, number(chain.waiting)]), "ssnnn") : "",
+    el("div", { class: "peers" }, one.peers.length ? ["Peers", one.peers.map((peer) => pill(peer.connected ? "good" : "bad", `${peer.connected ? "✓" : "✕"} ${peer.name}`))] : []),
+  ])));
+}
+
+function showMetering({ held, held_total, suspects, suspects_total }) {
+  put("held", held.length ? [
+    note(withCode("These readings are not billed yet. `gridaccord readings show HOME METER` shows the meter's history. Then record its exchange or rollover, or correct the reading.")),
+    el("div", { class: "rows" }, grid(["Meter", "Time", "Reason"], held.map((one) => [`${one.meter} (${one.region})`, when(one.end_s), one.reason]), "tst")),
+    someOf(held, held_total)].flat() : note("The gateways in this folder hold back no readings."));
+  put("suspects", suspects.length ? [
+    note("The validators found that these meters show too little. Inspect them, or have a check meter installed."),
+    el("div", { class: "rows" }, grid(["Meter", "Found", "Missing"], suspects.map((one) => [`${one.meter} (${one.region})`, when(one.found_s), `${number(one.missing_per_mille / 10, 1)} %`]), "tsn")),
+    someOf(suspects, suspects_total)].flat() : note("No meter is suspected."));
+}
+
+function showEvents(events) {
+  byId("run").hidden = !events;
+  const details = (rest) => Object.entries(rest).filter(([name, value]) => typeof value !== "object" && name !== "config_hash").map((pair) => pair.join(" ").replaceAll("_", " ")).join(" · ");
+  put("events", grid(["After", "Event", "Details"], (events ?? []).map(({ at, elapsed_s, kind, ...rest }) => [`${number(elapsed_s)} s`, kind.replaceAll("_", " "), details(rest)]), "nst"));
+}
+
+function showStatus(status) {
+  const { nodes } = status, alerts = nodes.flatMap((one) => one.alerts.map((alert) => ({ ...alert, node: one.name })));
+  const answering = nodes.filter((one) => one.answers).length, latencies = nodes.flatMap((one) => one.chains.map((chain) => chain.finality_ms)).filter(known);
+  const open = alerts.length + status.held_total + status.suspects_total;
+  showState(open ? "bad" : nodes.length ? "good" : "calm", open ? "Needs attention" : nodes.length ? "● Healthy" : "No node running");
+  put("tiles", nodes.length ? [
+    tile("Nodes", `${answering} of ${nodes.length}`, "", "answer", answering < nodes.length),
+    tile("Finality", latencies.length ? number(Math.max(...latencies)) : "–", "ms", "median of the slowest chain"),
+    tile("Alerts", number(alerts.length), "", "from the nodes", alerts.length)] : [],
+  tile("Held readings", number(status.held_total), "", "wait for a decision", status.held_total),
+  tile("Suspected meters", number(status.suspects_total), "", "show too little", status.suspects_total));
+  whenChanged("alerts", [alerts, nodes.length], () => showAlerts(alerts, nodes.length));
+  whenChanged("nodes", nodes, () => showNodes(nodes));
+  whenChanged("metering", [status.held, status.held_total, status.suspects], () => showMetering(status));
+  whenChanged("events", status.events, () => showEvents(status.events));
+}
+
+function enter(token) {
+  history.replaceState(null, "", location.pathname);
+  sessionStorage.setItem("token", token);
+  byId("door").hidden = Boolean(token);
+  if (!token) return;
+  keepFresh(async () => {
+    try {
+      showStatus(await ask("operator", { headers: { Authorization: `Bearer ${token}` } }));
+      byId("inside").hidden = false;
+    } catch (error) {
+      if (error.status !== 401) throw error;
+      byId("inside").hidden = true;
+      showState("", "");
+      enter("");
+      complain(new Error("This token is not valid. The server makes a new one at each start, unless it has a token file."));
+      return false;
+    }
+  });
+}
+
+entitle("Operator", `Health, alerts and meters · times in ${ZONE}`);
+byId("door").addEventListener("submit", attempt(() => enter(byId("token").value.trim())));
+byId("leave").addEventListener("click", () => { sessionStorage.removeItem("token"); location.reload(); });
+addEventListener("hashchange", () => location.reload());
+enter(location.hash.slice(1) || sessionStorage.getItem("token") || "");

@@ -1,0 +1,113 @@
+"""What only the operator may see: the health of the nodes, alerts with remedies, held readings and suspected meters."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from collections.abc import Iterator
+from pathlib import Path
+
+from coordinator.interval.chain.region import RegionIntervals
+from coordinator.node.network.client import Client
+from coordinator.node.setup.home import Home
+from gridaccord.gateway.meter_keys import state_folder
+from gridaccord.gateway.store import STORE_FILE, refused_readings
+from gridaccord.runner.run_folder import COMPLETE
+from gridaccord.web.ledgers import Folder, Json
+from gridaccord_base.errors import GridAccordError
+from protos.gridaccord.v1 import service_pb2 as pb
+
+_STATUS_S, _ROWS_MAX, _IN_DOUBT_MS = 5.0, 500, 15 * 60_000
+_EVENTS_BYTES, _EVENTS_MAX = 2**18, 50
+
+
+async def health(folder: Folder) -> Json:
+    """Ask the folder's nodes for their status. The nodes of a complete run have stopped, and are not asked."""
+    is_over = folder.run is not None and folder.run.manifest().get("state") == COMPLETE
+    homes = [] if is_over else [home for home in folder.homes() if (home / "node.yaml").is_file()]
+    return {"nodes": await asyncio.gather(*map(_node, homes))}
+
+
+async def _node(home: Path) -> Json:
+    try:
+        opened = Home(home)
+        async with Client(opened.settings.listen, opened.credentials("auditor")) as client:
+            status: pb.StatusReply = await client.call("GetStatus", pb.StatusRequest(), _STATUS_S)
+    except GridAccordError as error:
+        alert = _alert(f"The node does not answer: {error}", f"Start it with `gridaccord serve {home}`.")
+        return {"name": home.resolve().name, "answers": False, "alerts": [alert], "chains": [], "peers": []}
+    chains = [
+        {
+            "name": chain.name,
+            "height": chain.height,
+            "healthy": chain.healthy and not chain.fault,
+            "role": "follows" if chain.followed else "votes" if chain.may_vote else "does not vote yet",
+            "waiting": chain.waiting_transactions,
+            "finality_ms": chain.finality_p50_us / 1000 if chain.finality_samples else None,
+        }
+        for chain in status.chains
+    ]
+    peers = [{"name": peer.name, "connected": peer.connected} for peer in status.peers]
+    return {"name": status.node, "answers": True, "alerts": list(alerts(status)), "chains": chains, "peers": peers}
+
+
+def alerts(status: pb.StatusReply) -> Iterator[Json]:
+    """Yield the node's own alerts, and those that follow from its status."""
+    for text in status.alerts:
+        problem, _, remedy = text.partition(": ")
+        yield _alert(problem, remedy)
+    for chain in status.chains:
+        if chain.fault:
+            yield _alert(
+                f"The chain {chain.name} is no longer followed: {chain.fault}", "Ask for an audit of the chain."
+            )
+        elif not chain.healthy:
+            remedy = "Too few validators answer in time. Check the connections, and the load of the machine and disk."
+            yield _alert(f"The chain {chain.name} has no new blocks.", remedy)
+        if any(chain.time_ms - one.since_ms > _IN_DOUBT_MS for one in chain.in_doubt):
+            problem = f"Money of {chain.name} has waited for the hub's decision for over 15 minutes."
+            yield _alert(problem, "Check that the hub has new blocks, and that this node reads them.")
+    for peer in status.peers:
+        if not peer.connected:
+            remedy = "Check its address in `node.yaml` and the firewall, or ask its operator to start it."
+            yield _alert(f"There is no connection to {peer.name}: {peer.reason}", remedy)
+
+
+def _alert(problem: str, remedy: str) -> Json:
+    return {"problem": problem, "remedy": remedy}
+
+
+def metering(folder: Folder) -> Json:
+    """Return the readings that gateways hold back, the suspected meters, and the last events of a run."""
+    held, suspects = list[Json](), list[Json]()
+    for chain in (chain for chain in folder.chains() if chain.is_region):
+        for home in folder.homes():
+            held += [
+                {"region": chain.name, "meter": column.device, "end_s": column.end_s, "reason": reason}
+                for column, reason in refused_readings(state_folder(home, chain.name) / STORE_FILE)
+            ]
+        with chain.opened() as ledger:
+            findings = RegionIntervals.of(ledger.state.view).suspects.findings()
+        for finding in list(findings.values())[-1:]:
+            about = {"region": chain.name, "found_s": finding.last.end_s}
+            suspects += [
+                {**about, "meter": row.meter, "missing_per_mille": row.missing_per_mille}
+                for row in finding.suspects.rows
+            ]
+    return {
+        "held": held[:_ROWS_MAX],
+        "held_total": len(held),
+        "suspects": suspects[:_ROWS_MAX],
+        "suspects_total": len(suspects),
+        "events": None if folder.is_node else _last_events(folder.path / "events.jsonl"),
+    }
+
+
+def _last_events(file: Path) -> list[Json]:
+    """Return the last events, the newest first. A line that the run is still writing is left out."""
+    if not file.is_file():
+        return []
+    with file.open("rb") as stream:
+        skipped = stream.seek(max(0, file.stat().st_size - _EVENTS_BYTES))
+        lines = stream.read().split(b"\n")[1 if skipped else 0 : -1]
+    return [json.loads(line) for line in reversed(lines[-_EVENTS_MAX:])]

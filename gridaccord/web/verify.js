@@ -1,0 +1,44 @@
+// Checks a proof file that the reader chooses, and keeps the reader's checkpoints. Nothing is sent to the server.
+
+let proofBytes = null, checks = 0;
+
+async function showCheck() {
+  const own = ++checks, stored = storedCheckpoints();
+  put("result");
+  if (!proofBytes) return;
+  const result = await Proof.verify(proofBytes, trusted).then(
+    // A forger can invent a chain with a familiar name. Somebody who has checkpoints expects one of their chains.
+    (shown) => (stored.length && !shown.checkpoint
+      ? banner("bad", "This proof is for an unknown chain", "Its signatures are valid, but none of your checkpoints belongs to its chain.")
+      : [goodMark("This proof is valid", shown), el("p", { class: "statement" }, shown.statement)]),
+    (error) => badMark("This proof is not valid", error));
+  if (own === checks) put("result", result);
+}
+
+function showCheckpoints() {
+  const remove = (one) => button("Remove", () => { localStorage.removeItem(CHECKPOINT + one.chain); return showCheckpoints(); });
+  const rows = storedCheckpoints().map((one) => [el("code", { title: one.chain }, `${one.chain.slice(0, 16)}…`), one.time.slice(0, 10), remove(one)]);
+  put("stored", rows.length ? grid(["Chain", "Date", ""], rows, "ssn") : []);
+  return showCheck();
+}
+
+const bytesOf = async (file, most) => new Uint8Array(await file.slice(0, most).arrayBuffer());
+
+entitle("Proofs", "Check a proof without an account, a node or a ledger");
+byId("file").addEventListener("change", attempt(async ({ target }) => {
+  proofBytes = target.files[0] ? await bytesOf(target.files[0], Proof.FILE_MAX + 1) : null;
+  byId("text").value = new TextDecoder().decode(proofBytes ?? undefined);
+  await showCheck();
+}));
+byId("text").addEventListener("input", attempt(({ target }) => {
+  proofBytes = target.value ? Proof.join(target.value) : null;
+  return showCheck();
+}));
+byId("checkpoint").addEventListener("change", attempt(async ({ target }) => {
+  if (!target.files[0]) return;
+  const bytes = await bytesOf(target.files[0], 4096), text = new TextDecoder(bytes[0] === 0xff ? "utf-16le" : "utf-8").decode(bytes);
+  target.value = "";
+  localStorage.setItem(CHECKPOINT + Proof.checkpointOf(text).chain, text);
+  await showCheckpoints();
+}));
+attempt(showCheckpoints)();

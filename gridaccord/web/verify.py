@@ -1,0 +1,394 @@
+"""Checks a GridAccord proof file. This file is the whole program: it needs only Python 3.11 and `cryptography`.
+
+    python verify.py PROOF [--checkpoint FILE] [--chain-id HEX]
+
+It prints the proven sentence, or an error with exit code 1. The page docs/reference/proof.md specifies every byte.
+"""
+
+import argparse
+import json
+import re
+import struct
+import sys
+from datetime import UTC, datetime
+from hashlib import sha256
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+
+from cryptography.exceptions import InvalidSignature
+from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey
+
+FORMAT, OLD_FORMAT, FILE_MAX = "gridaccord-proof-1", "gridaccord-ledger-2-proof-1", 4 * 2**20
+CHAIN = {"name": str, "epoch_length": int, "validators": [bytes], "document": bytes}
+CHANGE = {"header": bytes, "certificate": bytes, "validators": [bytes]}
+FINALITY = {"new_validators": [CHANGE], "certificate": bytes, "certified": bytes, "history": [bytes], "header": bytes}
+ENTRY = {"key": bytes, "value": bytes, "salt": bytes, "bits": [int], "siblings": [bytes]}
+OUTCOME = {"receipt": bytes, "path": [(str, bytes)], "content": bytes, "content_path": [(str, bytes)]}
+FILE = {"format": str, "statement": str, "kind": str, "subject": [str], "finality": FINALITY, "entries": [ENTRY]}
+CHECKPOINT = r"gridaccord/([0-9a-f]{64}) \d+ \S{44} validators ([0-9a-f]{64}) in epoch (\d{1,19}) at (\S{20})"
+
+# Records. A type is a code of `struct`; t is text, y is bytes, W has 128 bits, and [...] is a list of such items.
+HEADER = "version:H chain:32s epoch:Q height:Q time_ms:Q _:64s state:32s receipts:32s history:32s validators:32s"
+HEADER += " next_validators:32s _:32s"
+RECEIPT = "chain:32s height:Q _:I transaction:32s code:t events:[t,y]"
+PARAMETERS = "asset:t _:32s _:t _:t _:Q duration:I _:20s"
+POSITION = "_:16s owner:t _:q version:I energy:q estimated:? credited:q _:20s"
+CONTRACT = "name:t payer:t payee:t resources:[t] start:Q until:Q formula:t values:[t,q] covers:I _:[16s]"
+CONTRACT += " payer_deposit:q payee_deposit:q notice:I baseline:I noticed:Q bus:t from_bus:t payer_region:t"
+CONTRACT += " payee_region:t currency:t ended:Q _:32s _:t"
+REGION = b"interval_region/"
+
+
+class Invalid(Exception):
+    """The proof is not valid. The message begins with the check that failed."""
+
+
+def need(condition: object, problem: str) -> None:
+    if not condition:
+        raise Invalid(problem)
+
+
+def digest(*parts: bytes) -> bytes:
+    return sha256(b"".join(parts)).digest()
+
+
+def shaped(value: Any, shape: Any) -> Any:
+    """Return a JSON value with its bytes decoded, if it has exactly this shape."""
+    if isinstance(shape, dict):
+        need(type(value) is dict and value.keys() == shape.keys(), f"file: expected the keys {', '.join(shape)}")
+        return SimpleNamespace(**{key: shaped(value[key], shape[key]) for key in shape})
+    if isinstance(shape, list | tuple):
+        need(type(value) is list, "file: expected a list")
+        return [shaped(*pair) for pair in zip(value, shape * len(value) if type(shape) is list else shape, strict=True)]
+    need(type(value) is (str if shape is bytes else shape), "file: a value has the wrong type")
+    need(shape is not bytes or re.fullmatch("[0-9a-fA-F]*", value), "file: bytes must be hexadecimal")
+    return bytes.fromhex(value) if shape is bytes else value
+
+
+def unique(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
+    need(len(dict(pairs)) == len(pairs), "file: a key is repeated")
+    return dict(pairs)
+
+
+def record(data: bytes, layout: str) -> Any:
+    """Decode a record. No byte may be missing or left over."""
+    at = 0
+
+    def read(kind: str) -> Any:
+        nonlocal at
+        if kind[0] == "[":
+            return [[read(part) for part in kind[1:-1].split(",")] for _ in range(read("I"))]
+        if kind in ("t", "y"):
+            value = read(f"{read('H')}s")
+            return value.decode() if kind == "t" else value
+        if kind == "W":
+            return int.from_bytes(read("16s"), signed=True)
+        (value,), at = struct.unpack_from(">" + kind, data, at), at + struct.calcsize(">" + kind)
+        return value
+
+    fields = {name: read(kind) for name, kind in (field.split(":") for field in layout.split())}
+    need(at == len(data), "record: bytes are left over")
+    return SimpleNamespace(**fields)
+
+
+def protobuf(data: bytes) -> dict[int, Any]:
+    """Return the numbers and bytes in a protobuf message, by field number."""
+    stream, fields = iter(data), dict[int, Any]()
+
+    def varint() -> int:
+        byte = next(stream)
+        return byte if byte < 128 else byte - 128 + 128 * varint()
+
+    while stream.__length_hint__():  # type: ignore[attr-defined]
+        number, wire = divmod(varint(), 8)
+        need(wire in (0, 2), "transaction: a field has an unknown type")
+        fields[number] = bytes([next(stream) for _ in range(varint())]) if wire else varint()
+    return fields
+
+
+# Finality.
+
+
+def header_of(data: bytes) -> Any:
+    return SimpleNamespace(**vars(record(data, HEADER)), digest=digest(b"gridaccord/consensus/v1/header", data))
+
+
+def root_of(keys: list[bytes]) -> bytes:
+    need(0 < len(keys) == len(set(keys)) <= 1024 and {*map(len, keys)} == {32}, "finality: malformed validators")
+    return digest(b"gridaccord/consensus/v1/validators", struct.pack(">H", len(keys)), *keys)
+
+
+def certified(data: bytes, certificate: bytes, keys: list[bytes], chain: Any) -> Any:
+    """Return a header, if a quorum of these validators has finalized it."""
+    header, count, views = header_of(data), len(keys), certificate[42:58]
+    need(header.chain == chain.id and header.validators == root_of(keys), "finality: another chain or other validators")
+    need(0 < header.height - header.epoch * chain.epoch_length <= chain.epoch_length, "finality: wrong epoch")
+    vote, start = chain.id + struct.pack(">Q", header.epoch) + views + header.digest, 92 + (count + 7) // 8
+    need(certificate[:92] == b"\1\3" + vote + struct.pack(">H", count), "finality: the certificate is for another vote")
+    bitmap = int.from_bytes(certificate[92:start], "little")
+    signers = [key for index, key in enumerate(keys) if bitmap >> index & 1]
+    is_whole = views[8:] < views[:8] and not bitmap >> count and len(certificate) == start + 64 * len(signers)
+    need(is_whole and len(signers) >= count - (count - 1) // 3, "finality: the certificate has no quorum")
+    message = b"gridaccord/consensus/v1/finalize".ljust(40, b"\0") + vote
+    for place, key in enumerate(signers):
+        try:
+            Ed25519PublicKey.from_public_bytes(key).verify(certificate[start + 64 * place :][:64], message)
+        except InvalidSignature:
+            raise Invalid(f"finality: the signature of validator {keys.index(key)} is not valid") from None
+    return header
+
+
+def climb(leaf: bytes, path: Any) -> bytes:
+    current = digest(b"\0", leaf)
+    for side, sibling in path:
+        need(side in ("left", "right") and len(sibling) == 32, "path: a step is malformed")
+        current = digest(b"\1", sibling, current) if side == "left" else digest(b"\1", current, sibling)
+    return current
+
+
+def final_header(chain: Any, finality: Any, checkpoint: re.Match[str] | None) -> Any:
+    """Return the header of the block that the proof is about, if it is final."""
+    keys, epoch, changes = chain.validators, 0, list[Any]()
+    for change in finality.new_validators:
+        end = certified(change.header, change.certificate, keys, chain)
+        need(end.epoch >= epoch and end.height == (end.epoch + 1) * chain.epoch_length, "finality: misplaced change")
+        need(end.validators != end.next_validators == root_of(change.validators), "finality: wrong new validators")
+        keys, epoch, changes = change.validators, end.epoch + 1, [*changes, end]
+    last, header = certified(finality.certified, finality.certificate, keys, chain), header_of(finality.header)
+    need(last.epoch >= epoch, "finality: the certificate is older than the last change of validators")
+    if checkpoint:
+        need(checkpoint[1] == chain.id.hex(), "checkpoint: it belongs to another chain")
+        signed = [one.validators.hex() for one in changes if one.epoch >= int(checkpoint[3])]
+        problem = "checkpoint: its validators have not signed this proof, so the proof is forged or outdated"
+        need(checkpoint[2] in (*signed, last.validators.hex()), problem)
+    if header != last or finality.history:
+        place, end, levels = header.height, last.height - 1, range((last.height - 1).bit_length())
+        sides = ["left" if place >> up & 1 else "right" for up in levels if (place >> up) ^ 1 <= end >> up]
+        need(place <= end and len(sides) == len(finality.history), "history: the path has the wrong length")
+        need(climb(header.digest, zip(sides, finality.history, strict=True)) == last.history, "history: wrong root")
+    return header
+
+
+def check_entry(entry: Any, root: bytes, salt_size: int) -> None:
+    key, bits = entry.key, entry.bits
+    is_path = bits == sorted(set(bits)) and all(0 <= bit <= 1152 for bit in bits) and len(bits) == len(entry.siblings)
+    need(is_path and len(entry.salt) == salt_size and {*map(len, entry.siblings)} <= {32}, "entry: malformed path")
+    current = digest(b"\2", struct.pack(">H", len(key)), key, digest(entry.salt, entry.value))
+    for bit, sibling in zip(bits[::-1], entry.siblings[::-1], strict=True):
+        is_one = bit // 9 < len(key) and (key[bit // 9] + 256) >> (8 - bit % 9) & 1
+        current = digest(b"\3", struct.pack(">H", bit), *((sibling, current) if is_one else (current, sibling)))
+    need(current == root, "entry: its path does not lead to the state's root")
+
+
+# Sentences.
+
+
+def decimal(millionths: int, places: int = 0) -> str:
+    whole, part = divmod(abs(millionths), 10**6)
+    return f"{whole:,}.{f'{part:06}'.rstrip('0').ljust(places, '0')}".removesuffix(".")
+
+
+def money(amount: int, asset: str) -> str:
+    return f"{'-' * (amount < 0)}{decimal(amount, 2)} {asset}"
+
+
+def iso(at_s: int) -> str:
+    return datetime.fromtimestamp(at_s, UTC).isoformat()
+
+
+def time(at_s: int) -> str:
+    return iso(at_s)[:19].removesuffix(":00") + "Z"
+
+
+def start_of(text: str) -> int:
+    at_s = int(datetime.fromisoformat(text).timestamp())
+    need(time(at_s) == text, "subject: write a time like 2030-01-31T06:00Z")
+    return at_s
+
+
+def during(start_s: int, length_s: int) -> str:
+    names = {900: "quarter of an hour", 1800: "half hour", 3600: "hour", 86_400: "day"}
+    return f"in the {names.get(length_s, f'{length_s} s')} from {time(start_s)}"
+
+
+def described(one: Any) -> str:
+    meter, *others = (name for (name,) in one.resources)
+    terms = ("from_bus", "bus", "payer_region", "payee_region", "currency")
+    deposits = ((one.payer, one.payer_deposit), (one.payee, one.payee_deposit))
+    parts = (
+        f"{one.name}: {one.payer} pays {one.payee}",
+        one.formula,
+        ", ".join(f"{name} {value}" for name, value in one.values),
+        f"{iso(one.start)} to {iso(one.until)}, meter {meter}",
+        one.covers and f"covers {one.covers / 10**4:g} % of the meter",
+        others and f"uses the energy of {', '.join(others)} as well",
+        one.baseline and f"baseline: mean of the last {one.baseline} days before {iso(one.noticed)}",
+        *(f"{name}: {getattr(one, name)}" for name in terms if getattr(one, name)),
+        *(f"{name} deposits {amount / 10**6:,.2f}" for name, amount in deposits if amount),
+        f"notice: {one.notice / 86_400:g} days",
+        one.ended < one.until and f"it ended early, at {time(one.ended)}",
+    )
+    return "; ".join(filter(None, parts))
+
+
+def about_state(kind: str, subject: list[str], entries: dict[bytes, bytes], is_old: bool) -> str:
+    """Return the sentence that entries prove. Each entry that it needs is removed from `entries`."""
+
+    def get(key: bytes, layout: str) -> Any:
+        need(key in entries, "entries: the file lacks an entry that its statement needs")
+        return record(entries.pop(key), layout)
+
+    def interval(text: str) -> tuple[bytes, str, str]:
+        rules = get(REGION + b"parameters", "asset:t _:32s _:t _:Q duration:I _:16s" if is_old else PARAMETERS)
+        return (
+            struct.pack(">QII", start_of(text), rules.duration, 1),
+            during(start_of(text), rules.duration),
+            rules.asset,
+        )
+
+    name = subject[0].encode()
+    match kind, *subject:
+        case "account", owner, asset:
+            one = get(b"account/" + name + b"\0" + asset.encode(), "balance:q limit:q")
+            limit = f" and a credit limit of {money(one.limit, asset)}" if one.limit else ""
+            return f"the account of {owner} had a balance of {money(one.balance, asset)}{limit}"
+        case "bill", resource, when:
+            at, period, asset = interval(when)
+            layout = "_:16s version:I energy:q estimated:? credited:q" if is_old else POSITION
+            one = get(REGION + b"schedule/" + at + name, layout)
+            need(one.version, "entries: there is a schedule, but no bill")
+            owner = get(REGION + b"resource/" + name, "_:t owner:t").owner if is_old else one.owner
+            paid = f"{'paid' if one.credited > 0 else 'billed'} {money(abs(one.credited), asset)}"
+            energy = f"{'withdrawing' if one.energy < 0 else 'injecting'} {decimal(one.energy)} MWh"
+            estimated = " (estimated, because readings are missing or suspected)" * one.estimated
+            return f"{resource} of {owner} was {paid} for {energy}{estimated} {period}"
+        case "score" | "resource_score", holder:
+            lost = get(REGION + (b"lost/" if kind == "score" else b"lost/resource/") + name, "ppm:q day:Q")
+            for _ in range(min(get(REGION + b"gate", "start:Q _:8s").start // 86_400 - lost.day, 1000)):
+                lost.ppm = lost.ppm * 9 // 10
+            score = max(0, 1000 - lost.ppm // 1000)
+            return f"{'the resource ' * (kind != 'score')}{holder} had a score of {score} out of 1000"
+        case "contract", number:
+            return "this contract was agreed: " + described(
+                get(b"contracts/contract/" + shaped(number, bytes), CONTRACT)
+            )
+        case "payment", number, when:
+            (at, period, asset), one = interval(when), get(b"contracts/contract/" + shaped(number, bytes), CONTRACT)
+            amount = get(b"contracts/paid/" + at + bytes.fromhex(number), "amount:q").amount
+            payer, payee = (one.payer, one.payee) if amount > 0 else (one.payee, one.payer)
+            return f"{payer} paid {payee} {money(abs(amount), asset)} under the contract {one.name!r} {period}"
+        case "defaults", owner:
+            count = get(b"reputation/" + name + b"\0defaults", "count:Q").count
+            return f"{owner} had defaulted on {count} of its contracts"
+        case "matching" | "matching_score", owner, when:
+            if kind == "matching":
+                at, period, _ = interval(when)
+            else:
+                start_of(f"{when}-01T00:00Z")
+                at, period = struct.pack(">I", int(when[:4]) * 12 + int(when[5:]) - 1), f"in the month {when} (UTC)"
+            one = get((b"origin/matched/" if kind == "matching" else b"origin/month/") + at + name, "used:W claimed:W")
+            part = min(one.used, one.claimed)
+            covered = f"{decimal(part)} of {decimal(one.used)} MWh ({part * 1000 // one.used / 10} %)"
+            return f"{owner} covered {covered} with time-matched certificates {period}"
+    raise Invalid("kind: unknown, or with the wrong subject")
+
+
+def about_receipt(kind: str, subject: list[str], outcome: Any, header: Any) -> str:
+    """Return the sentence that a receipt and its content prove."""
+    need(climb(outcome.receipt, outcome.path) == header.receipts, "receipt: its path does not lead to the root")
+    receipt, root = record(outcome.receipt, RECEIPT), climb(outcome.content, outcome.content_path)
+    need((receipt.chain, receipt.height) == (header.chain, header.height), "receipt: it belongs to another block")
+    events = dict(reversed(receipt.events))
+    match kind, *subject:
+        case "transaction", number:
+            signed = digest(b"gridaccord/sign1", header.chain, b"\0\0\0\1", outcome.content)
+            need(number == signed.hex() == receipt.transaction.hex() and not outcome.content_path, "transaction: other")
+            fields = protobuf(outcome.content)
+            about = f"the transaction {number} of {fields[1].decode()}, {fields[4].decode()}"
+            if receipt.code:
+                return f"{about}, was REFUSED and had no effect: {receipt.code}"
+            if fields[4] == b"transfer":
+                transfer = protobuf(fields[5])
+                about += f" of {money(transfer.get(3, 0), transfer[2].decode())} to {transfer[1].decode()}"
+            return f"{about}, was carried out"
+        case "instruction", resource, when:
+            need(events.get("dispatch", b"")[16:48] == root, "content: its path does not lead to the receipt's root")
+            one = record(outcome.content, "start:Q duration:I run:I resource:t power:q _:24s")
+            need((one.resource, one.start, one.run) == (resource, start_of(when), 1), "subject: another instruction")
+            power = f"{'withdraw' if one.power < 0 else 'inject'} {decimal(one.power)} MW"
+            return f"{resource} was instructed to {power} {during(one.start, one.duration)}"
+        case "reading", meter, when:
+            need(events.get("readings_committed") == root, "content: its path does not lead to the receipt's root")
+            one = record(outcome.content, "_:16s meter:t start:q duration:I version:I _:q register:q")
+            need((one.meter, one.start) == (meter, start_of(when)), "subject: another reading")
+            correction = f" (correction {one.version})" if one.version else ""
+            return f"meter {meter} showed {decimal(one.register)} MWh at {time(one.start + one.duration)}{correction}"
+    raise Invalid("kind: unknown, or with the wrong subject")
+
+
+def chain_id_of(chain: Any, is_old: bool) -> bytes:
+    if is_old:
+        genesis = json.loads(chain.genesis)
+        keys = [bytes.fromhex(one["public_key"]) for one in genesis["validators"]]
+        stated = genesis["name"], genesis["epoch_length"], keys, digest(chain.genesis)
+        need(stated == (chain.name, chain.epoch_length, chain.validators, chain.document), "chain: another genesis")
+        return digest(chain.genesis)
+    name, numbers = chain.name.encode(), struct.pack(">QI", chain.epoch_length, len(chain.validators))
+    return digest(b"gridaccord/chain1", struct.pack(">H", len(name)), name, numbers, *chain.validators, chain.document)
+
+
+def _verify(data: bytes, checkpoint: re.Match[str] | None, chain_id: str | None) -> str:
+    given = json.loads(data.decode(), object_pairs_hook=unique)
+    need(given["format"] in (FORMAT, OLD_FORMAT), f"file: the format is not {FORMAT}")
+    is_old, outcome = given["format"] == OLD_FORMAT, type(None) if given["outcome"] is None else OUTCOME
+    proof = shaped(given, FILE | {"chain": CHAIN | ({"genesis": bytes} if is_old else {}), "outcome": outcome})
+    need(not is_old or proof.kind in ("account", "transaction", "bill", "reading"), "kind: not in this format")
+    chain, entries = proof.chain, {entry.key: entry.value for entry in proof.entries}
+    chain.id = chain_id_of(chain, is_old)
+    need(chain_id is None or chain_id.lower() == chain.id.hex(), "chain: the proof is for another chain")
+    header = final_header(chain, proof.finality, checkpoint)
+    for entry in proof.entries:
+        check_entry(entry, header.state, 0 if is_old else 16)
+    need(len(entries) == len(proof.entries), "entries: an entry is repeated")
+    if proof.outcome is None:
+        fact = about_state(proof.kind, proof.subject, entries, is_old)
+    else:
+        fact = about_receipt(proof.kind, proof.subject, proof.outcome, header)
+    need(not entries, "entries: the file shows more than its statement needs")
+    block = f"height {header.height}, {iso(header.time_ms // 1000)[:19].replace('T', ' ')} UTC"
+    text = f"{fact}, on chain {chain.name} (id {chain.id.hex()}) at {block}"
+    text = "".join(character if character.isprintable() else "?" for character in text)
+    need(text == proof.statement, f"statement: the file proves something else: {text}")
+    return text
+
+
+def verify(data: bytes, checkpoint: str | None = None, chain_id: str | None = None) -> str:
+    """Return the sentence that a proof file proves. `checkpoint` is the text of a checkpoint. Raises Invalid."""
+    trusted = None if checkpoint is None else re.fullmatch(CHECKPOINT, " ".join(checkpoint.split()), re.ASCII)
+    need(checkpoint is None or trusted, "checkpoint: give a file that `gridaccord checkpoint` wrote")
+    need(len(data) <= FILE_MAX, "file: a proof has at most 4 MiB")
+    try:
+        return _verify(data, trusted, chain_id)
+    except (ValueError, LookupError, TypeError, ArithmeticError, RuntimeError, OSError, StopIteration, struct.error):
+        raise Invalid("file: it is damaged, or it is not a proof") from None
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description="Check a GridAccord proof, and say what it proves.")
+    parser.add_argument("proof", type=Path)
+    parser.add_argument("--checkpoint", type=Path, help="a recent checkpoint from somebody you trust")
+    parser.add_argument("--chain-id", help="the id that the chain must have")
+    given = parser.parse_args()
+    try:
+        data = given.checkpoint and given.checkpoint.read_bytes()
+        text = None if data is None else data.decode("utf-16" if data[:2] == b"\xff\xfe" else "utf-8-sig", "replace")
+        with given.proof.open("rb") as stream:
+            print(verify(stream.read(FILE_MAX + 1), text, given.chain_id))
+    except (Invalid, OSError) as error:
+        sys.exit(f"error: {error}")
+    print("valid" if text else "valid, unless former validators forged it; --checkpoint rules that out")
+
+
+if __name__ == "__main__":
+    main()

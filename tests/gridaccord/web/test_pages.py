@@ -1,0 +1,235 @@
+"""Each page in a real Chromium, on a phone and on a wide screen."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import shutil
+from collections import Counter
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from benchmarks.cluster import Cluster
+from gridaccord.results.tables import FOLDER, read_tables
+from gridaccord.web import blocks, customers, verify
+from tests.gridaccord.support import gridaccord
+from tests.gridaccord.web.browser import Browser
+from tests.gridaccord.web.support import MARKUP, TOKEN, Served, Village, serving
+from tests.releases.stored import FORMAT_3, unpack
+
+at_both_widths = pytest.mark.parametrize("width", [360, 1400])
+RED, GREEN = "[data-check=bad]", "[data-check=good]"
+
+
+@pytest.fixture
+def served(village: Village) -> Iterator[Served]:
+    with serving(village.home) as running:
+        yield running
+
+
+def check_page(browser: Browser, width: int) -> None:
+    """Check that a page fits, has no errors, has made no element from a name, and has used no other server."""
+    assert browser.run("document.documentElement.scrollWidth") <= width
+    assert browser.run("[document.images.length, 'hacked' in window]") == [0, False]
+    assert browser.run("document.getElementById('problem').hidden"), browser.text("#problem")
+    assert browser.errors == []
+    assert all(url.startswith(("http://127.0.0.1:", "data:", "blob:")) for url in browser.urls)
+
+
+def sign_in(browser: Browser, served: Served, key: Path, width: int = 1400) -> None:
+    browser.open(f"{served.url}/customer", width)
+    browser.choose_file("#key", key)
+
+
+def saved(browser: Browser, button: str) -> str:
+    """Click a button that saves a proof, and return what the other verifier says about the file."""
+    browser.run("window.file = null; window.save = (name, text) => { window.file = text; }")
+    browser.click(button)
+    browser.until("window.file")
+    return verify.verify(browser.run("window.file").encode())
+
+
+@at_both_widths
+def test_the_market_of_a_run(browser: Browser, small_run: Path, width: int) -> None:
+    with serving(small_run) as served:
+        browser.open(served.url, width)
+        assert "scheduled trade" in browser.wait_for("#settlement-rows", "paid")
+        assert "Area 1" in browser.wait_for("#borders")
+        assert browser.run("document.querySelectorAll('#price-chart svg > path').length") == 3
+        browser.run("choose(1)")
+        assert "cleared alone" in browser.text("#tiles .warn")
+        check_page(browser, width)
+        browser.click("#settlement-rows a")
+        browser.wait_for(GREEN, "3 of 4 validators")
+        assert "checked the hashes against the header" in browser.text("#result")
+        check_page(browser, width)
+
+
+@pytest.mark.parametrize("has_tie_meters", [True, False])
+def test_the_market_agrees_with_the_tables_of_the_report(small_run: Path, tmp_path: Path, has_tie_meters: bool) -> None:
+    run = tmp_path / "run"
+    if has_tie_meters:
+        shutil.copytree(small_run, run)
+    else:
+        unpack(FORMAT_3, tmp_path)
+    assert gridaccord("report", run, "--quiet").code == 0
+    with serving(run) as served:
+        intervals = {one["start_s"]: one for one in served.json("/api/market")["intervals"]}
+    rows, dispatch = (read_tables(run / FOLDER)[name].to_pylist() for name in ("regions", "dispatch"))
+    assert len(rows) == sum(len(one["prices"]) for one in intervals.values()) > 0
+    for row in rows:
+        one, exports_mw = intervals[int(row["interval"].timestamp())], Counter[str]()
+        for border in one["borders"]:
+            exports_mw.update({border["from"]: border["mw"], border["to"]: -border["mw"]})
+        assert one["prices"][row["region"]] == pytest.approx(row["lmp_weighted_eur_per_mwh"], abs=1e-4)
+        own = (each for each in dispatch if (each["interval"], each["region"]) == (row["interval"], row["region"]))
+        assert exports_mw[row["region"]] == pytest.approx(sum(each["power_mw"] for each in own), abs=1e-2)
+
+
+@at_both_widths
+def test_a_run_can_be_watched_from_its_start(browser: Browser, tmp_path: Path, width: int) -> None:
+    (tmp_path / "manifest.json").write_text(json.dumps({"scenario": MARKUP, "state": "running"}))
+    with serving(tmp_path) as served:
+        browser.open(served.url, width)
+        browser.wait_for("#state", "Starting")
+        village = Village(tmp_path / "node")
+        (tmp_path / "consortium").mkdir()
+        (tmp_path / "consortium" / "alpha").symlink_to(village.home)
+        assert MARKUP in browser.wait_for("#tiles", "55.00")
+        village.run_hour(3, 71)
+        browser.wait_for("#tiles", "71.00")
+        assert browser.text("#title") == MARKUP
+        check_page(browser, width)
+
+
+@at_both_widths
+def test_a_private_block_shows_its_header(browser: Browser, served: Served, village: Village, width: int) -> None:
+    header = village.store.headers(3, 1)[0]
+    browser.open(f"{served.url}/block", width)
+    browser.wait_for(GREEN)
+    browser.type("#wanted", f" {header.digest.hex().upper()} ")
+    browser.click("#find button")
+    shown = browser.wait_for("#result", "Block 3 of A")
+    assert header.state_root.hex() in shown
+    assert "This chain is private" in shown
+    check_page(browser, width)
+
+
+@at_both_widths
+def test_a_customer_sees_how_its_bill_was_computed(
+    browser: Browser, served: Served, village: Village, width: int
+) -> None:
+    sign_in(browser, served, village.key_file("bob"), width)
+    browser.wait_for("#readings", "1,234.567")
+    assert "15.0" in browser.text("#tiles")
+    browser.run("document.querySelectorAll('details').forEach((one) => { one.open = true; })")
+    bill = " ".join(browser.wait_for("#bills details", "✓ recomputed in your browser").split())
+    assert "Scheduled 8.000 55.00 440.00 Difference at the meter −0.500" in bill  # noqa: RUF001
+    assert MARKUP in browser.wait_for("#contracts", "withdrawn_wh * fee")
+    assert "7.500" in browser.text("#certificates")
+    assert saved(browser, "#bills button").startswith("load of bob was billed ")
+    assert saved(browser, "#contracts .row button").startswith("this contract was agreed: ")
+    assert saved(browser, "#contracts td button").startswith("bob paid carol ")
+    browser.click("#readings button")
+    browser.wait_for(f"#reading-check {GREEN}")
+    assert saved(browser, "#reading-check button").startswith("meter meter-b showed 1.234567 MWh")
+    assert not any(name in browser.text("body") for name in ("alice", "meter-a"))
+    check_page(browser, width)
+
+
+def test_a_customer_gets_all_pages(
+    browser: Browser, served: Served, village: Village, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("coordinator.node.parties.excerpts._PAGE_BYTES", 1000)
+    sign_in(browser, served, village.key_file("alice"))
+    browser.wait_for("#readings", "7,654.321")
+    assert "You earned\n\n760.00 EUR" in browser.text("#tiles")
+
+
+def test_a_wrong_key_gets_a_remedy(browser: Browser, served: Served, village: Village) -> None:
+    sign_in(browser, served, village.key_file("stranger"))
+    browser.wait_for("#problem", "Ask your provider to register it")
+    browser.choose_file("#key", Path(__file__))
+    browser.wait_for("#problem", "This is not a key")
+
+
+def flipped(text: str) -> str:
+    return text[:-1] + ("1" if text[-1] == "0" else "0")
+
+
+def test_a_byte_that_the_server_changes_turns_the_mark_red(
+    browser: Browser, village: Village, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    true_answer, true_block = customers.Customers.answer, blocks.block_at
+
+    def answer(*given: Any) -> Any:
+        found: Any = true_answer(*given)
+        for row in found.get("readings", ()):
+            row["register_wh"] = flipped(row["register_wh"])
+        if found.get("names") == ["alice"]:
+            found["proof"]["entries"][-1]["value"] = flipped(found["proof"]["entries"][-1]["value"])
+        return found
+
+    def block_at(*given: Any) -> Any:
+        found: Any = true_block(*given)
+        found["proof"]["finality"]["certificate"] = flipped(found["proof"]["finality"]["certificate"])
+        return found
+
+    monkeypatch.setattr(customers.Customers, "answer", answer)
+    monkeypatch.setattr(blocks, "block_at", block_at)
+    with serving(village.home) as served:
+        sign_in(browser, served, village.key_file("alice"))
+        browser.wait_for(RED, "its path does not lead to the state's root")
+        assert "EUR" not in browser.text("main")
+        sign_in(browser, served, village.key_file("bob"))
+        browser.wait_for("#readings button")
+        browser.click("#readings button")
+        browser.wait_for(RED, "the chain has another value")
+        browser.open(f"{served.url}/block")
+        browser.wait_for(RED, "the signature of validator 2 is not valid")
+
+
+@at_both_widths
+def test_a_visitor_checks_a_proof(browser: Browser, served: Served, histories: Path, width: int) -> None:
+    browser.open(f"{served.url}/verify", width)
+    browser.run("localStorage.clear()")
+    browser.choose_file("#file", histories / "forged.json")
+    browser.wait_for(GREEN, "add a checkpoint")
+    browser.choose_file("#checkpoint", histories / "3.txt")
+    browser.wait_for(RED, "forged or outdated")
+    browser.choose_file("#file", histories / "3.json")
+    browser.wait_for(GREEN, "validators of your checkpoint")
+    assert "1,000.000005 EUR" in browser.text(".statement")
+    browser.click("#editor summary")
+    browser.type("#text", (histories / "3.json").read_text().replace("1,000.000005", MARKUP))
+    browser.wait_for(RED, "the file proves something else")
+    check_page(browser, width)
+
+
+@at_both_widths
+def test_the_operator_sees_held_readings_and_suspects(browser: Browser, served: Served, width: int) -> None:
+    browser.open(f"{served.url}/operator#wrong", width)
+    browser.wait_for("#problem", "not valid")
+    assert "meter-" not in browser.text("body")
+    browser.type("#token", TOKEN)
+    browser.click("#door button")
+    browser.wait_for("#held", f"runs backwards {MARKUP}")
+    assert "25.0 %" in browser.text("#suspects")
+    check_page(browser, width)
+
+
+def test_the_operator_sees_a_peer_and_then_the_node_fail(browser: Browser, tmp_path: Path) -> None:
+    with Cluster(tmp_path, pace={"delay_ms": 1000, "heartbeat_ms": 500}) as cluster:
+        asyncio.run(cluster.wait_until(lambda chain: chain.healthy and chain.height > 0, ["alpha"], 300))
+        with serving(cluster.home("alpha")) as served:
+            browser.open(f"{served.url}/operator#{TOKEN}", 360)
+            browser.wait_for("#nodes", "✓ beta")
+            assert TOKEN not in browser.run("location.href")
+            cluster.kill("beta")
+            assert "firewall" in browser.wait_for("#alerts", "no connection to beta")
+            check_page(browser, 360)
+            cluster.kill("alpha")
+            browser.wait_for("#alerts", "gridaccord serve")
