@@ -20,7 +20,7 @@ ifneq ($(WITH),)
 endif
 
 run: $(READY)
-	$(BIN)/gridaccord run examples/rts_gmlc/day.yaml
+	$(BIN)/gridaccord run examples/rts_gmlc/secure_day.yaml
 
 # ALL=1 adds what takes longer: seeds of the simulator, mutants, attacks, killed nodes, runs on Ray, long pages.
 # PART=2/5 adds one of five parts of these tests, and all that check earlier releases. NO_SKIPS=1 makes a skip fail.

@@ -34,7 +34,7 @@ _STARTS = 1_000
 _RETRIES = 5
 _PLACE_S = 60.0
 _VALIDATOR_CPUS, _FLEET_CPUS = 0.3, 0.1
-"""CPUs that each process reserves. The values are just above the average use in `make run`.
+"""CPUs that each process reserves. The values are just above the average use in the RTS-GMLC example.
 
 Gateways reserve none, because they must run beside the folder of the run, even on a machine without CPUs for Ray.
 """

@@ -35,6 +35,7 @@ PAGES = {file.relative_to(ROOT).with_suffix("").as_posix().removeprefix("docs/")
 QUICK_WALKS = [
     ["guides/own-devices"],
     ["guides/flexibility"],
+    ["guides/secure-dispatch"],
 ]
 LONG_WALKS = [
     ["tutorial", "guides/compare-variants", "guides/python", "guides/repeat"],

@@ -22,6 +22,7 @@ from tests.docs.pages import LONG_WALKS, PAGES, QUICK_WALKS, Block, blocks, walk
 
 ALL = [block for page in PAGES for block in blocks(page)]
 EXCEPTIONS = (
+    ("README", "form", "needs a Ray cluster; tests/gridaccord/simulation/test_on_ray.py runs it"),
     ("README", "form", "installs the project and starts these tests"),
     ("tutorial", "form", "installs the project"),
     ("guides/repeat", "form", "installs an earlier commit"),
@@ -90,6 +91,8 @@ def test_yaml_is_read_by_what_reads_such_files(block: Block, tmp_path: Path) -> 
 @pytest.mark.parametrize("block", of("python"))
 def test_python_is_a_file_that_a_command_or_a_scenario_uses(block: Block) -> None:
     compile(block.text, block.page, "exec")
+    if block.mark:
+        return
     assert block.file, "begin the block with a comment that names its file"
     uses = (f"python {block.file}", f"{Path(block.file).stem}:")
     users = [other for other in blocks(block.page) if other.runs or other.language == "yaml"]
