@@ -14,6 +14,7 @@ readings/  imports meter files, and writes the logs of meters
 backup/    backs up and restores the folder of a node
 serving/   serves an application over HTTP, with TLS and limits
 openadr/   serves prices to devices, and receives their usage reports
+web/       serves pages for the public, for customers and for operators
 api/       the functions that this package exports
 cli/       the command `gridaccord`
 """

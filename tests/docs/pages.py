@@ -58,6 +58,7 @@ LONG_WALKS = [
         "guides/change-grid",
     ],
     ["guides/gateway"],
+    ["guides/web"],
     ["guides/day-ahead"],
 ]
 """Pages that are read one after another, in the same folder."""
