@@ -321,7 +321,7 @@ class ChangedStudy:
         found = self.real.outcome(ended, self.regions)
         assert found is not None, "both grids have the same schedules"
         for own, seen in zip(real.regions, self.coupled.grid.regions, strict=True):
-            for name in () if own.index in found.alone else ("price", "derived_price", "energy"):
+            for name in () if own.index in found.alone else ("price", "derived_price", "energy", "loss_price"):
                 getattr(found, name)[own.buses] = getattr(agreed, name)[seen.buses[: len(own.buses)]]
         return found
 

@@ -57,7 +57,7 @@ class HubGrids:
     def add(self, new: Stated, open_s: int, known_from_s: int) -> None:
         """Store a region's next summary, in place of those for `open_s` or later.
 
-        The region's history before `known_from_s` is dropped, so a region has at most three entries.
+        The region's history before `known_from_s` is dropped, so a region has only a few entries.
         """
         own = [one for one in self._stated() if one.region == new.region]
         outdated = [one for one in own if one.from_s <= known_from_s][:-1]

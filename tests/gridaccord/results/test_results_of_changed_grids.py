@@ -11,6 +11,7 @@ from coordinator.interval.statements.grids import BranchChange, BranchModel, Gri
 from coordinator.interval.statements.schedules import Curve
 from coordinator.market.offers import Step
 from gridaccord.results.checks.market import MarketChecks
+from gridaccord.results.checks.money import MoneyChecks
 from gridaccord.results.checks.verification import verify
 from gridaccord.results.collect import RunRecord, read_run, table_rows
 from tests.coordinator.interval.test_changing_grids import MW, announce, during, out, rated
@@ -77,3 +78,23 @@ def test_the_checks_fail_on_a_grid_that_lacks_a_change(record: RunRecord) -> Non
     )
     checks.run()
     assert {failure.interval for failure in checks.optimum.failures} == {record.hub.ended[1].interval}
+
+
+def test_changed_grids_with_outages_and_losses(tmp_path: Path) -> None:
+    """The first hour has a new bus, an island and a low rating. In the second, a change does not reach the hub."""
+    made = RunMaker.of(2, secure=True)
+    net, day = made.net, made.day
+    model = BranchModel("quarry", "103", 2000 * MW, resistance=10**9, can_fail=True)
+    line = BranchChange("new", None, rated("new", 80).limits, model)
+    announce(net, 0, GridChange("quarry", day[0][0].start_s, buses=("quarry",), branches=(line,)))
+    for region, branch in enumerate((out("25"), out("52"), rated("118", 130))):
+        announce(net, region, during(day[0], branch))
+    made.couple(0)
+    announce(net, 1, during(day[1], out("63")))
+    made.couple(1, without=1)
+    record = read_run(made.write(tmp_path))
+    found = [(one.excluded, [region for region, _ in one.summaries]) for one in record.hub.ended]
+    assert found == [((), [0, 1, 2]), ((1,), [0])]
+    for checks in (MarketChecks(record), MoneyChecks(record)):
+        checks.run()
+        assert [failure for check in checks.checks for failure in check.failures] == []

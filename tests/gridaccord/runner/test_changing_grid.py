@@ -41,7 +41,7 @@ faults: [{kind: line_outage, interval: 5, region: valley, line: 6}]
 def write_case(case: Path, series: dict[tuple[str, str], tuple[float, ...]]) -> Path:
     shutil.copytree(ROOT / "examples/five_buses/grid", case)
     header, *lines = (case / "branches.csv").read_text().splitlines()
-    lines = [f"{header},in_service", *(f"{line},true" for line in lines), "7,town,ridge,0.01,0.3,10,false"]
+    lines = [f"{header},in_service", *(f"{line},true" for line in lines), "7,town,ridge,0.01,0.3,4,false"]
     (case / "branches.csv").write_text("\n".join(lines))
     times = sorted({row["time"] for row in rows(case / "series.csv")})
     with (case / "series.csv").open("a", newline="") as file:
