@@ -1,13 +1,16 @@
 """Measure where the time goes in an interval of a whole run on Ray, as the numbers of devices and regions grow.
 
     python -m benchmarks.run [--quick] [--devices 1000,10000,100000] [--regions 3,10,30] [--intervals 4]
-                             [--pypsa PYTHON] [--json FILE | --resume FILE]
+                             [--pypsa PYTHON] [--against COMMIT] [--json FILE | --resume FILE]
 
 It runs the first intervals of the RTS-GMLC day with the real runner: four organizations, validators of all regions and
 the hub on Ray, fleets that sign, and gateways that deliver. The number of devices grows with the first number of
 regions, then the number of regions grows with the first number of devices. Devices are counted in all regions together.
 Each run has its own process. With --pypsa, PyPSA solves the hours of the day, too. The option names the Python of an
 environment that has it (`benchmarks/pypsa`).
+
+With --against, it compares this source tree with an earlier commit instead (`benchmarks/against.py`): on the same
+configurations and, unless --quick is given, on `examples/rts_gmlc/day.yaml` and on signed transactions.
 """
 
 from __future__ import annotations
@@ -26,7 +29,7 @@ from typing import Annotated
 
 import typer
 
-from benchmarks import pypsa_peer
+from benchmarks import against, pypsa_peer
 from benchmarks.cases import (
     Column,
     Criterion,
@@ -41,6 +44,7 @@ from benchmarks.cases import (
 from benchmarks.measured_run import CASE, KIND, Config, measured
 
 GROWTH_LIMIT = 1.2
+SIGNATURES_LIMIT, _MANY_DEVICES = 1.5, 100_000
 VALIDATORS = 4
 _ROOT = Path(__file__).resolve().parent.parent
 _QUICK_HOURS, _HOURS = 6, 48
@@ -177,6 +181,11 @@ def verdicts(rows: Sequence[Row]) -> Iterator[Criterion]:
             yield Criterion(
                 name, whole, f"{row['readings']:,} readings per interval, {row['alone']} regions cleared alone"
             )
+    for row in rows:
+        if row["kind"] == KIND and not row.get("error") and float(str(row["devices"])) >= _MANY_DEVICES:
+            times = float(str(row["cpu_s"])) / float(str(row["signatures_s"]))
+            name = f"{row['name']}: CPU time is at most {SIGNATURES_LIMIT} times that of the signature checks"
+            yield Criterion(name, times <= SIGNATURES_LIMIT, f"x {times:.2f}", aim=True)
     yield from _growth([row for row in rows if row["kind"] == KIND and not row.get("error")])
 
 
@@ -213,6 +222,25 @@ def compare_pypsa(python: Path | None, hours: int, log: RowFile) -> None:
     log.add(row)
 
 
+def compare_commit(commit: str, chosen: Sequence[Config], quick: bool, log: RowFile) -> None:
+    """Compare this source tree with a commit, and print the ratios."""
+    with tempfile.TemporaryDirectory(dir=os.environ.get("GRIDACCORD_BENCH_DIR")) as text:
+        folder = Path(text)
+        earlier = against.checked_out(commit, folder / "earlier")
+        parts = {config.name: against.compare_config(config, earlier, folder) for config in chosen}
+        if not quick:
+            parts = {
+                "day.yaml": against.compare_day(earlier, folder),
+                "4 validators": against.compare_service(earlier, folder),
+            } | parts
+        for name, rows in parts.items():
+            for row in [] if log.has(against.KIND, name) else list(rows):
+                log.add(row)
+    compared = [row for row in log.rows if row["kind"] == against.KIND]
+    print_table(f"This source tree against {commit}", against.COLUMNS, compared)
+    conclude(list(against.verdicts(compared)))
+
+
 def show(rows: Sequence[Row]) -> None:
     """Print all tables."""
     runs = [row for row in rows if row["kind"] == KIND]
@@ -236,6 +264,7 @@ def main(
     regions: Annotated[str, typer.Option(help="Numbers of regions, cut automatically.")] = "3,10,30",
     intervals: Annotated[int, typer.Option(min=1, max=48)] = 4,
     pypsa: PypsaOption = None,
+    commit: Annotated[str, typer.Option("--against", metavar="COMMIT", help="Compare with this commit.")] = "",
     json_file: JsonOption = None,
     resume: ResumeOption = None,
     one: Annotated[str, typer.Option("--one", hidden=True)] = "",
@@ -250,6 +279,9 @@ def main(
         return
     chosen = [Config(1_000, 3, 2)] if quick else configurations(_numbers(devices), _numbers(regions), intervals)
     log = RowFile(("kind", "name"), json_file, resume)
+    if commit:
+        compare_commit(commit, chosen, quick, log)
+        return
     for config in chosen:
         if not log.has(KIND, config.name):
             progress(f"{config.name}: running")

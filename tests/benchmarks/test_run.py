@@ -8,7 +8,7 @@ import numpy as np
 import pytest
 from scipy.optimize import linprog
 
-from benchmarks import pypsa_peer, run
+from benchmarks import against, pypsa_peer, run
 from benchmarks.cases import Criterion, Row, RowFile
 from benchmarks.measured_run import (
     CASE,
@@ -295,3 +295,19 @@ def test_an_ended_process_has_no_peak_memory() -> None:
     with subprocess.Popen([sys.executable, "-c", ""]) as child:
         child.wait()
     assert peak_mb(child.pid) == 0.0
+
+
+def test_many_devices_are_compared_with_their_signature_checks() -> None:
+    name = "100,000 devices, 3 regions, 4 intervals: CPU time"
+    assert [verdict([row(100_000, 30.0, cpu_s)], name).passed for cpu_s in (59.0, 61.0)] == [True, False]
+
+
+def test_against_a_commit_other_bills_fail_and_a_low_ratio_misses_its_aim() -> None:
+    before = against.Outcome({"s": 9.0, "MB": 4.0}, {"prices": [(1,)], "bills": [(2,)]})
+    now = against.Outcome({"s": 3.0, "MB": 2.0}, {"prices": [(1,)], "bills": [(3,)]})
+    found = against.verdicts(list(against._rows("day", before, now, {"s": 3, "MB": 3})))
+    assert [(one.passed, one.aim, one.detail) for one in found] == [
+        (False, False, "bills rows differ"),
+        (True, True, "x 3.00, aim x 3"),
+        (False, True, "x 2.00, aim x 3"),
+    ]
