@@ -11,6 +11,7 @@ from collections.abc import Coroutine, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import redirect_stdout, suppress
 from dataclasses import dataclass, field
+from datetime import UTC
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -63,7 +64,7 @@ class RunResult:
 
     def _by_interval(self, table: str, column: str, value: str) -> pd.DataFrame:
         rows: pd.DataFrame = self.tables[table].to_pandas()
-        rows["interval"] = rows["interval"].dt.as_unit("s")
+        rows["interval"] = rows["interval"].dt.tz_convert(UTC).dt.as_unit("us")
         return rows.pivot(index="interval", columns=column, values=value)[rows[column].unique()]
 
 

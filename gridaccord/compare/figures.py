@@ -146,5 +146,5 @@ def _figures(folder: Path, name: str) -> RunFigures:
 
 
 def _price(regions: pd.DataFrame) -> float | None:
-    known = regions.dropna(subset=_PRICE)
+    known = regions.dropna(subset=[_PRICE, "demand_mwh"])
     return weighted_lmp(map(PricedDemand, known[_PRICE].tolist(), known["demand_mwh"].tolist()))

@@ -91,7 +91,8 @@ def _starts(setting: Setting) -> pd.DatetimeIndex:
     case, intervals = setting.market.case, setting.market.intervals
     if len(set(case.table.steps_s)) > 1 or case.table.steps_s[:1] > case.table.durations_s[:1]:
         intervals = tuple(of_one_length(run_intervals(case, "", None), ""))[: len(intervals)]
-    return pd.DatetimeIndex(pd.to_datetime([one.start_s for one in intervals], unit="s", utc=True), name="interval")
+    starts = pd.to_datetime([one.start_s for one in intervals], unit="s", utc=True)
+    return pd.DatetimeIndex(starts, name="interval").as_unit("us")
 
 
 def _totals(setting: Setting, found: Mapping[str, FloatArray]) -> pd.Series[float]:

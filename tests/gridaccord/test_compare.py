@@ -7,6 +7,7 @@ import pyarrow.compute as pc
 import pyarrow.parquet as pq
 import pytest
 
+import gridaccord as ga
 from tests.gridaccord.support import gridaccord
 from tests.gridaccord.test_report import in_a_browser, opened
 
@@ -48,11 +49,19 @@ def test_figures_are_those_of_the_tables(runs, tmp_path):
     assert dearer["lmp_weighted_2"] - base["lmp_weighted_2"] == pytest.approx(2)
 
 
+def test_a_run_has_the_frames_of_a_simulation(runs):
+    run, simulated = ga.RunResult(runs[0], runs[0], {}, None), ga.example("rts", hours=3).simulate()
+    assert run.prices.index.equals(simulated.prices.index)
+    assert (run.prices - simulated.prices).iloc[0].abs().max(skipna=False) < 1e-5
+    assert "101_STEAM_3" in run.dispatch
+
+
 def test_the_table_shows_changes_and_warns_of_unequal_runs(runs, tmp_path):
     shown = gridaccord("compare", *runs, "-o", tmp_path / "page.html")
     assert re.search(r"production cost +EUR +[\d,]+ +[\d,]+ +\+3,000 ", shown.out)
     assert re.search("verified +yes +yes +no", shown.out)
     assert "short has other intervals than base" in shown.err
+    assert "nan" not in shown.out
 
 
 @in_a_browser

@@ -106,6 +106,14 @@ def test_auto_starts_a_cluster_if_none_is_running(monkeypatch):
     assert study.run({}).strategies == ()
 
 
+def test_the_scenario_of_a_run_carries_the_objects_through_its_file(monkeypatch, tmp_path):
+    monkeypatch.setattr(studies, "run", lambda scenario, *_, **__: scenario)
+    study = ga.example("five_buses", hours=2, stores=[Boiler(name="hot", bus="mill")])
+    result = study.simulate({"steam": Markup(3)})
+    (tmp_path / "run.yaml").write_text(study.run().resolved)
+    assert ga.Study(tmp_path / "run.yaml").simulate().payments.equals(result.payments)
+
+
 def test_a_sweep_takes_numpy_values_and_classes():
     scenario = ga.read_scenario(FIVE_BUSES / "day.yaml")
     values = {
