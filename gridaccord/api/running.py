@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING
 
 from coordinator.node.setup.errors import ConfigurationError
 from gridaccord.api.files import AnyPath, new_results_folder, read_scenario, read_tables
+from gridaccord.results.tables import FOLDER
 from gridaccord.runner.locking import locked_folder
 from gridaccord.scenario.scenario import Scenario
 
@@ -63,7 +64,9 @@ class RunResult:
         return frame.rename(columns={name: unit for name, unit in ids.items() if unit not in ids})
 
     def _by_interval(self, table: str, column: str, value: str) -> pd.DataFrame:
-        rows: pd.DataFrame = self.tables[table].to_pandas()
+        import pandas as pd  # Commands that need no data frames start without it.
+
+        rows = pd.read_parquet(self.folder / FOLDER / f"{table}.parquet", columns=["interval", column, value])
         rows["interval"] = rows["interval"].dt.tz_convert(UTC).dt.as_unit("us")
         return rows.pivot(index="interval", columns=column, values=value)[rows[column].unique()]
 
