@@ -1,4 +1,4 @@
-"""A script's strategy gives the same nodal results in memory and on a Ray cluster with validators and meters."""
+"""The README's strategy gives the same nodal results in memory and on a Ray cluster with validators and meters."""
 
 import json
 import subprocess
@@ -7,19 +7,9 @@ import sys
 import pytest
 
 from tests.actors.cluster.ray_nodes import environment, ray_nodes
+from tests.docs.pages import blocks
 
-SCRIPT = """
-import gridaccord as ga
-
-class Markup(ga.Strategy):
-    def offer(self, unit):
-        return [(power_mw, 1.2 * price) for power_mw, price in unit.cost]
-
-study = ga.example("rts", hours=24)
-result = study.simulate(strategies={"101_STEAM_3": Markup()}, pricing="zonal")
-result.prices.plot()
-run = study.run(address="auto")
-
+COMPARISON = """
 import json
 nodal, honest = study.simulate({"101_STEAM_3": Markup()}), study.simulate()
 print(json.dumps({
@@ -34,7 +24,8 @@ print(json.dumps({
 
 
 def test_the_example_has_equal_results_in_memory_and_on_ray(tmp_path):
-    (tmp_path / "study.py").write_text(SCRIPT)
+    (example,) = (block for block in blocks("README") if block.language == "python")
+    (tmp_path / "study.py").write_text(example.text + COMPARISON)
     with ray_nodes() as nodes:
         nodes.add()
         variables = environment() | {"RAY_ADDRESS": nodes.address, "MPLBACKEND": "agg"}

@@ -14,7 +14,7 @@ import pytest
 from tests.gridaccord.support import EXAMPLE, JANUARY, ROOT, gridaccord, hour, rows, two_buses
 from topology.grid import CostRow, Resource, SeriesRow
 
-OUTPUT_FILES = ("dispatch", "events", "flows", "intervals", "prices")
+OUTPUT_FILES = ("dispatch", "events", "flows", "intervals", "outages", "prices")
 
 
 @cache
