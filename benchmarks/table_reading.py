@@ -80,7 +80,7 @@ def main(
     """Exit with 1 if a file needs 10 s or 1 GB, or if ten times the rows take more than twelve times as long."""
     passed = rts_gmlc is None or measured("RTS-GMLC", rts_gmlc)[1]
     with TemporaryDirectory() as folder:
-        case = Path(shutil.copytree(EXAMPLE, Path(folder, "case")))
+        case = Path(shutil.copytree(EXAMPLE, Path(folder, "case"), ignore=shutil.ignore_patterns("commitment")))
         kinds: tuple[tuple[str, Callable[[int], Iterator[str]], int, Path], ...] = (
             ("long series", partial(series_lines, wide=False), hours, case),
             ("wide series", partial(series_lines, wide=True), hours, case),

@@ -1,5 +1,17 @@
 """The base class of GridAccord's errors."""
 
+from typing import Any
+
 
 class GridAccordError(Exception):
     """Input was refused, or a check failed. The message names the cause and, if there is one, the remedy."""
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        """Let the error travel between processes, whatever parameters its class has."""
+        return _rebuilt, (type(self), self.args), vars(self)
+
+
+def _rebuilt(kind: type[GridAccordError], arguments: tuple[object, ...]) -> GridAccordError:
+    error = kind.__new__(kind)
+    error.args = arguments
+    return error
