@@ -677,4 +677,7 @@ def read_tables(folder: Path) -> dict[str, pa.Table]:
     """Return every table of a run by its name. Raises OSError if one is missing."""
     ac = AC_TABLES if all((folder / f"{table.name}.parquet").is_file() for table in AC_TABLES) else ()
     planned = DAY_AHEAD_TABLES if (folder / "commitment.parquet").is_file() else ()
-    return {one.name: pq.read_table(folder / f"{one.name}.parquet") for one in (*TABLES, *PROOFS, *ac, *planned)}
+    # Earlier releases knew no outages, and wrote no such table.
+    empty = {} if (folder / "outages.parquet").is_file() else {OUTAGES.name: OUTAGES.schema.empty_table()}
+    stored = (one.name for one in (*TABLES, *PROOFS, *ac, *planned) if one.name not in empty)
+    return {name: pq.read_table(folder / f"{name}.parquet") for name in stored} | empty

@@ -2,12 +2,14 @@
 
 import io
 import json
+import shutil
 import sqlite3
 from contextlib import closing
 from dataclasses import dataclass, field
 from pathlib import Path
 
 import numpy as np
+import pyarrow.parquet as pq
 import pytest
 
 from actors.fleet import plan
@@ -16,7 +18,7 @@ from coordinator.ledger.machine.genesis import decode_genesis
 from coordinator.node.between.escrow_index import EscrowIndex
 from coordinator.node.readings.file import BatchFile
 from coordinator.node.transactions.transaction_index import TransactionIndex
-from gridaccord import GridAccordError, read_scenario
+from gridaccord import GridAccordError, read_scenario, read_tables
 from gridaccord.gateway.store import Store
 from gridaccord.runner.prepare import prepare
 from gridaccord.runner.run_folder import RunFolder
@@ -102,3 +104,10 @@ def test_a_database_is_stamped_and_a_later_one_refused(kind, tmp_path):
         connection.execute("PRAGMA user_version = 99")
     with pytest.raises(GridAccordError, match="upgrade GridAccord"):
         kind(tmp_path / "file")
+
+
+def test_the_tables_of_a_released_run_open_as_they_are(format_3):
+    tables = read_tables("run")
+    assert tables.pop("outages").num_rows == 0
+    assert tables == {file.stem: pq.read_table(file) for file in Path("run/tables").iterdir()}
+    assert gridaccord("compare", "run", shutil.copytree("run", "copy"), "--json").code == 0
