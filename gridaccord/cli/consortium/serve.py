@@ -371,13 +371,16 @@ def check_bus(home: Home, chain: str, bus: str) -> None:
     """
     from coordinator.interval.chain.region import RegionIntervals
     from coordinator.node.setup.home import GRID
+    from gridaccord.results.run_ledgers import LEDGER
     from topology.errors import suggestion
     from topology.region_files import read_region
 
     path = home.chain_folder(chain) / GRID
     if not path.exists():
         raise ConfigurationError(f"{home.path} has no grid of {chain}; use --chain to name a region that you validate")
-    changes = {one.change.name: one.change for one in RegionIntervals.of(view_of(home, chain)).grids.planned()}
+    has_started = (home.chain_folder(chain) / LEDGER).exists()
+    planned = RegionIntervals.of(view_of(home, chain)).grids.planned() if has_started else ()
+    changes = {one.change.name: one.change for one in planned}
     sites = (*read_region(path).network.site_ids, *(bus for one in changes.values() for bus in one.buses))
     if bus not in sites:
         raise ConfigurationError(f"region {chain} has no bus {bus}{suggestion(bus, sites)}")

@@ -9,7 +9,7 @@ from coordinator.economy.sites import sites_section
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.chain.region_records import Resource
 from coordinator.interval.statements.shipments import Batch, Cargo, Shipment
-from gridaccord.openadr.prices import _price_per_mwh
+from gridaccord.openadr.prices import price_per_mwh
 from gridaccord.results.checks.contract_rules import settled_intervals
 from tests.coordinator.economy.economy_support import Region, history_of
 from tests.coordinator.economy.test_connections import connect
@@ -62,7 +62,7 @@ def test_the_mean_price_is_that_of_electricity() -> None:
     assert prices is not None
     assert prices.mean == settled_intervals(history_of(region.chain))[FIRST].mean_price == 40 * MILLION
     intervals = RegionIntervals.of(region.chain.state.view)
-    assert [_price_per_mwh(intervals, FIRST, bus) for bus in ("", HEAT.id)] == [40, 65]
+    assert [price_per_mwh(intervals, FIRST, bus) for bus in ("", HEAT.id)] == [40, 65]
 
 
 def test_a_resource_cannot_move_to_change_an_earlier_import() -> None:

@@ -75,7 +75,7 @@ def test_a_changed_or_foreign_answer_is_refused(chain):
     page = read(chain, "bob").whole
     changed = replace(page, entries=(replace(page.entries[-1], value=bytes(8)),))
     for pages, chain_id, problem in (
-        ([page, changed], chain.chain_id, "entry contracts/paid"),
+        ([page, changed], chain.chain_id, "(?s)entry .*bob: a state path does not lead to the root"),
         ([page], bytes(32), "expected chain"),
         (pages_of(chain, "alice"), chain.chain_id, "another party"),
     ):

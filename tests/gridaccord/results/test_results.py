@@ -8,6 +8,7 @@ from collections import defaultdict
 from dataclasses import fields
 from pathlib import Path
 
+import numpy as np
 import pyarrow as pa
 import pytest
 from hypothesis import given
@@ -260,7 +261,7 @@ def assert_same(joined: DcNetwork, network: DcNetwork) -> None:
     """Compare everything except the name of the network, and the prefix in the labels of tie-lines."""
     special = ("name", "branch_labels", "conversions")
     for name in (field.name for field in fields(DcNetwork) if field.name not in special):
-        assert list(getattr(joined, name)) == list(getattr(network, name)), name
+        assert np.array_equal(getattr(joined, name), getattr(network, name)), name
     for name in (field.name for field in fields(Conversions)):
         assert list(getattr(joined.conversions, name)) == list(getattr(network.conversions, name)), name
     labels = [label.removeprefix("tie-line ") for label in joined.branch_labels]
