@@ -112,7 +112,7 @@ def _solve(
     matrix, is_first = sp.csr_matrix(sp.bmat(blocks)), np.zeros(buses, dtype=np.bool_)
     is_first[np.unique(network.components, return_index=True)[1]] = True
     penalty = np.full(len(limit_w), problem.rules.line_violation_micro_per_mwh)
-    result = linprog(
+    result = linprog(  # type: ignore[call-overload]  # The stubs lack sparse matrices.
         np.concatenate([np.zeros(2 * lines + buses), steps.price_micro_per_mwh, np.zeros(links), penalty]) / _MW,
         A_ub=matrix[buses + lines :],
         b_ub=np.concatenate([limit_w / _MW, *(resistance * flow_mw**2 for flow_mw in tangents)]),

@@ -267,7 +267,7 @@ def splitting_lines(from_node: IntArray, to_node: IntArray) -> BoolArray:
 
     ends = list(zip(from_node.tolist(), to_node.tolist(), strict=True))
     graph: nx.MultiGraph[int] = nx.MultiGraph(ends)
-    bridges = {frozenset(bridge) for bridge in nx.bridges(graph)}
+    bridges = {frozenset(pair) for pair in nx.bridges(graph)}  # type: ignore[call-overload]  # The stubs say nodes.
     return np.array([frozenset(pair) in bridges for pair in ends], dtype=np.bool_)
 
 
