@@ -35,7 +35,8 @@ def test_every_public_error_has_the_base_class():
     built_in = {name for name in dir(builtins) if name.endswith(("Error", "Exception"))}
     classes = [node for path in SOURCES for node in parsed(path).body if isinstance(node, ast.ClassDef)]
     bases = {node.name: set(map(ast.unparse, node.bases)) for node in classes if not node.name.startswith("_")}
-    assert [name for name, found in bases.items() if found and found <= built_in] == ["GridAccordError"]
+    # `Invalid` belongs to the verifier in one file, which imports nothing of GridAccord.
+    assert {name for name, found in bases.items() if found and found <= built_in} == {"GridAccordError", "Invalid"}
 
 
 def test_old_paths_give_the_same_modules():

@@ -180,7 +180,9 @@ def refused(ran: Ran) -> str:
 
 
 def test_a_proof_shows_nothing_of_others(proofs: dict[str, Path]) -> None:
-    shown = bytes.fromhex("".join(entry["value"] for entry in json.loads(proofs["bill"].read_text())["entries"]))
+    parameters, bill = json.loads(proofs["bill"].read_text())["entries"]
+    assert bytes.fromhex(parameters["key"]) == b"interval_region/parameters", "they name only the region's operator"
+    shown = bytes.fromhex(bill["value"])
     assert b"alice" in shown
     assert b"bob" not in shown
 
