@@ -129,7 +129,7 @@ function showBills() {
   const [late, missing] = [total("corrections", null), total("substituted", null)];
   const left = columns.map((region) => scale.cell(settled(region) - total("credit_micro", region)));
   put("bills",
-    grid([scale.unit, "MWh", ...columns.map((region) => (region === null ? "all areas" : area(region)))], rows, `tn${"n".repeat(columns.length)}`, ["remainder: congestion rent", "", ...left]),
+    grid([scale.unit, "MWh", ...columns.map((region) => (region === null ? "all areas" : area(region)))], rows, `tn${"n".repeat(columns.length)}`, [`remainder: congestion rent${DATA.losses.length ? " and surplus of losses" : ""}`, "", ...left]),
     note(late || missing ? `${plural(late, "bill")} corrected by late readings; in ${plural(missing, "bill")}, the schedule replaces a missing reading.` : "All bills follow from signed meter readings."));
 }
 

@@ -56,7 +56,7 @@ function showTiles() {
     power(`Demand served${electric}`, "demand_mwh", demand, `peak ${number(Math.max(0, ...demand))} MW`),
     has("curtailed_mw") ? power("Curtailed", "curtailed_mwh", column("curtailed_mw"), "energy that was offered at no cost and not taken") : [],
     has("shed_mw") ? power("Energy not served", "shed_mwh", column("shed_mw"), "demand that could not be supplied", true) : [],
-    tile("Congestion", ["congested_h", sum(tight.map(hours))], number(sum(tight.map(hours)), each % 1 ? 1 : 0), `of ${number(sum(DATA.intervals.map(hours)), each % 1 ? 1 : 0)} h`, `${number(DATA.lines.binding || 0)} of ${plural(DATA.lines.count, "line")} reach a limit`));
+    tile("Congestion", ["congested_h", sum(tight.map(hours))], number(sum(tight.map(hours)), each % 1 ? 1 : 0), `of ${number(sum(DATA.intervals.map(hours)), each % 1 ? 1 : 0)} h`, `${number(DATA.lines.binding || 0)} of ${plural(DATA.lines.count, "line")} reach a limit${DATA.outages.length ? `, but ${plural(DATA.outages.length, "outage")} would fill a line` : ""}`));
 }
 
 // The map: one arrow with the net flow for each pair of areas. The list beside it has their tie-lines.
