@@ -6,7 +6,7 @@ offers, dispatch orders and readings between a fleet and its gateway.
 settings        the machines on which the actors run
 sources         packs the source code for Ray's workers, and computes its hash
 connection      the connection to a Ray cluster
-machines/       runs on several machines that share no folder
+machines/       places actors in processes, and on machines that share no folder
 restarts        retries a call if its actor was killed and restarted
 equivocator     validators that break the rules on purpose
 node_thread     a node in a thread with its own event loop
@@ -16,7 +16,7 @@ remote_fleet    a fleet in another process
 backend         the interface to start and stop all actors of a run
 local_backend   runs all actors in this process
 validator_host  the validators of an organization as a Ray actor
-device_fleet    a fleet as a Ray actor
-region_actor    a region's gateway as a Ray actor
+device_fleet    fleets as a Ray actor
+region_actor    gateways as a Ray actor
 ray_backend     runs all actors on a Ray cluster
 """

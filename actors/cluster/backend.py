@@ -18,6 +18,8 @@ class Part:
 
     `home` is the folder of the organization that runs the gateway. `fleets` holds the plan of each fleet. `snapshots`
     holds the saved state of each fleet. In a new run, each snapshot is empty.
+
+    With `isolates_fleet`, the first fleet shares its process with no other, so that `kill_fleet` harms only this one.
     """
 
     region: str
@@ -25,6 +27,7 @@ class Part:
     fleets: tuple[FleetPlan, ...]
     snapshots: tuple[bytes, ...]
     meter_keys: Mapping[str, bytes]
+    isolates_fleet: bool = False
 
     @property
     def genesis(self) -> bytes:

@@ -34,6 +34,15 @@ OWN_CLUSTER = "local"
 _ANSWER_S = 10.0
 
 
+def is_own_cluster(address: str | None) -> bool:
+    """Return whether `connect` starts a new cluster for this address."""
+    return _chosen(address) == OWN_CLUSTER
+
+
+def _chosen(address: str | None) -> str:
+    return address or os.environ.get("RAY_ADDRESS") or OWN_CLUSTER
+
+
 def connect(address: str | None, own_cpus: int | None = None) -> None:
     """Connect to the cluster at `address`. The default is RAY_ADDRESS or, if that is unset, a new local cluster.
 
@@ -45,7 +54,7 @@ def connect(address: str | None, own_cpus: int | None = None) -> None:
     has `own_cpus` logical CPUs, by default one for each core. `ray.shutdown` stops it.
     """
     os.environ.update({name: os.environ.get(name, value) for name, value in _ENVIRONMENT.items()})
-    chosen = address or os.environ.get("RAY_ADDRESS") or OWN_CLUSTER
+    chosen = _chosen(address)
     _check_answers(os.environ.get("RAY_ADDRESS", chosen) if chosen == "auto" else chosen)
     if chosen == OWN_CLUSTER:
         # Workers search the working directory first. A user's file named `topology.py` could shadow our package,

@@ -1,4 +1,4 @@
-"""A fleet of devices as a Ray actor.
+"""Fleets of devices as a Ray actor.
 
 Ray restarts a killed actor without its state. The caller therefore keeps the fleet's latest snapshot, and sends the
 snapshot's hash (`mark`) with each call. If the actor has no state or a different mark, it raises `Forgot`. The caller
@@ -7,7 +7,9 @@ then restores the fleet with `begin`.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+import threading
+from collections.abc import Iterable, Mapping
+from typing import Any
 
 from actors.cluster.fleet_handle import encoded
 from actors.cluster.remote_fleet import mark_of
@@ -21,7 +23,7 @@ from coordinator.ledger.machine.genesis import decode_genesis
 
 
 class DeviceFleet:
-    """Runs a `Fleet` in a process of its own. `mark` is the hash of the snapshot that the caller expects."""
+    """Runs a `Fleet` for a gateway in another process. `mark` is the hash of the snapshot that the caller expects."""
 
     def __init__(self) -> None:
         self._fleet: Fleet | None = None
@@ -52,3 +54,16 @@ class DeviceFleet:
         if self._fleet is None or mark != self._mark:
             raise Forgot("this fleet was restarted and has lost its state")
         return self._fleet
+
+
+class DeviceFleets:
+    """The fleets that share a process. Ray calls it in several threads, so that no fleet waits for a slow one."""
+
+    def __init__(self, keys: Iterable[object]) -> None:
+        self._fleets = {key: (DeviceFleet(), threading.Lock()) for key in keys}
+
+    def call(self, key: object, method: str, *arguments: Any) -> Any:
+        """Call a method of one `DeviceFleet`."""
+        fleet, lock = self._fleets[key]
+        with lock:
+            return getattr(fleet, method)(*arguments)

@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-import math
-from collections import Counter
+from collections import defaultdict
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
@@ -17,12 +16,14 @@ from ray.util.placement_group import PlacementGroup, placement_group, remove_pla
 from ray.util.scheduling_strategies import PlacementGroupSchedulingStrategy
 
 from actors.cluster.backend import Part
-from actors.cluster.connection import alive_nodes, connect, take_back_signals
-from actors.cluster.device_fleet import DeviceFleet
+from actors.cluster.connection import alive_nodes, connect, is_own_cluster, take_back_signals
+from actors.cluster.device_fleet import DeviceFleets
 from actors.cluster.machines.homes import check_quorum, elsewhere, set_hosts
+from actors.cluster.machines.load import FleetId, fleet_groups, gateway_groups, load_of
 from actors.cluster.machines.machine import LOG, Machine, MachineLost
 from actors.cluster.machines.placement import choose_hosts
-from actors.cluster.region_actor import RegionActor
+from actors.cluster.machines.sharing import Tenant
+from actors.cluster.region_actor import RegionActors
 from actors.cluster.region_gateway import RegionGateway, RegionInterval
 from actors.cluster.restarts import Forgot, persistently
 from actors.cluster.settings import Cluster
@@ -38,6 +39,8 @@ _VALIDATOR_CPUS, _FLEET_CPUS = 0.3, 0.1
 
 Gateways reserve none, because they must run beside the folder of the run, even on a machine without CPUs for Ray.
 """
+_OWN_CLUSTER_SHARE = 0.01
+"""A cluster that the run has started has no other jobs, so each process reserves only this share of its CPUs."""
 Bundle = dict[str, float]
 """The Ray resources that one actor reserves, such as `{"CPU": 0.3}`."""
 
@@ -64,14 +67,17 @@ class RemoteRegion:
 
 
 class RayBackend:
-    """A `Backend` with a Ray actor for each organization, gateway and fleet. Ray restarts killed actors."""
+    """A `Backend` with Ray actors for validators, gateways and fleets. Ray restarts killed actors."""
 
     def __init__(self, cluster: Cluster, logs: Path) -> None:
         self._cluster = cluster
         self._logs = logs
         self._validators: dict[str, Any] = {}
-        self._fleets: dict[str, list[Any]] = {}
-        self._gateways: dict[str, Any] = {}
+        self._fleets: dict[FleetId, Tenant] = {}
+        self._gateways: dict[str, Tenant] = {}
+        self._shared: list[Any] = []
+        """The actors with gateways or fleets."""
+        self._share = _OWN_CLUSTER_SHARE if is_own_cluster(cluster.address) else 1.0
         self._groups: list[PlacementGroup] = []
         self._cpus = 0.0
         self._homes: Mapping[str, Path] = {}
@@ -80,10 +86,13 @@ class RayBackend:
     async def start(self, homes: Mapping[str, Path], parts: Sequence[Part]) -> Mapping[str, RegionGateway]:
         """Start all processes in parallel. Raises ServiceError if the cluster has no room for them."""
         self._homes = {name: home.absolute() for name, home in homes.items()}
-        self._cpus = len(homes) * _VALIDATOR_CPUS + sum(len(part.fleets) for part in parts) * _FLEET_CPUS
-        await asyncio.to_thread(connect, self._cluster.address, math.ceil(self._cpus))
+        await asyncio.to_thread(connect, self._cluster.address)
         take_back_signals()
-        own, room = _own_address(), _room()
+        own, cpus = _own_address(), _cpus()
+        room = {host: int(count / _VALIDATOR_CPUS) for host, count in cpus.items()}
+        loads = {(part.region, number): load_of(plan) for part in parts for number, plan in enumerate(part.fleets)}
+        fleets = fleet_groups(loads, sum(cpus.values()), [(part.region, 0) for part in parts if part.isolates_fleet])
+        self._cpus = len(homes) * _VALIDATOR_CPUS + len(fleets) * _FLEET_CPUS
         hosts = choose_hosts(self._cluster, homes, room, own)
         check_quorum(homes, [name for name, host in hosts.items() if host in room])
         self._machines = {name: Machine(host) for name, host in hosts.items()}
@@ -92,20 +101,20 @@ class RayBackend:
                 set_hosts(home, hosts)
         await _all(self._start_nodes(Machine(host), host == own) for host in room.keys() & hosts.values())
         check_quorum(homes, self._validators)
-        regions = await asyncio.gather(*(self._region(part, Machine(own).pin) for part in parts))
+        gateways = gateway_groups({part.region: sum(map(load_of, part.fleets)) for part in parts}, cpus[own])
+        await self._start_regions(gateways, fleets, Machine(own), cpus[own])
         # Wait for all fleets. A late fleet would delay its region's offers, and the hub would then exclude the region
         # from the first interval.
-        fleets = [actor for of_region in self._fleets.values() for actor in of_region]
-        await asyncio.gather(*(actor.__ray_ready__.remote() for actor in fleets))
+        await asyncio.gather(*(actor.__ray_ready__.remote() for actor in self._shared))
         for name, actor in self._validators.items():
             with suppress(MachineLost):
                 await self._machines[name].wait(actor.__ray_ready__.remote())
-        return {part.region: cast("RegionGateway", region) for part, region in zip(parts, regions, strict=True)}
+        return {part.region: cast("RegionGateway", self._region(part)) for part in parts}
 
     async def _start_nodes(self, machine: Machine, is_own: bool) -> None:
         """Start the nodes that belong on a machine. If it is lost, the run continues without them."""
         names = [name for name, one in self._machines.items() if one.host == machine.host]
-        bundles = [{"CPU": _VALIDATOR_CPUS, **machine.pin}] * len(names)
+        bundles = [{"CPU": _VALIDATOR_CPUS * self._share, **machine.pin}] * len(names)
         with suppress(MachineLost):
             group = await machine.wait(self._reserve(bundles, "STRICT_SPREAD" if self._cluster.spread else "SPREAD"))
             for number, name in enumerate(names):
@@ -113,7 +122,7 @@ class RayBackend:
                 if not is_own or elsewhere(home):
                     home = await machine.lend(home, Path(self._cluster.folder))
                     log = home / LOG
-                options = _in(group, number, _VALIDATOR_CPUS) | {"name": f"validators-{name}"}
+                options = _in(group, number) | {"name": f"validators-{name}"}
                 self._validators[name] = ray.remote(ValidatorHost).options(**options).remote(str(home), str(log))
 
     def _log(self, organization: str) -> Path:
@@ -144,16 +153,28 @@ class RayBackend:
             f" on {nodes} nodes; add nodes, stop other jobs, or list other machines in cluster.hosts"
         )
 
-    async def _region(self, part: Part, here: Bundle) -> RemoteRegion:
-        bundles = [here, *[{"CPU": _FLEET_CPUS}] * len(part.fleets)]
-        # A single fleet stays with its gateway if there is room, so that the loss of another machine cannot delay it.
-        group = await self._reserve(bundles, "PACK" if len(part.fleets) == 1 else "SPREAD")
-        fleet = ray.remote(DeviceFleet)
-        numbers = range(1, len(part.fleets) + 1)
-        self._fleets[part.region] = fleets = [fleet.options(**_in(group, one, _FLEET_CPUS)).remote() for one in numbers]
-        actor = ray.remote(RegionActor).options(**_in(group, 0, 0), name=f"region-{part.region}")
-        self._gateways[part.region] = gateway = actor.remote()
-        return RemoteRegion(gateway, replace(part, home=part.home.absolute()), fleets)
+    async def _start_regions(
+        self, gateways: Sequence[Sequence[str]], fleets: Sequence[Sequence[FleetId]], own: Machine, own_cpus: float
+    ) -> None:
+        """Start a process for each group of gateways, on this machine, and for each group of fleets."""
+        bundles = [own.pin] * len(gateways) + [{"CPU": _FLEET_CPUS * self._share}] * len(fleets)
+        if not bundles:
+            return
+        # A few fleets stay with the gateways if there is room, so that the loss of another machine cannot delay them.
+        are_few = len(fleets) <= own_cpus and not any(number for group in fleets for _, number in group)
+        reserved = await self._reserve(bundles, "PACK" if are_few else "SPREAD")
+        for number, regions in enumerate(gateways):
+            actor: Any = ray.remote(RegionActors).options(**_in(reserved, number)).remote(regions)
+            self._gateways |= {region: Tenant(actor, region) for region in regions}
+            self._shared.append(actor)
+        for number, group in enumerate(fleets, len(gateways)):
+            actor = ray.remote(DeviceFleets).options(**_in(reserved, number), max_concurrency=len(group)).remote(group)
+            self._fleets |= {fleet: Tenant(actor, fleet) for fleet in group}
+            self._shared.append(actor)
+
+    def _region(self, part: Part) -> RemoteRegion:
+        fleets = [self._fleets[part.region, number] for number in range(len(part.fleets))]
+        return RemoteRegion(self._gateways[part.region], replace(part, home=part.home.absolute()), fleets)
 
     def places(self) -> dict[str, str]:
         """Return the id of the Ray node on which each organization's process runs."""
@@ -174,7 +195,7 @@ class RayBackend:
 
     async def kill_fleet(self, region: str) -> None:
         """Kill the process of a region's first fleet. Ray restarts it."""
-        ray.kill(self._fleets[region][0], no_restart=False)
+        ray.kill(self._fleets[region, 0].actor, no_restart=False)
 
     async def impair(self, organization: str, delays_s: Mapping[str, float]) -> None:
         """Delay the messages of an organization's node to other organizations. An infinite delay cuts the link."""
@@ -187,8 +208,7 @@ class RayBackend:
         try:
             await asyncio.gather(*(_quietly(gateway.call.remote("close")) for gateway in self._gateways.values()))
             await _all(map(self._stop_node, self._validators))
-            fleets = [fleet for of_region in self._fleets.values() for fleet in of_region]
-            for actor in (*self._gateways.values(), *fleets):
+            for actor in self._shared:
                 ray.kill(actor)
             for group in self._groups:
                 remove_placement_group(group)
@@ -221,15 +241,16 @@ def _own_address() -> str:
     return next(str(node["NodeManagerAddress"]) for node in alive_nodes() if node["NodeID"] == own)
 
 
-def _in(group: PlacementGroup, number: int, cpus: float) -> dict[str, Any]:
+def _in(group: PlacementGroup, number: int) -> dict[str, Any]:
     """Return an actor's Ray options. They assign it to bundle `number` of the placement group and allow restarts."""
     where = PlacementGroupSchedulingStrategy(group, placement_group_bundle_index=number)
+    cpus = group.bundle_specs[number].get("CPU", 0)
     return {"num_cpus": cpus, "max_restarts": _STARTS, "scheduling_strategy": where}
 
 
-def _room() -> dict[str, int]:
-    """Return the number of nodes for which each machine has CPUs, by its address."""
-    room = Counter[str]()
+def _cpus() -> dict[str, float]:
+    """Return the CPUs of each machine, by its address."""
+    cpus = defaultdict[str, float](float)
     for node in alive_nodes():
-        room[node["NodeManagerAddress"]] += int(node["Resources"].get("CPU", 0) / _VALIDATOR_CPUS)
-    return room
+        cpus[node["NodeManagerAddress"]] += node["Resources"].get("CPU", 0)
+    return dict(cpus)

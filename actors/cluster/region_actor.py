@@ -1,8 +1,8 @@
-"""A region's gateway as a Ray actor. After a restart, it raises `Forgot` until the caller calls `begin` again."""
+"""Gateways of regions as a Ray actor. After a restart, each raises `Forgot` until the caller calls `begin` again."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from typing import Any
 
 from actors.cluster.backend import Part
@@ -12,7 +12,7 @@ from actors.cluster.restarts import Forgot
 
 
 class RegionActor:
-    """Runs a `RegionGateway` in a process of its own."""
+    """Runs a `RegionGateway` for a caller in another process."""
 
     def __init__(self) -> None:
         self._gateway: RegionGateway | None = None
@@ -29,3 +29,14 @@ class RegionActor:
         if self._gateway is None:
             raise Forgot("this gateway was restarted and has lost its state")
         return await getattr(self._gateway, method)(*arguments)
+
+
+class RegionActors:
+    """The gateways that share a process."""
+
+    def __init__(self, regions: Iterable[str]) -> None:
+        self._gateways = {region: RegionActor() for region in regions}
+
+    async def call(self, region: str, method: str, *arguments: Any) -> Any:
+        """Call a method of one `RegionActor`."""
+        return await getattr(self._gateways[region], method)(*arguments)

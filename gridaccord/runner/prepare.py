@@ -77,7 +77,8 @@ def prepare(scenario: Scenario, folder: RunFolder, *, resume: bool) -> Run:
 
 def _part(scenario: Scenario, folder: RunFolder, owner: str, plan: FleetPlan, keys: Mapping[str, bytes]) -> Part:
     fleets = shards(plan, scenario.devices.fleets)
-    return Part(plan.region, folder.home(owner), fleets, folder.snapshots(plan.region, len(fleets)), keys)
+    is_killed = any(fault.kind is FaultKind.KILL_FLEET and fault.region == plan.region for fault in scenario.faults)
+    return Part(plan.region, folder.home(owner), fleets, folder.snapshots(plan.region, len(fleets)), keys, is_killed)
 
 
 def _check_faults(scenario: Scenario, market: ScenarioMarket) -> None:

@@ -62,7 +62,7 @@ class Devices(Strict):
     flexible_share: Share = 0.05
     """Share of the demand at each bus that customers give up when energy is expensive."""
     fleets: Annotated[int, Field(ge=1, le=1024)] = 1
-    """Number of processes for the devices of each region."""
+    """Number of fleets into which the devices of each region are divided, so that they can use several processes."""
     gateway_batches: bool = False
     """Whether a region's gateway verifies its meters' signatures and signs each batch, so that validators need not."""
 

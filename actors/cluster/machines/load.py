@@ -1,0 +1,52 @@
+"""Estimates the work of fleets and regions, and divides it among processes."""
+
+from __future__ import annotations
+
+import math
+from collections import Counter
+from collections.abc import Collection, Hashable, Mapping
+from typing import TypeVar
+
+from actors.fleet.plan import FleetPlan
+
+FleetId = tuple[str, int]
+"""A region, and the number of one of its fleets."""
+_RESOURCE_METERS = 20
+"""The offers and instructions of one resource count as much as the readings of this many meters."""
+_FLEET_PROCESS_METERS = 10_000
+"""A further process for fleets is only worth its start and its memory above this load."""
+_CPUS_PER_GATEWAY_PROCESS, _REGIONS_PER_GATEWAY_PROCESS = 4, 4
+_Item = TypeVar("_Item", bound=Hashable)
+
+
+def load_of(plan: FleetPlan) -> int:
+    """Return the work that a fleet causes in each interval, as a number of meters."""
+    return sum(entry.meters + _RESOURCE_METERS for entry in plan.entries)
+
+
+def balanced(loads: Mapping[_Item, int], count: int) -> list[list[_Item]]:
+    """Divide items into at most `count` groups of similar load. The largest item is the first of the first group."""
+    groups: list[list[_Item]] = [[] for _ in range(min(count, len(loads)))]
+    totals = [0] * len(groups)
+    for item in sorted(loads, key=lambda item: -loads[item]):
+        lightest = min(range(len(groups)), key=lambda number: (totals[number], len(groups[number])))
+        groups[lightest].append(item)
+        totals[lightest] += loads[item]
+    return groups
+
+
+def gateway_groups(loads: Mapping[str, int], cpus: float) -> list[list[str]]:
+    """Return the regions of each process for gateways, on a machine with these CPUs."""
+    useful = math.ceil(len(loads) / _REGIONS_PER_GATEWAY_PROCESS), sum(loads.values()) // _FLEET_PROCESS_METERS
+    return balanced(loads, max(1, min(max(useful), math.ceil(cpus / _CPUS_PER_GATEWAY_PROCESS))))
+
+
+def fleet_groups(loads: Mapping[FleetId, int], cpus: float, alone: Collection[FleetId] = ()) -> list[list[FleetId]]:
+    """Return the fleets of each process. There are at least as many processes as any region has fleets.
+
+    The fleets in `alone` get a process each.
+    """
+    shared = {fleet: load for fleet, load in loads.items() if fleet not in alone}
+    useful = min(math.ceil(sum(shared.values()) / _FLEET_PROCESS_METERS), int(cpus))
+    wanted = max(Counter(region for region, _ in shared).values(), default=0)
+    return [*balanced(shared, max(useful, wanted)), *([fleet] for fleet in loads if fleet in alone)]
