@@ -28,8 +28,8 @@ from benchmarks.cases import Column, Criterion, JsonOption, Row, RowFile, conclu
 from coordinator.consensus.signing import Ed25519Signer
 from coordinator.interval.statements.schedules import Curve
 from coordinator.interval.statements.topics import Interval
+from coordinator.ledger.formats.meter_batch import BATCH_COLUMNS_MAX
 from coordinator.ledger.machine.genesis import Genesis
-from coordinator.ledger.machine.readings import BATCH_COLUMNS_MAX
 
 QuickOption = Annotated[bool, typer.Option("--quick", help="Leave out 100,000 devices; takes less than a minute.")]
 _INTERVALS = 6

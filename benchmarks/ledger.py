@@ -31,11 +31,13 @@ from benchmarks.cases import Criterion, JsonOption, Row, RowFile, conclude, prin
 from coordinator.consensus.certificate import Certificate
 from coordinator.consensus.header import Header
 from coordinator.consensus.signing import Ed25519Scheme, Ed25519Signer, VoteKind, vote_bytes
+from coordinator.ledger.formats.column import Column, SignedColumn, sign_column
+from coordinator.ledger.formats.meter_batch import MeterBatch
 from coordinator.ledger.formats.transaction import SignedTransaction, Transaction, sign_transaction
 from coordinator.ledger.machine.block_readings import check_block_readings
 from coordinator.ledger.machine.genesis import decode_genesis, encode_genesis
 from coordinator.ledger.machine.handlers import CORE
-from coordinator.ledger.machine.readings import Column, MeterBatch, PendingReadings, SignedColumn, sign_column
+from coordinator.ledger.machine.readings import PendingReadings
 from coordinator.ledger.machine.state import Machine
 from coordinator.ledger.storage.store import Finalized, Store
 from coordinator.ledger.verification.audit import audit

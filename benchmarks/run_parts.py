@@ -17,7 +17,9 @@ from typing import Any, TypeVar
 import ray
 
 from coordinator.consensus.signing import Ed25519Scheme, Ed25519Signer
-from coordinator.ledger.machine.readings import Column, MeterBatch, check_signature, decode_batch, sign_column
+from coordinator.ledger.formats.column import Column, sign_column
+from coordinator.ledger.formats.meter_batch import MeterBatch, decode_batch
+from coordinator.ledger.machine.readings import check_signature
 from gridaccord.scenario.cases import run_intervals
 from gridaccord.study.study import Settings, Study
 from topology.case_files import read_case

@@ -330,7 +330,14 @@ NAMES = {
     "coordinator.ledger.formats.state_tree": {
         "decode_state_proof": "coordinator.ledger.formats.state_tree:StateProof.decode"
     },
-    "coordinator.ledger.machine.readings": {"decode_column": "coordinator.ledger.machine.readings:Column.decode"},
+    "coordinator.ledger.machine.readings": {
+        **dict.fromkeys(("COLUMN_READINGS_MAX", "sign_column"), "coordinator.ledger.formats.column"),
+        **dict.fromkeys(
+            ("BATCH_COLUMNS_MAX", "BATCH_MAX", "BATCH_READINGS_MAX", "decode_batch"),
+            "coordinator.ledger.formats.meter_batch",
+        ),
+        "decode_column": "coordinator.ledger.formats.column:Column.decode",
+    },
     "coordinator.ledger.storage.database": {"translated": "coordinator.ledger.storage.database:translate_errors"},
     "coordinator.ledger.storage.files": {
         "Closing": "coordinator.ledger.storage.files:ClosableFile",

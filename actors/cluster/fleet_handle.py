@@ -11,7 +11,7 @@ from actors.fleet.orders import DispatchOrder, Refusal
 from actors.fleet.plan import FleetPlan
 from coordinator.interval.statements.schedules import Offers
 from coordinator.interval.statements.topics import Interval
-from coordinator.ledger.machine.readings import MeterBatch
+from coordinator.ledger.formats.meter_batch import MeterBatch
 
 
 class FleetHandle(Protocol):

@@ -32,8 +32,9 @@ from coordinator.interval.statements.schedules import Schedule
 from coordinator.interval.statements.sealed import SealedOffers
 from coordinator.interval.statements.signed import Statement
 from coordinator.interval.statements.topics import ALONE, Interval, Step, Topic
+from coordinator.ledger.formats.column_arrays import ColumnArrays
+from coordinator.ledger.formats.meter_batch import MeterBatch, decode_batch_arrays
 from coordinator.ledger.formats.receipt import Receipt
-from coordinator.ledger.machine.readings import MeterBatch, SignedColumn, decode_batch
 from coordinator.market.sites import electric_shares
 from coordinator.node.network.day_ahead_calls import read_day_ahead, register, set_plan
 from coordinator.node.network.node_calls import COLUMNS_PER_BATCH, NodeCalls, event_proof
@@ -224,7 +225,7 @@ class RegionGateway:
         marks.append(time.monotonic())
         count, refused = 0, list[RefusedReading]()
         for batch in filter(None, batches):
-            delivered, left_out = await self._deliver(decode_batch(batch))
+            delivered, left_out = await self._deliver(decode_batch_arrays(batch), agreed.height)
             count, refused = count + delivered, refused + left_out
         marks.append(time.monotonic())
         is_alone, rows = agreed.topic.attempt == ALONE, agreed.schedule.rows
@@ -323,15 +324,15 @@ class RegionGateway:
 
     # Readings.
 
-    async def _deliver(self, batch: MeterBatch) -> tuple[int, list[RefusedReading]]:
+    async def _deliver(self, batch: MeterBatch, from_height: int) -> tuple[int, list[RefusedReading]]:
         """Deliver the readings of a fleet. Return how many the chain accepted, and the devices that were left out."""
-        count, (columns, refused) = 0, self._intake.sift(batch.columns)
+        count, (columns, refused) = 0, self._intake.sift_arrays(batch.arrays)
         for first in range(0, len(columns), COLUMNS_PER_BATCH):
-            delivered, left_out = await self._deliver_batch(columns[first : first + COLUMNS_PER_BATCH])
+            delivered, left_out = await self._deliver_batch(columns[first : first + COLUMNS_PER_BATCH], from_height)
             count, refused = count + delivered, refused + left_out
         return count, refused
 
-    async def _deliver_batch(self, columns: tuple[SignedColumn, ...]) -> tuple[int, list[RefusedReading]]:
+    async def _deliver_batch(self, columns: ColumnArrays, from_height: int) -> tuple[int, list[RefusedReading]]:
         """Deliver columns in one batch. If the node refuses some of them, send the batch again without those.
 
         Raises IntervalRefused if the node refuses the batch for another reason.
@@ -339,7 +340,7 @@ class RegionGateway:
         refused: list[RefusedReading] = []
         while columns:
             try:
-                reply = await self._calls.deliver(self._maker.batch(columns, self._meter_key))
+                reply = await self._calls.deliver(self._maker.batch(columns, self._meter_key), from_height)
             except CallFailed as error:
                 # Each attempt has fewer columns than the last one, so the loop ends.
                 blamed = self._intake.blamed(columns, error)
@@ -347,10 +348,10 @@ class RegionGateway:
                     raise IntervalRefused(f"region {self.region}: readings: {error}") from None
                 refused += blamed
                 left_out = {one.device for one in blamed}
-                columns = tuple(signed for signed in columns if signed.column.device not in left_out)
+                columns = ColumnArrays.of([signed for signed in columns if signed.column.device not in left_out])
                 continue
             if reply.code:
                 raise IntervalRefused(f"region {self.region}: readings: {reply.code}: {reply.detail}")
             self._intake.delivered(columns)
             break
-        return sum(len(signed.column.clocks_ms) for signed in columns), refused
+        return len(columns.clocks_ms), refused

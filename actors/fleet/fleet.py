@@ -32,8 +32,8 @@ from actors.fleet.resources import Resources
 from coordinator.consensus.signing import Ed25519Scheme
 from coordinator.interval.statements.schedules import Dispatch, Offers
 from coordinator.interval.statements.topics import Interval
+from coordinator.ledger.formats.meter_batch import BATCH_COLUMNS_MAX, MeterBatch
 from coordinator.ledger.machine.genesis import Genesis
-from coordinator.ledger.machine.readings import BATCH_COLUMNS_MAX, MeterBatch
 from gridaccord_base.stamps import KEY, Format
 
 NO_TIES: Mapping[str, int] = {}

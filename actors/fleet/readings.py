@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 
 import numpy as np
 
@@ -11,8 +12,10 @@ from actors.fleet.plan import MILLION, PER_MILLE, FleetPlan, Lie
 from coordinator.consensus.signing import Ed25519Signer
 from coordinator.escrow.protocol.netting import WATT_SECONDS_PER_WH
 from coordinator.interval.statements.topics import Interval
+from coordinator.ledger.formats.column_arrays import ColumnArrays
+from coordinator.ledger.formats.envelope import SignedType, signed_bytes
 from coordinator.ledger.formats.merkle import SALT_SIZE
-from coordinator.ledger.machine.readings import Column, MeterBatch, SignedColumn, sign_column
+from coordinator.ledger.formats.meter_batch import MeterBatch
 from topology.arrays import BoolArray, IntArray
 
 _SENTINEL_WH = 2**32 - 1
@@ -105,15 +108,15 @@ class Meters:
         lies, late, before_wh = self._faults.lies(interval), self._faults.late(interval), self.register_wh
         self._grow(power_w * self._faults.shown_per_mille(interval) // PER_MILLE, interval.duration_s)
         self._store_readings(lies, before_wh, interval)
-        columns = self._sign_columns(np.flatnonzero(~late).tolist(), lies.tolist(), interval, chain_id)
+        columns = self._sign_columns(np.flatnonzero(~late).tolist(), lies, interval, chain_id)
         self.held[~late] = 0
         rows = int(self.held.max(initial=0))
         self.held_clock_ms = self.held_clock_ms[len(self.held_clock_ms) - rows :]
         self.held_wh = self.held_wh[len(self.held_wh) - rows :]
         if not columns:
             return None
-        lot = f"{columns[0].column.device}/{interval.start_s}"
-        return MeterBatch(self._plan.draw("salt", lot, SALT_SIZE), tuple(columns))
+        lot = f"{columns.devices[0]}/{interval.start_s}"
+        return MeterBatch(self._plan.draw("salt", lot, SALT_SIZE), columns)
 
     def _grow(self, power_w: IntArray, duration_s: int) -> None:
         grown_wh, self.remainder_ws = np.divmod(power_w * duration_s + self.remainder_ws, WATT_SECONDS_PER_WH)
@@ -132,20 +135,20 @@ class Meters:
         self.held_wh = np.vstack([self.held_wh, shown_wh])
         self.held = self.held + 1
 
-    def _sign_columns(
-        self, chosen: Sequence[int], lies: Sequence[int], interval: Interval, chain_id: bytes
-    ) -> list[SignedColumn]:
+    def _sign_columns(self, chosen: Sequence[int], lies: IntArray, interval: Interval, chain_id: bytes) -> ColumnArrays:
         """Return one signed column for each chosen device, containing its undelivered readings up to this interval."""
-        names, counts, duration_s = self._devices.names, self.held.tolist(), interval.duration_s
-        clocks, registers = self.held_clock_ms.T.tolist(), self.held_wh.T.tolist()
-        columns = []
-        for device in chosen:
-            count, name = counts[device], names[device]
-            start_s = interval.end_s - count * duration_s
-            readings = tuple(clocks[device][-count:]), tuple(registers[device][-count:])
-            signer = self.signers[device] if lies[device] != Lie.FORGED else _forger(self._plan, name)
-            columns.append(sign_column(signer, chain_id, Column(name, start_s, duration_s, 0, *readings)))
-        return columns
+        counts, duration_s = self.held[chosen], interval.duration_s
+        is_held = np.arange(len(self.held_wh)) >= len(self.held_wh) - counts[:, np.newaxis]
+        names, like = [self._devices.names[device] for device in chosen], np.ones_like(counts)
+        heads = interval.end_s - counts * duration_s, duration_s * like, 0 * like
+        readings = self.held_clock_ms.T[chosen][is_held], self.held_wh.T[chosen][is_held]
+        unsigned = ColumnArrays(names, *heads, counts, *readings, signatures=())
+        prefix = signed_bytes(chain_id, SignedType.READINGS, b"")
+        signers = [self.signers[device] for device in chosen]
+        for place in np.flatnonzero(lies[chosen] == Lie.FORGED).tolist():
+            signers[place] = _forger(self._plan, names[place])
+        pairs = zip(signers, unsigned.payloads(), strict=True)
+        return replace(unsigned, signatures=[signer.sign(prefix + payload) for signer, payload in pairs])
 
     def state(self) -> State:
         """Return the state that `resume` restores."""

@@ -10,8 +10,8 @@ from coordinator.interval.chain.region.ceilings import MarketMeters
 from coordinator.interval.chain.region_records import Parameters, Resource
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.errors import Rejected
+from coordinator.ledger.formats.column import Reading
 from coordinator.ledger.formats.records import DEVICE, Device
-from coordinator.ledger.machine.readings import Reading
 from coordinator.ledger.machine.registry import device_of
 from coordinator.ledger.storage.reading_store import StoredReadings
 from coordinator.node.setup.errors import ConfigurationError

@@ -22,10 +22,12 @@ from coordinator.interval.chain.region_records import Parameters
 from coordinator.interval.metering.sieve import Sieve
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.errors import HELD, Flaw, InvalidReadings
+from coordinator.ledger.formats.column import Column, Reading, SignedColumn, sign_column
 from coordinator.ledger.formats.envelope import SignedType, decode_envelope
 from coordinator.ledger.formats.merkle import SALT_SIZE
+from coordinator.ledger.formats.meter_batch import MeterBatch
 from coordinator.ledger.machine.meter_log import METER_EVENTS, MeterEvent, MeterEvents
-from coordinator.ledger.machine.readings import Column, MeterBatch, Reading, SignedColumn, check_signature, sign_column
+from coordinator.ledger.machine.readings import check_signature
 from coordinator.ledger.machine.versions import VERSION_2, in_force
 from coordinator.node.network.node_calls import COLUMNS_PER_BATCH, NodeCalls
 from coordinator.node.network.reading_intake import BatchMaker

@@ -21,7 +21,7 @@ from typing import Any
 
 from coordinator.interval.statements.sealed import OpenedOffers
 from coordinator.interval.statements.topics import Interval
-from coordinator.ledger.machine.readings import Column, SignedColumn
+from coordinator.ledger.formats.column import Column, SignedColumn
 from coordinator.ledger.storage.database import transaction, translate_errors
 from gridaccord_base.stamps import Format
 

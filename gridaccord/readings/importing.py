@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 
 from coordinator.interval.metering.sieve import Sieve
 from coordinator.ledger.errors import Flaw
-from coordinator.ledger.machine.readings import Column
+from coordinator.ledger.formats.column import Column
 from gridaccord.meter_files.series import MeterSeries
 from gridaccord.readings.own_meters import MeterError, OwnMeters, Progress, time_text
 from gridaccord.readings.planning import DIFFERS, ESTIMATED, UNPLACED, Choices, Plan, Planner

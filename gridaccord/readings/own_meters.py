@@ -11,10 +11,11 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 from coordinator.consensus.signing import Ed25519Signer
+from coordinator.ledger.formats.column import Column, sign_column
 from coordinator.ledger.formats.merkle import SALT_SIZE
+from coordinator.ledger.formats.meter_batch import MeterBatch
 from coordinator.ledger.formats.records import checked_name
 from coordinator.ledger.machine.meter_log import EVENTS_AT_ONCE, METER_EVENTS, MeterEvent, MeterEvents
-from coordinator.ledger.machine.readings import Column, MeterBatch, sign_column
 from coordinator.ledger.storage.keys import load_key
 from coordinator.node.network.node_calls import COLUMNS_PER_BATCH, NodeCalls
 from coordinator.node.setup.errors import CallFailed

@@ -14,8 +14,9 @@ from math import gcd
 from typing import NamedTuple
 
 from coordinator.ledger.errors import Flaw
+from coordinator.ledger.formats.column import Reading
 from coordinator.ledger.machine.meter_log import Happened, Mark, MeterEvent, MeterFacts
-from coordinator.ledger.machine.readings import Reading, reading_rules
+from coordinator.ledger.machine.readings import reading_rules
 from coordinator.ledger.storage.reading_store import StoredReadings
 from gridaccord.meter_files.series import MeterSeries
 

@@ -8,8 +8,8 @@ from dataclasses import dataclass
 from itertools import pairwise
 
 from coordinator.ledger.formats.codec import INT64_MAX
+from coordinator.ledger.formats.column import Column
 from coordinator.ledger.machine.meter_log import Happened, log_of
-from coordinator.ledger.machine.readings import Column
 from gridaccord.gateway.ledger import RegionLedger
 from gridaccord.readings.own_meters import MeterError, time_text
 

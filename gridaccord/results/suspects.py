@@ -10,6 +10,7 @@ from coordinator.interval.metering.energy import behind, feeders, meters
 from coordinator.interval.metering.grid_check import GridCheck
 from coordinator.interval.metering.slow_meters import Tolerances, find_slow_meters
 from coordinator.interval.metering.suspicion import bus_readings
+from coordinator.ledger.storage.reading_store import StoredReadings
 from gridaccord.results.hub_history import HubHistory
 from gridaccord.results.region_history import RegionHistory
 from gridaccord.results.run_grid import RunLedgers
@@ -17,7 +18,6 @@ from gridaccord.results.run_ledgers import ChainFile
 from gridaccord.results.tables import Row
 from topology.regions import Interconnection, RegionGrid
 
-_READINGS = "SELECT device, start_s + duration_s, register_wh FROM readings ORDER BY device, start_s, version"
 _WH_PER_MWH = 10**6
 RegistersWh = Mapping[int, Mapping[str, int]]
 
@@ -84,6 +84,7 @@ def read_registers(chain: ChainFile) -> RegistersWh:
     """Return the readings in Wh, keyed by time in seconds and then by device. Corrections replace old values."""
     found: dict[int, dict[str, int]] = {}
     with chain.reading() as connection:
-        for device, end_s, register_wh in connection.execute(_READINGS):
-            found.setdefault(end_s, {})[device] = register_wh
+        for device, history in StoredReadings(connection).histories():
+            for start_s, duration_s, _, _, register_wh, _ in history:
+                found.setdefault(start_s + duration_s, {})[device] = register_wh
     return found

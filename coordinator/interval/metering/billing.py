@@ -10,7 +10,7 @@ readings, only their devices are counted again.
 
 from __future__ import annotations
 
-from collections import deque
+from collections import defaultdict, deque
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from itertools import takewhile
@@ -89,7 +89,7 @@ class Billing:
         """The intervals that must be examined."""
         self._held: set[Interval] = set()
         """The intervals that a higher ceiling may change."""
-        self._new_marks: dict[tuple[int, int], list[str]] = {}
+        self._new_marks: defaultdict[tuple[int, int], list[str]] = defaultdict(list)
         """The devices with new readings, by the times of their first and last one."""
         self._by_owner: Mapping[tuple[str, str], Sequence[Point]] = {}
         self._feeders: frozenset[str] = frozenset()
@@ -109,8 +109,10 @@ class Billing:
             if batch.size >= _BULK_READINGS:
                 now_ms, (began_ms, over_ms) = final.block.header.time_ms, self._bulk_ms
                 self._bulk_ms = began_ms if now_ms < over_ms else now_ms, now_ms + _QUIET_MS
-            for column in (signed.column for signed in batch.columns):
-                self._new_marks.setdefault((column.start_s + column.duration_s, column.end_s), []).append(column.device)
+            columns = batch.arrays
+            times = zip((columns.starts_s + columns.durations_s).tolist(), columns.ends_s.tolist(), strict=True)
+            for device, first_and_last in zip(columns.devices, times, strict=True):
+                self._new_marks[first_and_last].append(device)
 
     def due(self, view: View, time_ms: int) -> DueBill | None:
         """Return a bill that is due at this time, or None. `view` is the latest final state of the region's chain."""

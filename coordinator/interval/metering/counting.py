@@ -70,10 +70,10 @@ class Counting:
         devices = [name for name in devices if self.newest_s.get(name, until_s) >= until_s or name in self._lives]
         first, last = self._registers_wh(devices, from_s), self._registers_wh(devices, until_s)
         counted, others = Counted(), []
-        for name in devices:
+        for name, most_wh in zip(devices, facts.most_each_wh(devices, from_s, until_s), strict=True):
             if name in self._lives or name not in first or name not in last or from_s < interval.start_s:
                 others.append(name)
-            elif 0 <= last[name] - first[name] <= facts.most_wh(name, from_s, until_s):
+            elif 0 <= last[name] - first[name] <= most_wh:
                 counted.energy_wh[name] = last[name] - first[name]
             else:
                 counted.held.add(name)

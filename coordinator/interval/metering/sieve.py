@@ -5,17 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 
 from coordinator.ledger.errors import HELD, Flaw, InvalidReadings
+from coordinator.ledger.formats.column import COLUMN_READINGS_MAX, Column, Reading
 from coordinator.ledger.machine.meter_log import Happened, MeterEvent, MeterFacts
-from coordinator.ledger.machine.readings import (
-    COLUMN_READINGS_MAX,
-    Column,
-    PendingReadings,
-    Reading,
-    ReadingIndex,
-    check_column,
-    flawed,
-    reading_rules,
-)
+from coordinator.ledger.machine.readings import PendingReadings, ReadingIndex, check_column, flawed, reading_rules
 
 _ROLLOVER_SHARE = 10
 """A fall counts as a rollover only if the register has then advanced by at most a tenth of its range."""

@@ -10,7 +10,7 @@ agreements       actions that need the consent of several participants
 invariants       checks after each block that all money adds up
 state            applies blocks
 meter_log        installations, exchanges, rollovers, corrections and removals of meters
-readings         signed meter readings, and the checks that they must pass
+readings         the checks that meter readings must pass
 gateway_batches  batches that a gateway signs once, so that validators need not verify each device
 misconduct       evidence against validators, and the penalty
 handlers         the transactions that every chain has

@@ -6,25 +6,19 @@ before it votes for the block.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 
 from coordinator.consensus.signing import Scheme
 from coordinator.ledger.errors import InvalidReadings
 from coordinator.ledger.formats.block import Block, decode_payload
 from coordinator.ledger.formats.messages import parse
+from coordinator.ledger.formats.meter_batch import MeterBatch, same_readings
 from coordinator.ledger.formats.receipt import DONE
 from coordinator.ledger.formats.records import DEVICE, Device
 from coordinator.ledger.machine.gateway_batches import binds_signatures, vouching_owner
 from coordinator.ledger.machine.handlers import READINGS
 from coordinator.ledger.machine.meter_log import MeterFacts
-from coordinator.ledger.machine.readings import (
-    MeterBatch,
-    PendingReadings,
-    check_places,
-    check_signature,
-    reading_rules,
-    same_readings,
-)
+from coordinator.ledger.machine.readings import PendingReadings, check_places, check_signature, reading_rules
 from coordinator.ledger.machine.state import Applied, LedgerState
 from protos.gridaccord.v1 import ledger_pb2 as pb
 
@@ -68,6 +62,18 @@ class Devices:
         """Return a device's public key, or None if it is not registered."""
         device = self.find(name)
         return None if device is None else device.public_key
+
+    def keys(self, names: Sequence[str]) -> list[bytes | None]:
+        """Return `key` of each device."""
+        return [None if device is None else device.public_key for device in self._find_each(names)]
+
+    def foreign(self, names: Sequence[str], owner: str | None) -> list[int]:
+        """Return the places of the devices that do not belong to an owner."""
+        return [place for place, device in enumerate(self._find_each(names)) if device is None or device.owner != owner]
+
+    def _find_each(self, names: Sequence[str]) -> list[Device | None]:
+        known = self._found
+        return [known.get(name) or self.find(name) for name in names]
 
 
 def device_keys(state: LedgerState) -> Callable[[str], bytes | None]:

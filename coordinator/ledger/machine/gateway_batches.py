@@ -19,9 +19,11 @@ from dataclasses import dataclass, replace
 from coordinator.consensus.signing import Scheme, Signer
 from coordinator.ledger.errors import GenesisError
 from coordinator.ledger.formats.codec import Hash, Record, Uint32
+from coordinator.ledger.formats.column import SignedColumn
+from coordinator.ledger.formats.column_arrays import ColumnArrays
 from coordinator.ledger.formats.envelope import SignedType, signed_bytes
 from coordinator.ledger.formats.merkle import SALT_SIZE
-from coordinator.ledger.machine.readings import MeterBatch, SignedColumn
+from coordinator.ledger.formats.meter_batch import MeterBatch
 from coordinator.ledger.machine.registry import parameter, participant_of
 from coordinator.ledger.machine.versions import VERSION_2, in_force
 from coordinator.ledger.machine.view import View
@@ -56,7 +58,7 @@ def check_choice(view: View) -> None:
 
 def gateway_batch(signer: Signer, gateway: str, chain_id: bytes, columns: Sequence[SignedColumn]) -> MeterBatch:
     """Return a batch with a gateway's signature. The caller vouches that the devices have signed the columns."""
-    batch = MeterBatch(_seed(columns), tuple(columns), gateway)
+    batch = MeterBatch(_seed(columns), columns, gateway)
     return replace(batch, gateway_signature=signer.sign(_message(chain_id, batch.commitment)))
 
 
@@ -81,5 +83,9 @@ def _message(chain_id: bytes, commitment: pb.ReadingsCommitment) -> bytes:
 
 def _seed(columns: Sequence[SignedColumn]) -> bytes:
     """Hash the signatures, each with the number of readings that it covers."""
-    parts = [len(signed.column.clocks_ms).to_bytes(4, "big") + signed.signature for signed in columns]
+    arrays = ColumnArrays.of(columns)
+    parts = [
+        count.to_bytes(4) + signature
+        for count, signature in zip(arrays.counts.tolist(), arrays.signatures, strict=True)
+    ]
     return hashlib.sha256(_SEED_DOMAIN + b"".join(parts)).digest()[:SALT_SIZE]

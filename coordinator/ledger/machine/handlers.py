@@ -24,10 +24,11 @@ from coordinator.ledger.errors import Rejected
 from coordinator.ledger.formats.codec import Height, Record, Uint32
 from coordinator.ledger.formats.envelope import ANY_CHAIN, PAYLOAD_MAX, Holder, KeyClaim
 from coordinator.ledger.formats.messages import parse
+from coordinator.ledger.formats.meter_batch import BATCH_COLUMNS_MAX, BATCH_READINGS_MAX
 from coordinator.ledger.formats.records import PARAMETER
 from coordinator.ledger.machine import accounts, meter_log, misconduct, registry
 from coordinator.ledger.machine.gateway_batches import allows_gateway_batches
-from coordinator.ledger.machine.readings import BATCH_COLUMNS_MAX, BATCH_READINGS_MAX, READING_LIMITS, reading_rules
+from coordinator.ledger.machine.readings import READING_LIMITS, reading_rules
 from coordinator.ledger.machine.state import Module
 from coordinator.ledger.machine.versions import VERSION_2, in_force
 from coordinator.ledger.machine.view import Context

@@ -9,7 +9,7 @@ meter_log/<device>  MeterLog; a device has one if it has events, or was register
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from enum import IntEnum
 from typing import Annotated, NamedTuple
@@ -226,3 +226,11 @@ class MeterFacts:
     def most_wh(self, device: str, from_s: int, until_s: int) -> int:
         """Return the most energy that a device can count between two times."""
         return INT64_MAX
+
+    def eventful(self, devices: Sequence[str]) -> Collection[str]:
+        """Return a set that has those of these devices whose logs have events."""
+        return {device for device in devices if self.life(device).events}
+
+    def most_each_wh(self, devices: Sequence[str], from_s: int, until_s: int) -> Sequence[int]:
+        """Return `most_wh` of each device, but at most the largest int64."""
+        return [min(self.most_wh(device, from_s, until_s), INT64_MAX) for device in devices]

@@ -1,9 +1,4 @@
-"""Meter readings. Devices sign them and nodes store them. The chain stores only a hash of the readings.
-
-A reading gives a meter's register (its energy counter) and clock time at the end of an interval. A column holds
-consecutive readings of one device, under one signature. A batch contains the columns of many devices. The chain
-stores only the root of a Merkle tree over the batch. Each leaf of the tree is a reading with a secret salt. A single
-reading can therefore be shown without the others, and nobody can guess readings from the root.
+"""The rules for meter readings.
 
 Readings are never changed. A correction is another reading of the same interval, with the next version number. A
 reading is refused if
@@ -17,207 +12,32 @@ reading is refused if
 
 from __future__ import annotations
 
-import struct
 from bisect import bisect_left
-from collections.abc import Callable, Collection, Iterator, Sequence
-from contextlib import suppress
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, fields
-from functools import lru_cache
 from itertools import pairwise
-from typing import Annotated, Protocol, Self, runtime_checkable
+from typing import Protocol, runtime_checkable
 
-from coordinator.consensus.errors import DecodeError
-from coordinator.consensus.signing import Scheme, Signer
+import numpy as np
+
+from coordinator.consensus.signing import Scheme
 from coordinator.ledger.errors import Flaw, GenesisError, InvalidReadings, Refusal
-from coordinator.ledger.formats.codec import INT64_MAX, Int64, Record, Size, Uint32
-from coordinator.ledger.formats.envelope import SIGNATURE_SIZE, Envelope, SignedType, checked_envelope, signed_bytes
-from coordinator.ledger.formats.merkle import SALT_SIZE, MerkleTree, SaltTree, leaf_hash
-from coordinator.ledger.formats.messages import parse, refuse_unknown
-from coordinator.ledger.formats.transaction import NAME_MAX
+from coordinator.ledger.formats.codec import INT64_MAX
+from coordinator.ledger.formats.column import Column, Reading, SignedColumn
+from coordinator.ledger.formats.column_arrays import NO_READING, ColumnArrays, ReadingArrays, reading_arrays
+from coordinator.ledger.formats.envelope import SignedType, signed_bytes
+from coordinator.ledger.formats.meter_batch import MeterBatch, same_readings
 from coordinator.ledger.machine.meter_log import UNEVENTFUL, MeterFacts
 from coordinator.ledger.machine.registry import parameter
 from coordinator.ledger.machine.view import View
 from protos.gridaccord.v1 import ledger_pb2 as pb
+from topology.arrays import BoolArray, IntArray
 
-BATCH_MAX = 64 * 2**20
-COLUMN_READINGS_MAX = 4096
-BATCH_READINGS_MAX = 2**20
-BATCH_COLUMNS_MAX = 2**16
 SENTINELS_WH = (2**31 - 1, 2**32 - 1, 2**63 - 1)
 """Values that broken meters send for "no value", such as 4294967.295 kWh."""
-_DURATION_MAX_S = 86_400
-_LEAF = struct.Struct(">qIIqq")
-_SUMMARY = ("root", "size", "columns", "start_s", "end_s", "corrections")
-
-
-@lru_cache(256)
-def _column_layout(name_bytes: int, count: int) -> struct.Struct:
-    """Return the encoding of a `Column` as one struct, which is several times as fast as going field by field."""
-    return struct.Struct(f">H{name_bytes}sqIII{count}qI{count}q")
-
-
-@dataclass(frozen=True, slots=True)
-class Reading:
-    """A register reading at the end of the interval that starts at `start_s`. `clock_ms` is the device's own time."""
-
-    device: str
-    start_s: int
-    duration_s: int
-    version: int
-    clock_ms: int
-    register_wh: int
-
-    @property
-    def end_s(self) -> int:
-        """The end of the interval."""
-        return self.start_s + self.duration_s
-
-    def leaf(self, salt: bytes) -> bytes:
-        """Return the bytes of the reading's leaf in the batch's Merkle tree."""
-        name = self.device.encode()
-        numbers = _LEAF.pack(self.start_s, self.duration_s, self.version, self.clock_ms, self.register_wh)
-        return salt + len(name).to_bytes(2, "big") + name + numbers
-
-    @classmethod
-    def of_leaf(cls, leaf: bytes) -> Reading:
-        """Return the reading in a leaf. Raises DecodeError."""
-        size = int.from_bytes(leaf[SALT_SIZE:][:2], "big")
-        name, numbers = leaf[SALT_SIZE + 2 :][:size], leaf[SALT_SIZE + 2 + size :]
-        try:
-            return cls(name.decode(), *_LEAF.unpack(numbers))
-        except (UnicodeDecodeError, struct.error):
-            raise DecodeError("the leaf is not a meter reading") from None
-
-
-@dataclass(frozen=True, slots=True)
-class Column(Record):
-    """Readings of one device for consecutive intervals, all with the same version. Original readings have version 0."""
-
-    device: str
-    start_s: Int64
-    duration_s: Uint32
-    version: Uint32
-    clocks_ms: Annotated[tuple[Int64, ...], Size(1, COLUMN_READINGS_MAX)]
-    registers_wh: Annotated[tuple[Int64, ...], Size(1, COLUMN_READINGS_MAX)]
-
-    @property
-    def end_s(self) -> int:
-        """The end of the last interval."""
-        return self.start_s + self.duration_s * len(self.clocks_ms)
-
-    def readings(self) -> Iterator[Reading]:
-        """Yield the readings in the order of their intervals."""
-        start, step = self.start_s, self.duration_s
-        for clock, register in zip(self.clocks_ms, self.registers_wh, strict=True):
-            yield Reading(self.device, start, step, self.version, clock, register)
-            start += step
-
-    def encode(self) -> bytes:
-        """Return the column's only valid encoding. Raises DecodeError for a value that its field cannot hold."""
-        name, count = self.device.encode(), len(self.clocks_ms)
-        head = len(name), name, self.start_s, self.duration_s, self.version
-        try:
-            return _column_layout(len(name), count).pack(*head, count, *self.clocks_ms, count, *self.registers_wh)
-        except struct.error:
-            return Record.encode(self)
-
-    @classmethod
-    def decode(cls, data: bytes) -> Self:
-        """Return the column that these bytes encode. Raises DecodeError."""
-        name_bytes = int.from_bytes(data[:2], "big")
-        count = (len(data) - name_bytes - _column_layout(0, 0).size) // 16
-        if 0 < count <= COLUMN_READINGS_MAX:
-            # If anything is wrong, the general decoder finds and names it.
-            with suppress(struct.error, UnicodeDecodeError, DecodeError):
-                found = _column_layout(name_bytes, count).unpack(data)
-                if found[5] == count == found[6 + count]:
-                    clocks_ms, registers_wh = found[6 : 6 + count], found[7 + count :]
-                    column = cls(found[1].decode(), found[2], found[3], found[4], clocks_ms, registers_wh)
-                    column.check()
-                    return column
-        return super(Column, cls).decode(data)
-
-    def check(self) -> None:
-        """Raise DecodeError if the column has no readings or impossible times."""
-        count = len(self.clocks_ms)
-        if not count or count != len(self.registers_wh):
-            raise DecodeError("a column needs at least one reading, and one clock time for each register value")
-        if self.start_s < 0 or self.duration_s < 1 or self.start_s + self.duration_s * count > INT64_MAX:
-            raise DecodeError("a column must start in 1970 or later, have a positive duration, and use int64 times")
-
-
-@dataclass(frozen=True, slots=True)
-class SignedColumn:
-    """A column and its device's signature."""
-
-    column: Column
-    signature: bytes
-
-    @property
-    def envelope(self) -> Envelope:
-        """The column in an envelope, with the exact bytes that are signed."""
-        return Envelope(SignedType.READINGS, self.column.encode(), self.signature)
-
-
-@dataclass(frozen=True, slots=True)
-class MeterBatch:
-    """Columns of many devices, and the secret from which the salts of their readings are derived.
-
-    A `gateway` may sign the batch as a whole (`gateway_batches.py`). The ledger keeps that signature in the batch's
-    transaction, so a stored batch lacks it.
-    """
-
-    salt_seed: bytes
-    columns: tuple[SignedColumn, ...]
-    gateway: str = ""
-    gateway_signature: bytes = b""
-
-    @property
-    def size(self) -> int:
-        """The number of readings."""
-        return sum(len(signed.column.clocks_ms) for signed in self.columns)
-
-    def readings(self) -> Iterator[Reading]:
-        """Yield the readings in the order of their leaves."""
-        for signed in self.columns:
-            yield from signed.column.readings()
-
-    def leaves(self) -> Iterator[bytes]:
-        """Yield the leaves of the batch's Merkle tree: each reading with its salt."""
-        salts = iter(SaltTree(self.salt_seed, self.size).salts)
-        # The same bytes as `Reading.leaf`, without an object for each reading.
-        for signed in self.columns:
-            column = signed.column
-            name, start_s, duration_s = column.device.encode(), column.start_s, column.duration_s
-            named = len(name).to_bytes(2, "big") + name
-            for clock_ms, register_wh in zip(column.clocks_ms, column.registers_wh, strict=True):
-                yield next(salts) + named + _LEAF.pack(start_s, duration_s, column.version, clock_ms, register_wh)
-                start_s += duration_s
-
-    @property
-    def commitment(self) -> pb.ReadingsCommitment:
-        """The batch's root hash, size and time range. A transaction puts this summary on the chain."""
-        columns = [signed.column for signed in self.columns]
-        return pb.ReadingsCommitment(
-            root=MerkleTree([leaf_hash(leaf) for leaf in self.leaves()]).root,
-            size=self.size,
-            columns=len(columns),
-            start_s=min(column.start_s for column in columns),
-            end_s=max(column.end_s for column in columns),
-            corrections=sum(len(column.clocks_ms) for column in columns if column.version),
-            gateway=self.gateway,
-            gateway_signature=self.gateway_signature,
-        )
-
-    def encode(self) -> bytes:
-        """Encode as protobuf."""
-        message = pb.MeterBatch(
-            salt_seed=self.salt_seed, gateway=self.gateway, gateway_signature=self.gateway_signature
-        )
-        add, kind = message.columns.add, int(SignedType.READINGS)
-        for signed in self.columns:
-            add(type=kind, payload=signed.column.encode(), signature=signed.signature)
-        return message.SerializeToString()
+DURATION_MAX_S = 86_400
+_FAR_S = 2**50
+"""Up to this time, the arithmetic on arrays cannot overflow, even in milliseconds."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -265,39 +85,9 @@ class ReadingIndex(Protocol):
 class BulkIndex(Protocol):
     """A `ReadingIndex` that also answers for many devices at once."""
 
-    def newest(self, devices: Collection[str]) -> dict[str, Reading]:
-        """Return the last reading of each device that has one."""
+    def newest(self, devices: Sequence[str]) -> ReadingArrays:
+        """Return the last reading of each device, or `NO_READING`."""
         ...
-
-
-def sign_column(signer: Signer, chain_id: bytes, column: Column) -> SignedColumn:
-    """Sign a column with the device's key."""
-    return SignedColumn(column, signer.sign(signed_bytes(chain_id, SignedType.READINGS, column.encode())))
-
-
-def decode_batch(data: bytes) -> MeterBatch:
-    """Decode a batch. Raises DecodeError."""
-    message = parse(pb.MeterBatch, data, BATCH_MAX)
-    if len(message.salt_seed) != SALT_SIZE:
-        raise DecodeError(f"the salt seed has {len(message.salt_seed)} bytes; it must have {SALT_SIZE}")
-    if len(message.columns) > BATCH_COLUMNS_MAX:
-        raise DecodeError(f"the batch has {len(message.columns)} columns; at most {BATCH_COLUMNS_MAX} are allowed")
-    columns = []
-    for part in message.columns:
-        refuse_unknown(part)
-        envelope = checked_envelope(part, SignedType.READINGS)
-        columns.append(SignedColumn(Column.decode(envelope.payload), envelope.signature))
-    if len(message.gateway) > NAME_MAX or len(message.gateway_signature) != (SIGNATURE_SIZE if message.gateway else 0):
-        raise DecodeError(f"a gateway signs a batch with its name and a signature of {SIGNATURE_SIZE} bytes")
-    batch = MeterBatch(message.salt_seed, tuple(columns), message.gateway, message.gateway_signature)
-    if not 1 <= batch.size <= BATCH_READINGS_MAX:
-        raise DecodeError(f"the batch has {batch.size} readings; send 1 to {BATCH_READINGS_MAX}")
-    return batch
-
-
-def same_readings(one: pb.ReadingsCommitment, other: pb.ReadingsCommitment) -> bool:
-    """Return whether two commitments are equal apart from a gateway's signature."""
-    return all(getattr(one, name) == getattr(other, name) for name in _SUMMARY)
 
 
 def flawed(code: Flaw, about: Column | Reading, problem: str) -> InvalidReadings:
@@ -317,9 +107,20 @@ def check_signature(signed: SignedColumn, public_key: bytes | None, chain_id: by
         raise InvalidReadings(problem, Refusal(Flaw.BAD_SIGNATURE, device, signed.column.start_s))
 
 
+def wrong_signatures(
+    columns: ColumnArrays, public_keys: Sequence[bytes | None], chain_id: bytes, scheme: Scheme
+) -> Iterator[int]:
+    """Yield the places of the columns that `check_signature` refuses."""
+    prefix, verify = signed_bytes(chain_id, SignedType.READINGS, b""), scheme.verify
+    claims = zip(public_keys, columns.payloads(), columns.signatures, strict=True)
+    for place, (key, payload, signature) in enumerate(claims):
+        if key is None or not verify(key, prefix + payload, signature):
+            yield place
+
+
 def check_times(column: Column, rules: ReadingRules, now_s: int) -> None:
     """Raise InvalidReadings if the times of a column are not acceptable in a block with the time `now_s`."""
-    if not 0 < column.duration_s <= _DURATION_MAX_S or column.start_s % column.duration_s:
+    if not 0 < column.duration_s <= DURATION_MAX_S or column.start_s % column.duration_s:
         rule = "it must last at most a day and start at a multiple of its length"
         raise flawed(Flaw.BAD_INTERVAL, column, f"the interval is {column.duration_s} s long; {rule}")
     if column.start_s < now_s - rules.late_limit_s:
@@ -345,31 +146,75 @@ def check_column(
     _check_registers(readings, [reading for reading in (before, after) if reading], facts)
 
 
-def is_plain_sequel(
-    column: Column, newest: Reading | None, rules: ReadingRules, now_s: int, facts: MeterFacts | None = None
-) -> bool:
-    """Return True if a column continues its device's `newest` reading, and `check_column` would accept it.
+def timely(columns: ColumnArrays, rules: ReadingRules, now_s: int | IntArray) -> BoolArray:
+    """Return True for columns that `check_times` accepts. False means only that it must decide."""
+    starts_s, durations_s = columns.starts_s, columns.durations_s
+    is_aligned = (durations_s > 0) & (durations_s <= DURATION_MAX_S) & (starts_s % np.maximum(durations_s, 1) == 0)
+    is_recent = (starts_s >= 0) & (starts_s < _FAR_S) & (starts_s >= now_s - min(rules.late_limit_s, _FAR_S))
+    found: BoolArray = is_aligned & is_recent & (columns.ends_s <= now_s + min(rules.early_limit_s, _FAR_S))
+    return found
 
-    Nearly all columns do. False means only that `check_column` must decide. Raises InvalidReadings like `check_times`.
+
+def plausible(columns: ColumnArrays, rules: ReadingRules) -> BoolArray:
+    """Return True for `timely` columns whose readings `check_reading` accepts. False means only that it must decide."""
+    limit_ms, end_ms = min(rules.clock_limit_ms, _FAR_S), 1000 * columns.readings().end_s
+    is_punctual = (end_ms - limit_ms <= columns.clocks_ms) & (columns.clocks_ms <= end_ms + limit_ms)
+    is_working = (columns.registers_wh >= 0) & ~np.isin(columns.registers_wh, SENTINELS_WH)
+    return _throughout(columns, is_punctual & is_working)
+
+
+def plain_sequels(
+    columns: ColumnArrays,
+    newest: ReadingArrays,
+    rules: ReadingRules,
+    now_s: int | IntArray,
+    facts: MeterFacts | None = None,
+) -> BoolArray:
+    """Return True for columns that continue their device's `newest` reading, and that `check_column` would accept.
+
+    Nearly all columns do. False means only that `check_column` must decide.
     """
-    check_times(column, rules, now_s)
-    device, end_s = column.device, column.start_s
-    if column.version or (newest and newest.end_s > end_s) or (facts and facts.life(device).events):
-        return False
-    last = None
-    if newest and newest.end_s >= now_s - rules.late_limit_s:
-        last = newest.end_s, newest.clock_ms, newest.register_wh
-    for clock_ms, register_wh in zip(column.clocks_ms, column.registers_wh, strict=True):
-        end_s += column.duration_s
-        if register_wh < 0 or register_wh in SENTINELS_WH or abs(clock_ms - end_s * 1000) > rules.clock_limit_ms:
-            return False
-        if last:
-            last_s, last_ms, last_wh = last
-            most_wh = INT64_MAX if facts is None else facts.most_wh(device, last_s, end_s)
-            if clock_ms <= last_ms or not 0 <= register_wh - last_wh <= most_wh:
-                return False
-        last = end_s, clock_ms, register_wh
-    return True
+    is_plain = timely(columns, rules, now_s) & plausible(columns, rules)
+    is_plain &= (columns.versions == 0) & (newest.end_s <= columns.starts_s) & _firsts_of_devices(columns.devices)
+    own, counted_from_s = columns.readings(), now_s - min(rules.late_limit_s, _FAR_S)
+
+    def earlier(values: IntArray, before_column: IntArray) -> IntArray:
+        found = np.roll(values, 1)
+        found[columns.firsts] = before_column
+        return found
+
+    last_s = earlier(own.end_s, np.where(newest.end_s >= counted_from_s, newest.end_s, -1))
+    increase_wh = own.register_wh - earlier(own.register_wh, newest.register_wh)
+    follows = (own.clock_ms > earlier(own.clock_ms, newest.clock_ms)) & (increase_wh >= 0)
+    if facts is not None:
+        follows &= increase_wh <= _most_wh(facts, columns.reading_devices(), last_s, own.end_s)
+        if eventful := facts.eventful(columns.devices):
+            is_plain &= [device not in eventful for device in columns.devices]
+    return is_plain & _throughout(columns, follows | (last_s < 0))
+
+
+def _throughout(columns: ColumnArrays, holds: BoolArray) -> BoolArray:
+    """Return for each column whether something holds for all its readings."""
+    found = np.ones(len(columns), np.bool_)
+    found[np.repeat(np.arange(len(columns)), columns.counts)[~holds]] = False
+    return found
+
+
+def _firsts_of_devices(devices: Sequence[str]) -> BoolArray:
+    found = np.zeros(len(devices), np.bool_)
+    found[list(dict(zip(reversed(devices), reversed(range(len(devices))), strict=True)).values())] = True
+    return found
+
+
+def _most_wh(facts: MeterFacts, devices: Sequence[str], from_s: IntArray, until_s: IntArray) -> IntArray:
+    """Return the ceiling of each device between its two times. Devices with the same times are looked up together."""
+    found, order = np.zeros(len(devices), np.int64), np.lexsort((from_s, until_s))
+    changes = np.flatnonzero(np.diff(from_s[order]) | np.diff(until_s[order])) + 1
+    for places in filter(len, np.split(order, changes)):
+        times_s = int(from_s[places[0]]), int(until_s[places[0]])
+        if times_s[0] >= 0:
+            found[places] = facts.most_each_wh([devices[place] for place in places.tolist()], *times_s)
+    return found
 
 
 def _check_versions(column: Column, known: Sequence[Reading]) -> None:
@@ -449,12 +294,25 @@ class PendingReadings:
         """The sorted keys of `_added` for each device, for binary search."""
         self._unsorted: dict[str, list[Column]] = {}
         """Added columns. They move to `_added` only if somebody asks about their device."""
+        self._unread: list[Sequence[SignedColumn]] = []
+        """The latest added columns. They move to `_unsorted` only if somebody asks about any device."""
 
     def add(self, column: Column) -> None:
         """Add a checked column. Its readings replace earlier versions."""
+        self._read()
         self._unsorted.setdefault(column.device, []).append(column)
 
+    def add_all(self, columns: Sequence[SignedColumn]) -> None:
+        """Add checked columns in their order."""
+        self._unread.append(columns)
+
+    def _read(self) -> None:
+        while self._unread:
+            for signed in self._unread.pop(0):
+                self._unsorted.setdefault(signed.column.device, []).append(signed.column)
+
     def _starts_of(self, device: str) -> Sequence[int]:
+        self._read()
         for column in self._unsorted.pop(device, ()):
             added = {reading.start_s: reading for reading in column.readings()}
             self._added.setdefault(device, {}).update(added)
@@ -463,16 +321,17 @@ class PendingReadings:
             starts[within] = sorted(added | dict.fromkeys(starts[within]))
         return self._starts.get(device, ())
 
-    def newest(self, devices: Collection[str]) -> dict[str, Reading]:
-        """Return the last reading of each device that has one."""
+    def newest(self, devices: Sequence[str]) -> ReadingArrays:
+        """Return the last reading of each device, or `NO_READING`."""
         if not isinstance(self._stored, BulkIndex):
-            return {device: last for device in devices if (last := self.before(device, INT64_MAX))}
-        found = self._stored.newest(devices)
-        for device in devices if self._unsorted or self._starts else ():
+            lasts = (self.before(device, INT64_MAX) for device in devices)
+            return reading_arrays([NO_READING if last is None else last.numbers for last in lasts])
+        found = np.column_stack(self._stored.newest(devices))
+        for place, device in enumerate(devices if self._unread or self._unsorted or self._starts else ()):
             starts = self._starts_of(device)
-            if starts and (device not in found or found[device].start_s <= starts[-1]):
-                found[device] = self._added[device][starts[-1]]
-        return found
+            if starts and found[place, 0] <= starts[-1]:
+                found[place] = self._added[device][starts[-1]].numbers
+        return reading_arrays(found)
 
     def before(self, device: str, start_s: int) -> Reading | None:
         """Return a device's last reading whose interval starts before `start_s`, or None."""
@@ -544,12 +403,12 @@ def check_places(
     batch: MeterBatch, pending: PendingReadings, rules: ReadingRules, now_s: int, facts: MeterFacts | None = None
 ) -> None:
     """Check a batch like `check_columns`, but skip the signatures."""
-    untouched = {signed.column.device for signed in batch.columns}
-    newest = pending.newest(untouched)
-    for column in (signed.column for signed in batch.columns):
-        if column.device not in untouched or not is_plain_sequel(
-            column, newest.get(column.device), rules, now_s, facts
-        ):
-            check_column(column, pending, rules, now_s, facts)
-        untouched.discard(column.device)
+    columns = batch.arrays
+    is_plain, done = plain_sequels(columns, pending.newest(columns.devices), rules, now_s, facts), 0
+    for place in np.flatnonzero(~is_plain).tolist():
+        if done < place:
+            pending.add_all([columns[plain] for plain in range(done, place)])
+        check_column(column := columns[place].column, pending, rules, now_s, facts)
         pending.add(column)
+        done = place + 1
+    pending.add_all(columns[done:] if done else columns)

@@ -1,10 +1,11 @@
 """The files of a node. They survive a crash at any moment, and any damage is reported when they are read.
 
-files          creates and replaces small files atomically
-keys           private keys
-sign_guard     remembers the votes of a key, so that the key never signs conflicting ones
-journal_file   the journal: votes and blocks that a validator needs again after a restart
-database       the SQLite file of a ledger
-reading_store  meter readings, which can be pruned
-store          finalized blocks, receipts and the state
+files           creates and replaces small files atomically
+keys            private keys
+sign_guard      remembers the votes of a key, so that the key never signs conflicting ones
+journal_file    the journal: votes and blocks that a validator needs again after a restart
+database        the SQLite file of a ledger
+reading_sheets  the readings of many meters for one interval, in one row
+reading_store   meter readings, which can be pruned
+store           finalized blocks, receipts and the state
 """

@@ -15,9 +15,16 @@ from pathlib import Path
 
 from coordinator.ledger.errors import StoreCorrupt, StoreError, StoreFull
 
-FORMAT = b"gridaccord-ledger-3"
-_FORMAT_2 = b"gridaccord-ledger-2"
-TABLES = {
+FORMAT = b"gridaccord-ledger-4"
+_FORMAT_2, _FORMAT_3 = b"gridaccord-ledger-2", b"gridaccord-ledger-3"
+SHEET_METERS = 60
+"""The number of meters on a page. A sheet has the readings of a page's meters for one interval."""
+_READING_ROWS = (
+    "device TEXT, start_s INTEGER, version INTEGER, duration_s INTEGER NOT NULL,"
+    " clock_ms INTEGER NOT NULL, register_wh INTEGER NOT NULL, height INTEGER NOT NULL, place INTEGER NOT NULL,"
+    " leaf INTEGER NOT NULL, PRIMARY KEY (device, start_s, version)"
+)
+_CHAIN_TABLES = {
     "meta": "name TEXT PRIMARY KEY, value BLOB NOT NULL",
     "blocks": "height INTEGER PRIMARY KEY, digest BLOB NOT NULL UNIQUE, payload_digest BLOB NOT NULL,"
     " header BLOB NOT NULL, payload BLOB NOT NULL",
@@ -27,19 +34,44 @@ TABLES = {
     "history_nodes": "level INTEGER, place INTEGER, hash BLOB NOT NULL, PRIMARY KEY (level, place)",
     "state": "key BLOB PRIMARY KEY, value BLOB NOT NULL",
     "reading_batches": "height INTEGER, place INTEGER, salt_seed BLOB NOT NULL, PRIMARY KEY (height, place)",
-    "reading_columns": "height INTEGER, place INTEGER, number INTEGER, size INTEGER NOT NULL,"
-    " signature BLOB NOT NULL, PRIMARY KEY (height, place, number)",
-    "readings": "device TEXT, start_s INTEGER, version INTEGER, duration_s INTEGER NOT NULL,"
-    " clock_ms INTEGER NOT NULL, register_wh INTEGER NOT NULL, height INTEGER NOT NULL, place INTEGER NOT NULL,"
-    " leaf INTEGER NOT NULL, PRIMARY KEY (device, start_s, version)",
+}
+TABLES = _CHAIN_TABLES | {
+    "reading_signatures": "height INTEGER NOT NULL, place INTEGER NOT NULL, sizes TEXT NOT NULL,"
+    " signatures BLOB NOT NULL, PRIMARY KEY (height, place)",
+    "reading_rows": _READING_ROWS,
+    "meters": "number INTEGER PRIMARY KEY, device TEXT NOT NULL UNIQUE",
+    "reading_sheets": "page INTEGER NOT NULL, start_s INTEGER NOT NULL, duration_s INTEGER NOT NULL,"
+    " height INTEGER NOT NULL, place INTEGER NOT NULL, slots INTEGER NOT NULL, leaves TEXT NOT NULL,"
+    " clocks_ms TEXT NOT NULL, registers_wh TEXT NOT NULL",
 }
 """The columns of each table. SQLite enforces their types (STRICT), so a wrong type means that the file is damaged."""
-
-_WITH_ROWID = ("blocks", "certificates", "boundaries", "receipts")
-_INDICES = {
-    "blocks_by_payload": "CREATE INDEX blocks_by_payload ON blocks (payload_digest)",
-    "readings_by_batch": "CREATE INDEX readings_by_batch ON readings (height, place, leaf)",
+_TABLES_3 = _CHAIN_TABLES | {
+    "reading_columns": "height INTEGER, place INTEGER, number INTEGER, size INTEGER NOT NULL,"
+    " signature BLOB NOT NULL, PRIMARY KEY (height, place, number)",
+    "readings": _READING_ROWS,
 }
+"""The tables up to format 3, which have a row for each reading. A node continues such a file in its own format."""
+
+_WITH_ROWID = ("blocks", "certificates", "boundaries", "receipts", "reading_signatures", "meters", "reading_sheets")
+_BY_PAYLOAD = {"blocks_by_payload": "blocks (payload_digest)"}
+_INDICES_3 = _BY_PAYLOAD | {"readings_by_batch": "readings (height, place, leaf)"}
+_INDICES = _BY_PAYLOAD | {
+    "readings_by_batch": "reading_rows (height, place, leaf)",
+    "sheets_by_batch": "reading_sheets (height, place)",
+    "sheets_by_time": "reading_sheets (page, start_s, duration_s, height, slots)",
+}
+_SLOT = f"'$[' || (number % {SHEET_METERS}) || ']'"
+_VIEWS = {
+    "sheet_readings": "SELECT device, start_s, 0 AS version, duration_s,"
+    f" 1000 * (start_s + duration_s) + json_extract(clocks_ms, {_SLOT}) AS clock_ms,"
+    f" json_extract(registers_wh, {_SLOT}) AS register_wh, height, place, json_extract(leaves, {_SLOT}) AS leaf"
+    f" FROM meters CROSS JOIN reading_sheets ON page = number / {SHEET_METERS}"
+    f" AND slots >> number % {SHEET_METERS} & 1",
+    "readings": "SELECT * FROM reading_rows UNION ALL SELECT * FROM sheet_readings",
+    "reading_columns": "SELECT height, place, key AS number, value AS size,"
+    " substr(signatures, 64 * key + 1, 64) AS signature FROM reading_signatures, json_each(sizes)",
+}
+"""Queries can use `readings` and `reading_columns` in every format."""
 _CORRUPT = (sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB)
 _CACHE_KIB = 2_048
 """The page cache of one connection. A node has five connections per ledger, and the operating system caches too."""
@@ -58,17 +90,21 @@ def create_database(path: Path) -> sqlite3.Connection:
         raise StoreError(f"{path}: there is a file already; open it, or choose another place") from None
     connection = _connect(path, "rwc")
     with translate_errors(path), transaction(connection):
-        for statement in _schema().values():
+        for _, statement in _schema(with_sheets=True).values():
             connection.execute(statement)
         connection.execute("INSERT INTO meta VALUES ('format', ?)", (FORMAT,))
     return connection
 
 
-def _schema() -> dict[str, str]:
-    """Return the SQL statement that creates each table and each index, by name."""
-    kinds = {name: "STRICT" if name in _WITH_ROWID else "STRICT, WITHOUT ROWID" for name in TABLES}
-    tables = {name: f"CREATE TABLE {name} ({columns}) {kinds[name]}" for name, columns in TABLES.items()}
-    return {**tables, **_INDICES}
+def _schema(*, with_sheets: bool) -> dict[str, tuple[str, str]]:
+    """Return the kind of each table, index and view, and the SQL statement that creates it, by name."""
+    tables, indices, views = (TABLES, _INDICES, _VIEWS) if with_sheets else (_TABLES_3, _INDICES_3, {})
+    ends = {name: "STRICT" if name in _WITH_ROWID else "STRICT, WITHOUT ROWID" for name in tables}
+    return {
+        **{name: ("table", f"CREATE TABLE {name} ({columns}) {ends[name]}") for name, columns in tables.items()},
+        **{name: ("index", f"CREATE INDEX {name} ON {columns}") for name, columns in indices.items()},
+        **{name: ("view", f"CREATE VIEW {name} AS {query}") for name, query in views.items()},
+    }
 
 
 def open_database(path: Path, *, read_only: bool = False) -> sqlite3.Connection:
@@ -89,16 +125,16 @@ def open_database(path: Path, *, read_only: bool = False) -> sqlite3.Connection:
 
 def _check_tables(connection: sqlite3.Connection, path: Path) -> None:
     found = dict(connection.execute("SELECT name, type FROM sqlite_schema"))
-    if found.get("meta") == "table":
+    has_meta = found.get("meta") == "table"
+    if has_meta:
         _check_format(_format(connection), path)
-    for kind, names in (("table", TABLES), ("index", _INDICES)):
-        missing = [name for name in names if found.get(name) != kind]
-        if missing:
-            raise StoreCorrupt(f"{path}: {kind} {missing[0]} is missing; the file is damaged or not a ledger; {REMEDY}")
+    for name, (kind, _) in _schema(with_sheets=has_meta and has_sheets(connection)).items():
+        if found.get(name) != kind:
+            raise StoreCorrupt(f"{path}: {kind} {name} is missing; the file is damaged or not a ledger; {REMEDY}")
 
 
 def _check_format(stored: object, path: Path) -> None:
-    if stored not in (FORMAT, _FORMAT_2):
+    if stored not in (FORMAT, _FORMAT_3, _FORMAT_2):
         name = ascii(stored).strip("b'")
         problem = f"table meta: the format is {name}, but this release reads up to {FORMAT.decode()}"
         raise StoreCorrupt(f"{path}: {problem}; keep the file, and upgrade GridAccord")
@@ -107,6 +143,11 @@ def _check_format(stored: object, path: Path) -> None:
 def _format(connection: sqlite3.Connection) -> object:
     row = connection.execute("SELECT value FROM meta WHERE name = 'format'").fetchone()
     return row and row[0]
+
+
+def has_sheets(connection: sqlite3.Connection) -> bool:
+    """Return whether a ledger keeps readings in sheets. Earlier formats have a row for each reading."""
+    return _format(connection) == FORMAT
 
 
 def is_format_2(connection: sqlite3.Connection) -> bool:
@@ -230,7 +271,7 @@ def integrity_problems(connection: sqlite3.Connection) -> list[str]:
         found = dict(connection.execute("SELECT name, sql FROM sqlite_schema WHERE sql IS NOT NULL"))
         if is_format_2(connection):
             found.pop("base_state", None)
-        if found != _schema():
+        if found != {name: sql for name, (_, sql) in _schema(with_sheets=has_sheets(connection)).items()}:
             return ["the definition of a table or an index is wrong"]
         rows = [str(row[0]) for row in connection.execute("PRAGMA integrity_check(3)")]
     except (sqlite3.Error, UnicodeDecodeError) as error:

@@ -1,48 +1,47 @@
-"""Meter readings in the ledger's file. Blocks contain only hashes of them, so old readings can be deleted."""
+"""Meter readings in the ledger's file. Blocks contain only hashes of them, so old readings can be deleted.
+
+Most readings are in sheets (`reading_sheets.py`), and the others have a row each. Files of format 3 have only rows.
+"""
 
 from __future__ import annotations
 
 import json
 import sqlite3
-from collections.abc import Collection, Iterable, Iterator, Sequence
-from itertools import islice
-from typing import Any
+from collections.abc import Iterable, Iterator, Sequence
+from itertools import compress
+
+import numpy as np
 
 from coordinator.ledger.errors import InvalidReadings, StoreCorrupt
 from coordinator.ledger.formats.codec import INT64_MAX
+from coordinator.ledger.formats.column import COLUMN_READINGS_MAX, Reading
+from coordinator.ledger.formats.column_arrays import NO_READING, ColumnArrays, ReadingArrays, reading_arrays
+from coordinator.ledger.formats.envelope import SIGNATURE_SIZE
 from coordinator.ledger.formats.merkle import SALT_SIZE
+from coordinator.ledger.formats.meter_batch import MeterBatch
 from coordinator.ledger.formats.transaction import NAME_MAX
-from coordinator.ledger.machine.readings import COLUMN_READINGS_MAX, Column, MeterBatch, Reading, SignedColumn
+from coordinator.ledger.machine.readings import DURATION_MAX_S
+from coordinator.ledger.storage.database import has_sheets
+from coordinator.ledger.storage.reading_sheets import FIRST_FROM, LAST_UP_TO, Sheets
+from topology.arrays import IntArray
 
-_READING = "device, start_s, duration_s, version, clock_ms, register_wh"
-_BEFORE = (
-    f"SELECT {_READING} FROM readings WHERE device = ? AND start_s < ? ORDER BY start_s DESC, version DESC LIMIT 1"
-)
-_BETWEEN = (
-    f"SELECT {_READING} FROM readings WHERE device = ? AND start_s >= ? AND start_s < ? ORDER BY start_s, version"
-)
-_FIRST_AFTER = "SELECT start_s FROM readings WHERE device = ? AND start_s >= ? ORDER BY start_s LIMIT 1"
+_NUMBERS = "start_s, duration_s, version, clock_ms, register_wh"
+_READING = f"device, {_NUMBERS}"
+_BETWEEN = "FROM readings WHERE device = ? AND start_s >= ? AND start_s < ? ORDER BY start_s, version"
 _EACH_DEVICE = (
-    "SELECT '[' || coalesce(group_concat((SELECT json_array({columns}) FROM readings"
-    " WHERE device = asked.value AND +height <= :height AND {choice} LIMIT 1)), '') || ']'"
+    "SELECT '[' || coalesce(group_concat((SELECT json_array(asked.key, {numbers}) FROM {rows}"
+    " WHERE device = asked.value AND +height <= :height AND {choice}, version DESC LIMIT 1)), '') || ']'"
     " FROM json_each(:devices) AS asked"
 )
-"""Finds one reading of each device, and returns them all as one JSON text.
+"""Finds one row of each device, and returns them all as one JSON text.
 
 Python's interpreter lock is released and taken again for every row of a result. That is slow if other threads are busy.
 """
-_LAST = "ORDER BY start_s DESC, version DESC"
-_MARK = "device, start_s + duration_s, register_wh"
-_NEWEST = _EACH_DEVICE.format(columns=_READING, choice=f"TRUE {_LAST}")
-_UP_TO = _EACH_DEVICE.format(columns=_MARK, choice=f"start_s < :at_s AND start_s + duration_s <= :at_s {_LAST}")
-_FROM = _EACH_DEVICE.format(
-    columns=_MARK,
-    choice="start_s >= coalesce((SELECT max(start_s) FROM readings WHERE device = asked.value AND start_s < :at_s), 0)"
-    " AND start_s + duration_s >= :at_s ORDER BY start_s, version DESC",
-)
 _ROWS_AT_ONCE = (256, 16, 1)
 """The numbers of rows in one INSERT. There are few, because SQLite keeps a compiled statement for each."""
-_LATEST = f"SELECT {_READING} FROM readings WHERE device = ? AND start_s = ? ORDER BY version DESC LIMIT 1"
+
+History = list[list[int]]
+"""A device's readings in the order of time and version. Each has the fields of `Reading.numbers`, and its height."""
 
 
 class StoredReadings:
@@ -50,82 +49,37 @@ class StoredReadings:
 
     def __init__(self, connection: sqlite3.Connection) -> None:
         self._connection = connection
+        self._sheets = Sheets(connection) if has_sheets(connection) else None
+        self._rows = "reading_rows" if self._sheets else "readings"
+        self._columns = "reading_signatures" if self._sheets else "reading_columns"
+
+    # One device.
 
     def before(self, device: str, start_s: int) -> Reading | None:
         """Return a device's last reading whose interval starts before `start_s`, or None."""
-        row = self._connection.execute(_BEFORE, (device, start_s)).fetchone()
-        return None if row is None else Reading(*row)
+        found = self._firsts("start_s < ? ORDER BY start_s DESC", device, start_s)
+        return max(found, key=lambda one: (one.start_s, one.version), default=None)
 
     def between(self, device: str, start_s: int, end_s: int) -> Sequence[Reading]:
         """Return the latest version of each reading whose interval starts in [start_s, end_s), in order."""
-        rows = self._connection.execute(_BETWEEN, (device, start_s, end_s))
+        rows = self._connection.execute(f"SELECT {_READING} {_BETWEEN}", (device, start_s, end_s))
         return list({row[1]: Reading(*row) for row in rows}.values())
 
     def after(self, device: str, start_s: int) -> Reading | None:
         """Return a device's first reading whose interval starts at `start_s` or later, or None."""
-        found = self._connection.execute(_FIRST_AFTER, (device, start_s)).fetchone()
-        if found is None:
-            return None
-        return Reading(*self._connection.execute(_LATEST, (device, found[0])).fetchone())
+        found = self._firsts("start_s >= ? ORDER BY start_s", device, start_s)
+        return min(found, key=lambda one: (one.start_s, -one.version), default=None)
 
-    def newest(self, devices: Collection[str]) -> dict[str, Reading]:
-        """Return the last reading of each device that has one."""
-        return {row[0]: Reading(*row) for row in self._of_each(_NEWEST, devices, INT64_MAX, INT64_MAX)}
-
-    def registers_wh(self, devices: Iterable[str], at_s: int, height: int = INT64_MAX) -> dict[str, int]:
-        """Return the register of each device that has a reading at `at_s` in the blocks up to `height`."""
-        return {device: wh for device, end_s, wh in self._of_each(_UP_TO, devices, at_s, height) if end_s == at_s}
-
-    def around_wh(self, devices: Iterable[str], at_s: int, height: int = INT64_MAX) -> dict[str, dict[int, int]]:
-        """Return each device's last register up to `at_s` and its first one from `at_s` on, keyed by their times."""
-        asked = list(devices)
-        found = {device: {end_s: wh} for device, end_s, wh in self._of_each(_UP_TO, asked, at_s, height)}
-        others = [device for device in asked if at_s not in found.get(device, ())]
-        for device, end_s, register_wh in self._of_each(_FROM, others, at_s, height):
-            found.setdefault(device, {})[end_s] = register_wh
-        return found
-
-    def _of_each(self, query: str, devices: Iterable[str], at_s: int, height: int) -> list[list[Any]]:
-        asked = {"devices": json.dumps(list(devices)), "at_s": at_s, "height": height}
-        rows: list[list[Any]] = json.loads(self._connection.execute(query, asked).fetchone()[0])
-        return rows
+    def _firsts(self, choice: str, device: str, start_s: int) -> Iterator[Reading]:
+        """Yield a device's first reading in some order: one from the rows, and one from the sheets."""
+        for table, versions in ((self._rows, ", version DESC"), ("sheet_readings", ""))[: 2 if self._sheets else 1]:
+            query = f"SELECT {_READING} FROM {table} WHERE device = ? AND {choice}{versions} LIMIT 1"
+            yield from (Reading(*row) for row in self._connection.execute(query, (device, start_s)))
 
     def versions(self, device: str, start_s: int, end_s: int) -> list[tuple[int, Reading]]:
         """Return all versions of the readings that start in [start_s, end_s), each with the height of its block."""
-        rows = self._connection.execute(_BETWEEN.replace("SELECT", "SELECT height,"), (device, start_s, end_s))
+        rows = self._connection.execute(f"SELECT height, {_READING} {_BETWEEN}", (device, start_s, end_s))
         return [(row[0], Reading(*row[1:])) for row in rows]
-
-    def add(self, height: int, place: int, batch: MeterBatch) -> None:
-        """Store a transaction's batch, given the block's height and the transaction's index in the block.
-
-        Raises InvalidReadings if a reading is stored already.
-        """
-        columns: list[object] = []
-        readings: list[object] = []
-        leaf = 0
-        for number, signed in enumerate(batch.columns):
-            column, start_s = signed.column, signed.column.start_s
-            columns += height, place, number, len(column.clocks_ms), signed.signature
-            for clock_ms, register_wh in zip(column.clocks_ms, column.registers_wh, strict=True):
-                readings += column.device, start_s, column.version, column.duration_s, clock_ms, register_wh
-                readings += height, place, leaf
-                start_s, leaf = start_s + column.duration_s, leaf + 1
-        self._insert("reading_batches", 3, (height, place, batch.salt_seed))
-        self._insert("reading_columns", 5, columns)
-        try:
-            self._insert("readings", 9, readings)
-        except sqlite3.IntegrityError:
-            raise InvalidReadings(f"height {height}: a reading of transaction {place} is stored already") from None
-
-    def _insert(self, table: str, width: int, values: Sequence[object]) -> None:
-        """Insert rows of `width` values each, which follow each other in `values`."""
-        done, row = 0, f"({', '.join('?' * width)})"
-        for count in _ROWS_AT_ONCE:
-            # With FAIL, SQLite need not prepare to undo a single statement. The caller undoes the whole transaction.
-            statement, size = f"INSERT OR FAIL INTO {table} VALUES {', '.join([row] * count)}", count * width
-            while len(values) - done >= size:
-                self._connection.execute(statement, values[done : done + size])
-                done += size
 
     def place_of(self, reading: Reading) -> tuple[int, int, int]:
         """Locate a stored reading: return the block's height, the transaction's index, and the leaf's index."""
@@ -133,71 +87,170 @@ class StoredReadings:
         found = self._connection.execute(query, (reading.device, reading.start_s, reading.version)).fetchone()
         return int(found[0]), int(found[1]), int(found[2])
 
+    # Many devices.
+
+    def newest(self, devices: Sequence[str]) -> ReadingArrays:
+        """Return the last reading of each device, or `NO_READING`."""
+        return self._nearest(devices, LAST_UP_TO, INT64_MAX, INT64_MAX)
+
+    def registers_wh(self, devices: Iterable[str], at_s: int, height: int = INT64_MAX) -> dict[str, int]:
+        """Return the register of each device that has a reading at `at_s` in the blocks up to `height`."""
+        asked = list(devices)
+        last = self._nearest(asked, f"start_s >= :at_s - {DURATION_MAX_S} AND {LAST_UP_TO}", at_s, height)
+        is_wanted = (last.start_s >= 0) & (last.end_s == at_s)
+        return dict(compress(zip(asked, last.register_wh.tolist(), strict=True), is_wanted.tolist()))
+
+    def around_wh(self, devices: Iterable[str], at_s: int, height: int = INT64_MAX) -> dict[str, dict[int, int]]:
+        """Return each device's last register up to `at_s` and its first one from `at_s` on, keyed by their times."""
+        asked, found = list(devices), dict[str, dict[int, int]]()
+        for choice in (LAST_UP_TO, FIRST_FROM):
+            near = self._nearest(asked, choice, at_s, height)
+            marks = zip(asked, near.end_s.tolist(), near.register_wh.tolist(), strict=True)
+            for device, end_s, register_wh in compress(marks, (near.start_s >= 0).tolist()):
+                found.setdefault(device, {})[end_s] = register_wh
+            asked = list(compress(asked, (near.end_s != at_s).tolist()))
+        return found
+
+    def _nearest(self, devices: Sequence[str], choice: str, at_s: int, height: int) -> ReadingArrays:
+        """Return the latest version of each device's chosen reading in the blocks up to `height`, or `NO_READING`."""
+        if self._sheets:
+            found = self._sheets.nearest(devices, choice, at_s, height)
+        else:
+            found = np.tile(np.array(NO_READING), (len(devices), 1))
+        if self._connection.execute(f"SELECT 1 FROM {self._rows} LIMIT 1").fetchone():
+            query = _EACH_DEVICE.format(numbers=_NUMBERS, rows=self._rows, choice=choice)
+            asked = {"devices": json.dumps(list(devices)), "at_s": at_s, "height": height}
+            text = self._connection.execute(query, asked).fetchone()[0]
+            rows = np.array(json.loads(text), np.int64).reshape(-1, 1 + len(NO_READING))
+            rivals_s, sign = found[rows[:, 0], 0], -1 if choice == FIRST_FROM else 1
+            # For the same interval, a row is a correction of the sheet's reading.
+            nearer = rows[(rivals_s < 0) | (sign * rows[:, 1] >= sign * rivals_s)]
+            found[nearer[:, 0]] = nearer[:, 1:]
+        return reading_arrays(found)
+
+    # Batches.
+
+    def add(self, height: int, place: int, batch: MeterBatch) -> None:
+        """Store a transaction's checked batch, given the block's height and the transaction's index in the block.
+
+        Raises InvalidReadings if a reading has a row already.
+        """
+        columns = batch.arrays
+        sizes, leaves = columns.counts.tolist(), np.arange(len(columns.clocks_ms))
+        self._insert("reading_batches", [(height, place, batch.salt_seed)])
+        if self._sheets:
+            sizes_text = json.dumps(sizes, separators=(",", ":"))
+            self._insert(self._columns, [(height, place, sizes_text, b"".join(columns.signatures))])
+            leaves = leaves[~self._sheets.add(height, place, columns)]
+        else:
+            signed = enumerate(zip(sizes, columns.signatures, strict=True))
+            self._insert(self._columns, [(height, place, number, *column) for number, column in signed])
+        devices, numbered = columns.reading_devices(), np.column_stack(columns.readings())[leaves]
+        rows = [
+            (devices[leaf], start_s, version, duration_s, *shown, height, place, leaf)
+            for leaf, (start_s, duration_s, version, *shown) in zip(leaves.tolist(), numbered.tolist(), strict=True)
+        ]
+        try:
+            self._insert(self._rows, rows)
+        except sqlite3.IntegrityError:
+            raise InvalidReadings(f"height {height}: a reading of transaction {place} is stored already") from None
+
+    def _insert(self, table: str, rows: Sequence[Sequence[object]]) -> None:
+        done, marks = 0, f"({', '.join('?' * len(rows[0]))})" if rows else ""
+        for count in _ROWS_AT_ONCE:
+            while len(rows) - done >= count:
+                # With FAIL, SQLite need not prepare to undo one statement. The caller undoes the whole transaction.
+                statement = f"INSERT OR FAIL INTO {table} VALUES {', '.join([marks] * count)}"
+                self._connection.execute(statement, [value for row in rows[done : done + count] for value in row])
+                done += count
+
     def batch(self, height: int, place: int) -> MeterBatch | None:
         """Return a complete batch, or None if it was deleted. Raises StoreCorrupt if a part of it is missing."""
-        where = (height, place)
-        seed = self._connection.execute(
-            "SELECT salt_seed FROM reading_batches WHERE height = ? AND place = ?", where
-        ).fetchone()
+        found = self.batch_arrays(height, place)
+        return None if found is None else MeterBatch(found.salt_seed, tuple(found.columns))
+
+    def batch_arrays(self, height: int, place: int) -> MeterBatch | None:
+        """Return a batch like `batch`, but with its columns as `ColumnArrays`."""
+        where = "WHERE height = ? AND place = ?"
+        seed = self._connection.execute(f"SELECT salt_seed FROM reading_batches {where}", (height, place)).fetchone()
         if seed is None:
             return None
         if len(seed[0]) != SALT_SIZE:
             raise StoreCorrupt(f"table reading_batches, height {height}: the salt seed must have {SALT_SIZE} bytes")
-        columns = self._connection.execute(
-            "SELECT number, size, signature FROM reading_columns WHERE height = ? AND place = ? ORDER BY number", where
-        )
-        rows = self._connection.execute(
-            f"SELECT leaf, {_READING} FROM readings WHERE height = ? AND place = ? ORDER BY leaf", where
-        )
-        batch = MeterBatch(seed[0], tuple(_columns(columns, rows, height)))
-        if next(rows, None) is not None:
-            raise StoreCorrupt(f"table readings, height {height}: a batch has readings that belong to no column")
-        return batch
+        rows = self._connection.execute(f"SELECT device, leaf, {_NUMBERS} FROM {self._rows} {where}", (height, place))
+        named = [(device, numbers) for device, *numbers in rows]
+        devices, readings = [one[0] for one in named], np.array([one[1] for one in named], np.int64).reshape(-1, 6)
+        if self._sheets:
+            more_devices, more = self._sheets.of_batch(height, place)
+            devices, readings = devices + more_devices, np.concatenate((readings, more))
+        return MeterBatch(seed[0], _columns(devices, readings, *self._signatures(height, place), height))
+
+    def _signatures(self, height: int, place: int) -> tuple[list[int], list[bytes]]:
+        """Return the number of readings and the signature of each column. Raises StoreCorrupt."""
+        columns = "json(sizes), signatures" if self._sheets else "number, size, signature"
+        query = f"SELECT {columns} FROM {self._columns} WHERE height = ? AND place = ? ORDER BY 1"
+        rows = self._connection.execute(query, (height, place)).fetchall()
+        if rows and not self._sheets and [row[0] for row in rows] == [*range(len(rows))]:
+            return [row[1] for row in rows], [row[2] for row in rows]
+        if rows and self._sheets:
+            sizes, joined = json.loads(rows[0][0]), rows[0][1]
+            if isinstance(sizes, list) and {*map(type, sizes)} == {int} and len(joined) == SIGNATURE_SIZE * len(sizes):
+                return sizes, [joined[at : at + SIGNATURE_SIZE] for at in range(0, len(joined), SIGNATURE_SIZE)]
+        raise StoreCorrupt(f"table reading_columns, height {height}: a column or its signature is missing")
 
     def prune(self, end_height: int) -> int:
         """Delete the batches of blocks below this height, and return the number of deleted readings."""
-        dropped = self._connection.execute("DELETE FROM readings WHERE height < ?", (end_height,)).rowcount
-        self._connection.execute("DELETE FROM reading_columns WHERE height < ?", (end_height,))
-        self._connection.execute("DELETE FROM reading_batches WHERE height < ?", (end_height,))
-        return dropped
+        dropped = self._connection.execute(f"DELETE FROM {self._rows} WHERE height < ?", (end_height,)).rowcount
+        for table in (self._columns, "reading_batches"):
+            self._connection.execute(f"DELETE FROM {table} WHERE height < ?", (end_height,))
+        return dropped + (self._sheets.prune(end_height) if self._sheets else 0)
+
+    # All readings.
+
+    def count(self) -> int:
+        """Return the number of readings, with all their versions."""
+        (rows,) = self._connection.execute(f"SELECT count(*) FROM {self._rows}").fetchone()
+        return int(rows) + (self._sheets.count() if self._sheets else 0)
+
+    def histories(self) -> Iterator[tuple[str, History]]:
+        """Yield each device with its readings."""
+        execute = self._connection.execute
+        with_rows = dict.fromkeys(device for (device,) in execute(f"SELECT DISTINCT device FROM {self._rows}"))
+
+        def rows_of(device: str) -> History:
+            query = f"SELECT {_NUMBERS}, height FROM {self._rows} WHERE device = ? ORDER BY start_s, version"
+            return [[*row] for row in execute(query, (device,))]
+
+        for device, history in self._sheets.histories() if self._sheets else ():
+            if device in with_rows:
+                del with_rows[device]
+                history.extend(rows_of(device))
+                history.sort(key=lambda reading: (reading[0], reading[2]))
+            yield device, history
+        yield from ((device, rows_of(device)) for device in with_rows)
 
     def by_device(self) -> Iterator[tuple[int, Reading]]:
         """Yield all readings with the heights of their blocks, sorted by device, interval and version."""
         query = f"SELECT height, {_READING} FROM readings ORDER BY device, start_s, version"
-        for height, device, start_s, duration_s, version, clock_ms, register_wh in self._connection.execute(query):
-            _check_range(device, duration_s, version, height)
-            yield height, Reading(device, start_s, duration_s, version, clock_ms, register_wh)
+        return ((row[0], Reading(*row[1:])) for row in self._connection.execute(query))
 
 
-_Row = tuple[int, str, int, int, int, int, int]
-"""The index of a reading's leaf, and the fields of the `Reading`."""
-
-
-def _columns(columns: Iterator[tuple[int, int, bytes]], rows: Iterator[_Row], height: int) -> Iterator[SignedColumn]:
-    leaf = 0
-    for number, (stored, size, signature) in enumerate(columns):
-        if not 1 <= size <= COLUMN_READINGS_MAX:
-            raise StoreCorrupt(f"table reading_columns, height {height}: column {number} has {size} readings")
-        own = list(islice(rows, size))
-        if stored != number or len(own) != size:
-            raise StoreCorrupt(f"table reading_columns, height {height}: column {number} or its readings are missing")
-        yield SignedColumn(_column(own, leaf, height), signature)
-        leaf += size
-
-
-def _check_range(device: str, duration_s: int, version: int, height: int) -> None:
-    if len(device) > NAME_MAX or not (0 <= duration_s < 1 << 32 and 0 <= version < 1 << 32):
-        raise StoreCorrupt(f"table readings, height {height}: {device[:60]!r} has numbers out of range")
-
-
-def _column(rows: Sequence[_Row], leaf: int, height: int) -> Column:
-    """Rebuild the column that begins at a leaf. Raises StoreCorrupt if the rows do not form a single column."""
-    _, device, start_s, duration_s, version, _, _ = rows[0]
-    _check_range(device, duration_s, version, height)
-    for number, row in enumerate(rows):
-        if row[0] != leaf + number:
-            raise StoreCorrupt(f"table readings, height {height}: leaf {leaf} or one after it is missing")
-        if row[1:5] != (device, start_s + number * duration_s, duration_s, version):
-            raise StoreCorrupt(f"table readings, height {height}: {row[1][:60]} at {row[2]} s does not fit its column")
-    *_, clocks_ms, registers_wh = zip(*rows, strict=True)
-    return Column(device, start_s, duration_s, version, clocks_ms, registers_wh)
+def _columns(
+    devices: Sequence[str], readings: IntArray, sizes: Sequence[int], signatures: Sequence[bytes], height: int
+) -> ColumnArrays:
+    """Rebuild a batch's columns from its readings, each of which begins with its leaf. Raises StoreCorrupt."""
+    if not 1 <= min(sizes) <= max(sizes) <= COLUMN_READINGS_MAX:
+        raise StoreCorrupt(f"table reading_columns, height {height}: a column has no readings, or too many")
+    order, counts = np.argsort(readings[:, 0]), np.array(sizes, np.int64)
+    if not np.array_equal(readings[order, 0], np.arange(counts.sum())):
+        raise StoreCorrupt(f"table readings, height {height}: a reading is missing, or belongs to no column")
+    stored, names = reading_arrays(readings[order, 1:]), [devices[place] for place in order.tolist()]
+    firsts = np.cumsum(counts) - counts
+    heads = stored.start_s[firsts], stored.duration_s[firsts], stored.version[firsts]
+    owners = [names[first] for first in firsts.tolist()]
+    columns = ColumnArrays(owners, *heads, counts, stored.clock_ms, stored.register_wh, signatures)
+    if max(map(len, names)) > NAME_MAX or ((stored.duration_s | stored.version) >> 32).any():
+        raise StoreCorrupt(f"table readings, height {height}: a reading has a name or numbers out of range")
+    if columns.reading_devices() != names or not np.array_equal(columns.readings(), stored):
+        raise StoreCorrupt(f"table readings, height {height}: a reading does not fit its column")
+    return columns

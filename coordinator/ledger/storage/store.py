@@ -21,11 +21,11 @@ from coordinator.consensus.header import Header, decode_header
 from coordinator.ledger.errors import StoreCorrupt, StoreError
 from coordinator.ledger.formats.block import Block
 from coordinator.ledger.formats.history import Frontier, HistoryTree, peak_places
+from coordinator.ledger.formats.meter_batch import MeterBatch
 from coordinator.ledger.formats.receipt import Receipt
 from coordinator.ledger.formats.state_tree import tree_of
 from coordinator.ledger.machine.boundary import Boundary, decode_boundary
 from coordinator.ledger.machine.genesis import Format2Genesis, Genesis, decode_genesis, start
-from coordinator.ledger.machine.readings import MeterBatch
 from coordinator.ledger.machine.registry import CURRENT, committee
 from coordinator.ledger.machine.state import Applied, LedgerState, Machine
 from coordinator.ledger.storage.database import (

@@ -4,28 +4,32 @@ from __future__ import annotations
 
 import sqlite3
 from collections.abc import Mapping
+from itertools import pairwise
+
+import numpy as np
 
 from coordinator.consensus.header import Header
 from coordinator.consensus.signing import Scheme
 from coordinator.ledger.errors import InvalidReadings
 from coordinator.ledger.formats.block import Block
+from coordinator.ledger.formats.column import Column, Reading
+from coordinator.ledger.formats.meter_batch import MeterBatch, same_readings
 from coordinator.ledger.machine.block_readings import Devices, committed_batches
 from coordinator.ledger.machine.gateway_batches import binds_signatures, vouching_owner
 from coordinator.ledger.machine.meter_log import MeterLog
 from coordinator.ledger.machine.readings import (
-    Column,
-    MeterBatch,
-    Reading,
     check_order,
     check_reading,
     check_signature,
     check_succession,
     check_times,
+    plausible,
     reading_rules,
-    same_readings,
+    timely,
+    wrong_signatures,
 )
 from coordinator.ledger.machine.state import Applied, LedgerState
-from coordinator.ledger.storage.reading_store import StoredReadings
+from coordinator.ledger.storage.reading_store import History, StoredReadings
 
 DISPUTED_MAX = 100
 
@@ -57,7 +61,7 @@ class BatchAuditor:
         verified = pruned = 0
         height = block.header.height
         for place, commitment in committed_batches(block, applied):
-            batch = self._stored.batch(height, place)
+            batch = self._stored.batch_arrays(height, place)
             if batch is None:
                 self._last_pruned = (height, block.header.time_ms)
                 pruned += commitment.size
@@ -77,17 +81,16 @@ class BatchAuditor:
         """Check each column by itself. A wrong signature for which `owner` vouches goes into `disputed`."""
         self._devices = self._devices or Devices(before)
         self._devices.follow(before)
-        key_of, rules = self._devices.key, reading_rules(before.view)
-        for signed in batch.columns:
-            check_times(signed.column, rules, header.time_ms // 1000)
-            try:
-                check_signature(signed, key_of(signed.column.device), header.chain_id, self._scheme)
-            except InvalidReadings:
-                if not self._devices.belongs_to(signed.column.device, owner):
-                    raise
-                self._dispute(signed.column, header.height, owner)
+        columns, rules, now_s = batch.arrays, reading_rules(before.view), header.time_ms // 1000
+        for signed in columns.take(np.flatnonzero(~(timely(columns, rules, now_s) & plausible(columns, rules)))):
+            check_times(signed.column, rules, now_s)
             for reading in signed.column.readings():
                 check_reading(reading, rules)
+        keys = self._devices.keys(columns.devices)
+        for place in wrong_signatures(columns, keys, header.chain_id, self._scheme):
+            if not self._devices.belongs_to(columns.devices[place], owner):
+                check_signature(columns[place], keys[place], header.chain_id, self._scheme)
+            self._dispute(columns[place].column, header.height, owner)
 
     def _dispute(self, column: Column, height: int, owner: str | None) -> None:
         self.readings_disputed += len(column.clocks_ms)
@@ -102,7 +105,8 @@ class BatchAuditor:
             ("reading_columns", self._columns),
             ("readings", self._readings),
         ):
-            (found,) = self._connection.execute(f"SELECT count(*) FROM {table}").fetchone()
+            query = f"SELECT count(*) FROM {table}"
+            found = self._stored.count() if table == "readings" else self._connection.execute(query).fetchone()[0]
             if found != expected:
                 raise InvalidReadings(
                     f"table {table} has {found} rows, but should have {expected} according to the blocks"
@@ -124,13 +128,30 @@ def check_devices(
     readings. If `pruned` is true, some batches were deleted, so the first versions of a reading may be missing.
     Registers are not compared across an entry of the device's log.
     """
+    for device, history in StoredReadings(connection).histories():
+        if not _is_plain(history):
+            _check_history(device, history, oldest_s, pruned, logs or {})
+
+
+def _is_plain(history: History) -> bool:
+    """Return True if a device has only original readings, and its times, clock and register never go back."""
+    return not any(reading[2] for reading in history) and all(
+        start_s + duration_s <= later[0] and clock_ms < later[3] and register_wh <= later[4]
+        for (start_s, duration_s, _, clock_ms, register_wh, _), later in pairwise(history)
+    )
+
+
+def _check_history(
+    device: str, history: History, oldest_s: Mapping[int, int], pruned: bool, logs: Mapping[str, MeterLog]
+) -> None:
     before: Reading | None = None
     current: Reading | None = None
-    for height, reading in StoredReadings(connection).by_device():
-        if current is not None and (current.device, current.start_s) == (reading.device, reading.start_s):
+    for *numbers, height in history:
+        reading = Reading(device, *numbers)
+        if current is not None and current.start_s == reading.start_s:
             expected = current.version + 1
         else:
-            _check_pair(before, current, logs or {})
+            _check_pair(before, current, logs)
             before, expected = current, reading.version if pruned else 0
         if reading.version != expected:
             place = f"{reading.device} at {reading.start_s}"
@@ -138,11 +159,11 @@ def check_devices(
         if before is not None and before.end_s < oldest_s[height]:
             before = None  # The validators also ignored this reading as too old (see `check_column`).
         current = reading
-    _check_pair(before, current, logs or {})
+    _check_pair(before, current, logs)
 
 
 def _check_pair(earlier: Reading | None, later: Reading | None, logs: Mapping[str, MeterLog]) -> None:
-    if earlier is None or later is None or earlier.device != later.device:
+    if earlier is None or later is None:
         return
     log = logs.get(later.device)
     if log is not None and any(earlier.end_s <= entry.event.at_s <= later.end_s for entry in log.entries):

@@ -10,12 +10,13 @@ from dataclasses import replace
 from coordinator.consensus.signing import Scheme
 from coordinator.ledger.errors import InvalidReadings
 from coordinator.ledger.formats.block import Block, decode_payload
+from coordinator.ledger.formats.column import SignedColumn
 from coordinator.ledger.formats.envelope import PAYLOAD_MAX, Envelope
 from coordinator.ledger.formats.messages import parse
 from coordinator.ledger.formats.receipt import DONE, Receipt
 from coordinator.ledger.formats.records import KEY, KeyHolder
 from coordinator.ledger.machine.handlers import READINGS
-from coordinator.ledger.machine.readings import SignedColumn, reading_rules
+from coordinator.ledger.machine.readings import reading_rules
 from coordinator.ledger.machine.state import LedgerState
 from coordinator.ledger.storage.reading_store import StoredReadings
 from protos.gridaccord.v1 import ledger_pb2 as pb

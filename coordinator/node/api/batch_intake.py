@@ -15,8 +15,8 @@ from collections.abc import AsyncIterable
 from cachetools import TTLCache
 
 from coordinator.ledger.errors import HELD, InvalidReadings
+from coordinator.ledger.formats.meter_batch import BATCH_MAX
 from coordinator.ledger.machine.handlers import READINGS
-from coordinator.ledger.machine.readings import BATCH_MAX
 from coordinator.node.between.own_transactions import OwnTransactions
 from coordinator.node.readings.batches import KEPT_BYTES_MAX, Batches
 from coordinator.node.readings.exchange import Wanted

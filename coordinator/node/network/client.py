@@ -12,8 +12,8 @@ import grpc
 from google.protobuf.message import Message
 
 from coordinator.ledger.errors import Refusal
+from coordinator.ledger.formats.meter_batch import MeterBatch
 from coordinator.ledger.formats.receipt import Receipt
-from coordinator.ledger.machine.readings import MeterBatch
 from coordinator.node.network import access
 from coordinator.node.network.frames import CHUNK_BYTES
 from coordinator.node.network.keepalive import KEEPALIVE

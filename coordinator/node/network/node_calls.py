@@ -17,13 +17,14 @@ from coordinator.interval.statements.schedules import Offers
 from coordinator.interval.statements.sealed import OpenedOffers, with_salt
 from coordinator.interval.statements.signed import STATEMENT, Statement
 from coordinator.interval.statements.topics import Topic
+from coordinator.ledger.errors import Flaw
 from coordinator.ledger.formats.block import decode_block, decode_payload
+from coordinator.ledger.formats.meter_batch import MeterBatch
 from coordinator.ledger.formats.receipt import DONE, Receipt
 from coordinator.ledger.formats.state_tree import tree_of
 from coordinator.ledger.formats.transaction import Transaction, sign_transaction
 from coordinator.ledger.machine.genesis import Genesis
 from coordinator.ledger.machine.handlers import READINGS
-from coordinator.ledger.machine.readings import MeterBatch
 from coordinator.ledger.machine.view import View
 from coordinator.ledger.storage.keys import load_key
 from coordinator.node.network.client import Client
@@ -186,12 +187,13 @@ class NodeCalls:
         async with self._sending:
             return await self.again(attempt, _COLUMN_S * len(requests))
 
-    async def deliver(self, batch: MeterBatch) -> pb.SubmitReply:
+    async def deliver(self, batch: MeterBatch, from_height: int | None = None) -> pb.SubmitReply:
         """Deliver readings, and return the outcome once they are final. Raises CallFailed.
 
-        If an earlier call has already delivered the readings, the node refuses them.
+        If an earlier call has already delivered the readings, the node refuses them. With `from_height`, return the
+        outcome of that earlier call instead, if a block from that height on has the same batch.
         """
-        chain_id, since, attempts = self.genesis.chain_id, None, 0
+        chain_id, since, attempts = self.genesis.chain_id, from_height, 0
 
         async def attempt(client: Client) -> pb.SubmitReply:
             nonlocal since, attempts
@@ -205,7 +207,9 @@ class NodeCalls:
             return await self.again(attempt, _COLUMN_S * len(batch.columns))
         except CallFailed as error:
             # A node may have put the batch on the chain just before it went silent. The next node then refuses it.
-            if error.is_invalid and attempts > 1 and (found := await self._find(batch, since or 1)):
+            is_known = error.refusal is not None and error.refusal.code is Flaw.DELIVERED_BEFORE
+            is_repeated = attempts > 1 or (is_known and from_height is not None)
+            if error.is_invalid and is_repeated and (found := await self._find(batch, since or 1)):
                 return found
             raise
 

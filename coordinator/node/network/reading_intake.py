@@ -9,54 +9,65 @@ checked only by the node, unless the gateway vouches for them (`BatchMaker`).
 
 from __future__ import annotations
 
-import os
+import hashlib
 from collections.abc import Callable, Sequence
-from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
+import numpy as np
+
 from coordinator.consensus.signing import Ed25519Scheme
 from coordinator.ledger.errors import InvalidReadings
-from coordinator.ledger.formats.codec import INT64_MAX
+from coordinator.ledger.formats.column import Reading, SignedColumn
+from coordinator.ledger.formats.column_arrays import NO_READING, ColumnArrays, ReadingArrays, reading_arrays
 from coordinator.ledger.formats.merkle import SALT_SIZE
+from coordinator.ledger.formats.meter_batch import MeterBatch
 from coordinator.ledger.machine.gateway_batches import GATEWAY_BATCHES, OWNERS, gateway_batch
 from coordinator.ledger.machine.readings import (
-    MeterBatch,
-    Reading,
     ReadingRules,
-    SignedColumn,
     check_column,
     check_signature,
-    is_plain_sequel,
+    plain_sequels,
+    wrong_signatures,
 )
 from coordinator.ledger.storage.keys import load_key
 from coordinator.node.setup.errors import CallFailed
 from coordinator.node.setup.home import Home
+
+_SEED_DOMAIN = b"gridaccord/v1/batch-salts"
 
 
 class _Latest:
     """The last delivered reading of each device. `check_column` uses this class as its `ReadingIndex`."""
 
     def __init__(self) -> None:
-        self._latest: dict[str, Reading] = {}
+        self._latest: dict[str, Sequence[int]] = {}
 
-    def add(self, reading: Reading) -> None:
-        """Replace the device's last reading with a later one."""
-        self._latest[reading.device] = reading
+    def add(self, columns: ColumnArrays) -> None:
+        """Replace the devices' last readings with later ones."""
+        lasts = np.column_stack(columns.readings())[columns.firsts + columns.counts - 1]
+        self._latest.update(zip(columns.devices, lasts.tolist(), strict=True))
+
+    def newest(self, devices: Sequence[str]) -> ReadingArrays:
+        """Return the last reading of each device, or `NO_READING`."""
+        return reading_arrays([self._latest.get(device, NO_READING) for device in devices])
+
+    def _of(self, device: str) -> Reading | None:
+        return Reading(device, *self._latest[device]) if device in self._latest else None
 
     def before(self, device: str, start_s: int) -> Reading | None:
         """Return the device's last reading if its interval starts before `start_s`, or None."""
-        found = self._latest.get(device)
+        found = self._of(device)
         return found if found is not None and found.start_s < start_s else None
 
     def between(self, device: str, start_s: int, end_s: int) -> Sequence[Reading]:
         """Return the device's last reading if its interval starts in [start_s, end_s)."""
-        found = self._latest.get(device)
+        found = self._of(device)
         return [found] if found is not None and start_s <= found.start_s < end_s else []
 
     def after(self, device: str, start_s: int) -> Reading | None:
         """Return the device's last reading if its interval starts at `start_s` or later, or None."""
-        found = self._latest.get(device)
+        found = self._of(device)
         return found if found is not None and found.start_s >= start_s else None
 
 
@@ -85,25 +96,29 @@ class ReadingIntake:
         This method does not check whether readings are on time; the chain does that. The local clock is useless for
         that check, because a run may simulate a day that is years in the past.
         """
-        passed, refused = [], []
-        for signed in columns:
-            device = signed.column.device
-            try:
-                if device in self._suspects:
-                    self._check_signature(signed)
-                column, now_s = signed.column, signed.column.end_s
-                if not is_plain_sequel(column, self._latest.before(device, INT64_MAX), self._rules, now_s):
-                    check_column(column, self._latest, self._rules, now_s)
-                passed.append(signed)
-            except InvalidReadings as error:
-                refused.append(RefusedReading(device, str(error)))
+        passed, refused = self.sift_arrays(ColumnArrays.of(columns))
         return tuple(passed), refused
+
+    def sift_arrays(self, columns: ColumnArrays) -> tuple[ColumnArrays, list[RefusedReading]]:
+        """Do the same as `sift`, with columns as arrays."""
+        # Each column is judged at its own end. No earlier reading is too old to be compared with it.
+        is_plain = plain_sequels(columns, self._latest.newest(columns.devices), self._rules, columns.ends_s)
+        if self._suspects:
+            is_plain &= [device not in self._suspects for device in columns.devices]
+        refused = {}
+        for place in np.flatnonzero(~is_plain).tolist():
+            signed = columns[place]
+            try:
+                if signed.column.device in self._suspects:
+                    self._check_signature(signed)
+                check_column(signed.column, self._latest, self._rules, signed.column.end_s)
+            except InvalidReadings as error:
+                refused[place] = RefusedReading(signed.column.device, str(error))
+        return columns.take(np.delete(np.arange(len(columns)), [*refused])) if refused else columns, [*refused.values()]
 
     def delivered(self, columns: Sequence[SignedColumn]) -> None:
         """Remember the last readings of these columns, which are final now."""
-        for signed in columns:
-            *_, last = signed.column.readings()
-            self._latest.add(last)
+        self._latest.add(ColumnArrays.of(columns))
 
     def blamed(self, columns: Sequence[SignedColumn], refusal: CallFailed | str) -> list[RefusedReading]:
         """Return the devices to leave out after a node has refused a batch.
@@ -150,13 +165,14 @@ class BatchMaker:
 
     def batch(self, columns: Sequence[SignedColumn], device_key: Callable[[str], bytes | None]) -> MeterBatch:
         """Return a batch. It has no gateway's signature if a device's is wrong, so the node names that device."""
+        arrays = ColumnArrays.of(columns)
         if self.signs:
-            with suppress(InvalidReadings):
-                scheme = Ed25519Scheme()
-                for signed in columns:
-                    check_signature(signed, device_key(signed.column.device), self._chain_id, scheme)
-                return gateway_batch(self._signer, self._organization, self._chain_id, columns)
-        return MeterBatch(os.urandom(SALT_SIZE), tuple(columns))
+            keys = list(map(device_key, arrays.devices))
+            if next(wrong_signatures(arrays, keys, self._chain_id, Ed25519Scheme()), None) is None:
+                return gateway_batch(self._signer, self._organization, self._chain_id, arrays)
+        # The same columns get the same secret seed, so a restarted gateway finds a batch that it has already delivered.
+        digest = hashlib.sha256(b"".join(arrays.signatures)).digest()
+        return MeterBatch(hashlib.sha256(self._signer.sign(_SEED_DOMAIN + digest)).digest()[:SALT_SIZE], arrays)
 
 
 def _names(error: CallFailed | str, device: str) -> bool:

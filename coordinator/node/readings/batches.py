@@ -24,11 +24,12 @@ from coordinator.consensus.errors import DecodeError
 from coordinator.consensus.header import Header
 from coordinator.ledger.errors import InvalidReadings
 from coordinator.ledger.formats.block import Block
+from coordinator.ledger.formats.meter_batch import BATCH_READINGS_MAX, MeterBatch
 from coordinator.ledger.formats.receipt import Receipt
 from coordinator.ledger.formats.transaction import SignedTransaction
 from coordinator.ledger.machine.block_readings import committed_batches
 from coordinator.ledger.machine.handlers import READINGS, READINGS_COMMITTED
-from coordinator.ledger.machine.readings import BATCH_READINGS_MAX, MeterBatch, reading_rules
+from coordinator.ledger.machine.readings import reading_rules
 from coordinator.ledger.machine.registry import CURRENT, committee, participant_of
 from coordinator.ledger.machine.state import Applied, LedgerState
 from coordinator.ledger.storage.store import Finalized, Store

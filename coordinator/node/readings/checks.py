@@ -9,11 +9,12 @@ from __future__ import annotations
 
 import hashlib
 from collections import deque
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 from pathlib import Path
 
+import numpy as np
 from cachetools import FIFOCache, LRUCache
 
 from coordinator.consensus.signing import Ed25519Scheme
@@ -21,24 +22,28 @@ from coordinator.interval.chain.region.books import RESOURCES_PREFIX
 from coordinator.interval.chain.region.ceilings import CEILINGS_PREFIX, MarketMeters
 from coordinator.ledger.errors import Flaw, InvalidReadings, Refusal
 from coordinator.ledger.formats.block import Block
+from coordinator.ledger.formats.column import SignedColumn
+from coordinator.ledger.formats.meter_batch import (
+    BATCH_COLUMNS_MAX,
+    BATCH_READINGS_MAX,
+    MeterBatch,
+    decode_batch_arrays,
+    same_readings,
+)
 from coordinator.ledger.formats.records import DEVICE, PROTOCOL
 from coordinator.ledger.formats.transaction import SignedTransaction
 from coordinator.ledger.machine.block_readings import Devices, committed_batches
 from coordinator.ledger.machine.gateway_batches import binds_signatures, vouching_owner
 from coordinator.ledger.machine.handlers import READINGS
-from coordinator.ledger.machine.meter_log import METER_LOG, Life
+from coordinator.ledger.machine.meter_log import METER_LOG, logs
 from coordinator.ledger.machine.readings import (
-    BATCH_COLUMNS_MAX,
-    BATCH_READINGS_MAX,
-    MeterBatch,
     PendingReadings,
-    SignedColumn,
     check_places,
     check_signature,
     check_times,
-    decode_batch,
     reading_rules,
-    same_readings,
+    timely,
+    wrong_signatures,
 )
 from coordinator.ledger.machine.state import Applied, LedgerState
 from coordinator.ledger.storage.database import open_database, snapshot
@@ -75,22 +80,21 @@ class Above:
 
 
 class _KnownMeters(MarketMeters):
-    """Remembers the facts about each meter, which hold for all states with the same `_FACTS`."""
+    """Remembers the facts about meters, which hold for all states with the same `_FACTS`."""
 
-    def __init__(self, state: LedgerState) -> None:
+    def __init__(self, state: LedgerState, eventful: Collection[str] | None = None) -> None:
         super().__init__(state.view)
-        self._lives: dict[str, Life] = {}
+        self._eventful = (
+            {name for name, log in logs(self.view).items() if log.entries} if eventful is None else eventful
+        )
 
-    def life(self, device: str) -> Life:
-        found = self._lives.get(device)
-        if found is None:
-            found = self._lives[device] = super().life(device)
-        return found
+    def eventful(self, devices: Sequence[str]) -> Collection[str]:
+        return self._eventful
 
     def following(self, state: LedgerState) -> _KnownMeters:
         """Return the facts in a state: this object if they are the same, or else a new one."""
         if not all(state.tree.shares(self.view.tree, prefix) for prefix in _FACTS):
-            return _KnownMeters(state)
+            return _KnownMeters(state, self._eventful if state.tree.shares(self.view.tree, METER_LOG) else None)
         self.view = state.view
         return self
 
@@ -105,7 +109,7 @@ class _Copy:
     def __init__(self, batch: MeterBatch) -> None:
         self.batch = batch
         self.commitment = batch.commitment
-        self.devices = frozenset(signed.column.device for signed in batch.columns)
+        self.columns = batch.arrays
         self.holds_after: deque[_Below] = deque(maxlen=_REMEMBERED_CHECKS)
         self.holds_under: _KnownMeters | None = None
         """The facts about meters at the time of the checks in `holds_after`."""
@@ -115,6 +119,10 @@ class _Copy:
         """The registered devices at the time of the last signature check. If they change, the check is repeated."""
         self.vouched_by: str | None = None
         """The owner whose devices that check skipped."""
+
+    @cached_property
+    def devices(self) -> frozenset[str]:
+        return frozenset(self.columns.devices)
 
     @cached_property
     def binds_signatures(self) -> bool:
@@ -157,7 +165,7 @@ class BatchChecks:
         """
         if self.copy(wanted, state) is not None:
             return
-        copy = _Copy(decode_batch(encoded))
+        copy = _Copy(decode_batch_arrays(encoded))
         if not same_readings(copy.commitment, wanted.commitment):
             raise InvalidReadings(_ANOTHER)
         self._check_signatures(copy, wanted, state)
@@ -198,14 +206,17 @@ class BatchChecks:
         if copy.signed_under is known and copy.vouched_by in (None, owner):
             return
         self._devices.follow(state)
-        refused = self._refused or None
-        for number, signed in enumerate(copy.batch.columns):
-            if self._devices.belongs_to(signed.column.device, owner):
-                continue
-            key = self._devices.key(signed.column.device)
-            if key is None or key != (copy.signed_by.get(number) or (refused and refused.pop(_digest(signed), None))):
-                check_signature(signed, key, state.header.chain_id, self._scheme)
-            copy.signed_by[number] = key
+        columns, chain_id = copy.columns, state.header.chain_id
+        places, keys = self._devices.foreign(columns.devices, owner), self._devices.keys(columns.devices)
+        if self._refused:
+            earlier = ((place, self._refused.pop(_digest(columns[place]), None)) for place in places)
+            copy.signed_by = {place: key for place, key in earlier if key} | copy.signed_by
+        places = [place for place in places if keys[place] is None or keys[place] != copy.signed_by.get(place)]
+        unchecked = columns if len(places) == len(columns) else columns.take(np.array(places, np.int64))
+        wrong = next(wrong_signatures(unchecked, [keys[place] for place in places], chain_id, self._scheme), None)
+        copy.signed_by.update((place, keys[place]) for place in places[:wrong])
+        if wrong is not None:
+            check_signature(unchecked[wrong], keys[places[wrong]], chain_id, self._scheme)
         copy.signed_under, copy.vouched_by = known, owner
 
     def _load(self, root: bytes) -> _Copy | None:
@@ -214,7 +225,7 @@ class BatchChecks:
             encoded = self._file.get(root)
             if encoded is None:
                 return None
-            copy = self._decoded[root] = _Copy(decode_batch(encoded))
+            copy = self._decoded[root] = _Copy(decode_batch_arrays(encoded))
         return copy
 
     # Checks against the readings that precede a batch.
@@ -224,7 +235,7 @@ class BatchChecks:
 
         Raises DecodeError, InvalidReadings.
         """
-        copy = _Copy(decode_batch(encoded))
+        copy = _Copy(decode_batch_arrays(encoded))
         if vouching_owner(copy.commitment, state.view, state.header.chain_id, self._scheme) is None:
             copy.commitment.gateway, copy.commitment.gateway_signature = "", b""
         try:
@@ -311,13 +322,12 @@ class BatchChecks:
             copy.holds_after.clear()
             copy.holds_under = facts
         if place in copy.holds_after:
-            for signed in copy.batch.columns:
+            for signed in copy.columns.take(np.flatnonzero(~timely(copy.columns, rules, now_s))):
                 check_times(signed.column, rules, now_s)
             return
         pending = PendingReadings(self._store.readings)
         for root in related:
-            for signed in self._needed(root).batch.columns:
-                pending.add(signed.column)
+            pending.add_all(self._needed(root).columns)
         check_places(copy.batch, pending, rules, now_s, facts)
         copy.holds_after.append(place)
 

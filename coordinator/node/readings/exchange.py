@@ -14,9 +14,9 @@ from dataclasses import dataclass
 from coordinator.consensus.errors import DecodeError
 from coordinator.ledger.errors import InvalidTransaction
 from coordinator.ledger.formats.messages import parse
+from coordinator.ledger.formats.meter_batch import BATCH_MAX, BATCH_READINGS_MAX
 from coordinator.ledger.formats.transaction import Transaction
 from coordinator.ledger.machine.handlers import READINGS
-from coordinator.ledger.machine.readings import BATCH_MAX, BATCH_READINGS_MAX
 from coordinator.node.network.frames import CHUNK_BYTES
 from gridaccord_base.errors import GridAccordError
 from protos.gridaccord.v1 import ledger_pb2

@@ -103,7 +103,7 @@ class Serving:
             block = self._store.block(request.height)
             if block is None or _root_at(block.payload, request.place) != request.root:
                 return None
-            batch = self._store.readings.batch(request.height, request.place)
+            batch = self._store.readings.batch_arrays(request.height, request.place)
         return None if batch is None else batch.encode()
 
 

@@ -21,11 +21,11 @@ from coordinator.interval.statements.schedules import Dispatch, Schedule, Setpoi
 from coordinator.interval.statements.signed import Statement
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.errors import InvalidProof
+from coordinator.ledger.formats.column import Reading
 from coordinator.ledger.formats.receipt import Event, Receipt
 from coordinator.ledger.formats.records import Account
 from coordinator.ledger.machine.genesis import ChainIdentity, Format2Identity
 from coordinator.ledger.machine.handlers import READINGS_COMMITTED
-from coordinator.ledger.machine.readings import Reading
 from coordinator.ledger.machine.registry import reputation
 from coordinator.ledger.machine.view import View
 from coordinator.ledger.storage.store import Store

@@ -6,12 +6,12 @@ from array import array
 from bisect import bisect_left, bisect_right
 from collections import defaultdict
 from collections.abc import Collection, Iterable
+from operator import add
 
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.formats.codec import INT64_MAX
+from coordinator.ledger.storage.reading_store import StoredReadings
 from gridaccord.results.run_ledgers import ChainFile
-
-_READINGS = "SELECT device, start_s + duration_s, register_wh, height FROM readings ORDER BY device, start_s, version"
 
 
 class Registers:
@@ -22,11 +22,11 @@ class Registers:
         self._shown: defaultdict[str, list[array[int]]] = defaultdict(lambda: [array("q") for _ in range(3)])
         """The times, registers and heights of each device's readings, in the order of time and version."""
         with chain.reading() as connection:
-            for device, end_s, register_wh, height in connection.execute(_READINGS) if intervals else ():
-                times_s, registers_wh, heights = self._shown[device]
-                times_s.append(end_s)
-                registers_wh.append(register_wh)
-                heights.append(height)
+            for device, history in StoredReadings(connection).histories() if intervals else ():
+                starts_s, durations_s, _, _, registers_wh, heights = zip(*history, strict=True)
+                self._shown[device] = [
+                    array("q", one) for one in (map(add, starts_s, durations_s), registers_wh, heights)
+                ]
 
     def increase_wh(self, device: str, interval: Interval, height: int = INT64_MAX) -> int | None:
         """Return the increase of a register in an interval, or None if it lacks a reading."""

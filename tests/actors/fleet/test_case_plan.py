@@ -13,7 +13,7 @@ from actors.fleet.plan import FleetPlan, Limits, PlannedStore, shards
 from coordinator.interval.chain.region import DISPATCH_EVENT, RegionIntervals
 from coordinator.interval.conduct.meter_names import FEEDER
 from coordinator.interval.statements.schedules import Curve, Scheduled
-from coordinator.ledger.machine.readings import SignedColumn
+from coordinator.ledger.formats.column import SignedColumn
 from coordinator.market.central import solve_central
 from coordinator.market.clearing import Problem
 from coordinator.market.offers import Offer, build_book, check_offer, tabulate

@@ -17,15 +17,9 @@ from coordinator.consensus.signing import Ed25519Scheme
 from coordinator.interval.statements.schedules import Curve
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.errors import InvalidReadings
-from coordinator.ledger.machine.readings import (
-    MeterBatch,
-    PendingReadings,
-    Reading,
-    ReadingRules,
-    SignedColumn,
-    check_columns,
-    decode_batch,
-)
+from coordinator.ledger.formats.column import Reading, SignedColumn
+from coordinator.ledger.formats.meter_batch import MeterBatch, decode_batch
+from coordinator.ledger.machine.readings import PendingReadings, ReadingRules, check_columns
 from tests.actors.fleet.support import HOURS, genesis_chain, new_fleet, plan
 
 SCHEME = Ed25519Scheme()

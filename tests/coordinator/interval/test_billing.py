@@ -11,7 +11,8 @@ from coordinator.interval.chain.region_records import NamedResource, Resource
 from coordinator.interval.metering.billing import Billing, DueBill
 from coordinator.interval.statements.schedules import Metered
 from coordinator.interval.statements.topics import Interval, Step, Topic
-from coordinator.ledger.machine.readings import Column, MeterBatch, SignedColumn
+from coordinator.ledger.formats.column import Column, SignedColumn
+from coordinator.ledger.formats.meter_batch import MeterBatch
 from coordinator.ledger.machine.registry import add_device
 from coordinator.ledger.machine.state import SIGNAL, Change
 from tests.coordinator.interval.interval_chain import IntervalChain

@@ -16,8 +16,9 @@ from coordinator.interval.metering.suspicion import SuspectSearch
 from coordinator.interval.statements.schedules import Bill, Metered, Schedule, Scheduled
 from coordinator.interval.statements.topics import Interval, Step, Topic
 from coordinator.ledger.errors import GenesisError
+from coordinator.ledger.formats.column import Column, SignedColumn
 from coordinator.ledger.formats.envelope import Holder, KeyClaim, prove_possession
-from coordinator.ledger.machine.readings import Column, MeterBatch, SignedColumn
+from coordinator.ledger.formats.meter_batch import MeterBatch
 from coordinator.ledger.machine.registry import add_device
 from gridaccord.results.checks import bill_rules
 from protos.gridaccord.v1.ledger_pb2 import NewDevice

@@ -23,10 +23,11 @@ from coordinator.consensus.signing import (
     vote_bytes,
 )
 from coordinator.consensus.validators import ValidatorSet
+from coordinator.ledger.formats.column import Column, SignedColumn, sign_column
+from coordinator.ledger.formats.meter_batch import MeterBatch
 from coordinator.ledger.formats.transaction import SignedTransaction, Transaction, sign_transaction
 from coordinator.ledger.machine.genesis import Genesis, decode_genesis, encode_genesis, start
 from coordinator.ledger.machine.handlers import CORE
-from coordinator.ledger.machine.readings import Column, MeterBatch, SignedColumn, sign_column
 from coordinator.ledger.machine.registry import participant_of
 from coordinator.ledger.machine.state import Applied, Change, Machine, Module
 from coordinator.ledger.machine.versions import NEWEST_VERSION
@@ -57,6 +58,7 @@ class Chain:
     issuers: Mapping[str, str] = field(default_factory=lambda: {"EUR": "carol"})
     path: Path | None = None
     store: Store | None = None
+    devices: Mapping[str, str] = field(default_factory=lambda: DEVICES, kw_only=True)
 
     def __post_init__(self) -> None:
         self.scheme: Scheme = Ed25519Scheme() if self.real else SimulatedScheme()
@@ -90,7 +92,7 @@ class Chain:
             "participants": named(PARTICIPANTS),
             "devices": [
                 {"name": name, "owner": owner, "account": owner, "public_key": self.key(name).hex()}
-                for name, owner in DEVICES.items()
+                for name, owner in self.devices.items()
             ],
             "assets": [{"name": name, "issuer": issuer} for name, issuer in self.issuers.items()],
             "accounts": [

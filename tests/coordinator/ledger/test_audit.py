@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import random
 import shutil
 import sqlite3
@@ -13,11 +14,12 @@ import pytest
 
 from coordinator.consensus.signing import VoteKind
 from coordinator.ledger.errors import StoreError
+from coordinator.ledger.formats.column import Column, sign_column
+from coordinator.ledger.formats.meter_batch import MeterBatch
 from coordinator.ledger.formats.records import Account
-from coordinator.ledger.machine.readings import Column, MeterBatch, sign_column
 from coordinator.ledger.storage.database import TABLES
 from coordinator.ledger.verification.audit import AuditReport, audit
-from tests.coordinator.ledger.support import QUARTER_S, TIME_MS, Chain
+from tests.coordinator.ledger.support import DEVICES, QUARTER_S, TIME_MS, Chain
 
 START_S = TIME_MS // 1000 // QUARTER_S * QUARTER_S - 40 * QUARTER_S
 SEED = 20_261_122
@@ -25,12 +27,15 @@ SEED = 20_261_122
 
 def build(folder: Path) -> Chain:
     """Create a ledger with rows in every table."""
-    chain = Chain(path=folder / "ledger.sqlite", epoch_length=4)
+    street = {f"house-{number}": "alice" for number in range(9)}
+    chain = Chain(path=folder / "ledger.sqlite", epoch_length=4, devices=DEVICES | street)
     assert chain.store is not None
     for number in range(6):
         start_s = START_S + 4 * number * QUARTER_S
         first = chain.column("meter-a", start_s, [100 * number + n for n in range(4)])
         columns = [first, chain.column("meter-b", start_s, [number])]
+        if number in (1, 2):
+            columns += [chain.column(name, start_s, [10 * number]) for name in street]
         if number == 4:
             columns.append(chain.column("meter-a", START_S, [0, 1], version=1))
         batch = MeterBatch(bytes([number]) * 16, tuple(columns))
@@ -86,7 +91,7 @@ def test_a_good_ledger_is_valid_and_counted(good: Chain) -> None:
     assert good.store is not None
     report = check(good.store.path, good)
     assert report.valid
-    assert (report.height, report.blocks, report.transactions, report.readings) == (12, 12, 12, 32)
+    assert (report.height, report.blocks, report.transactions, report.readings) == (12, 12, 12, 50)
     assert report.certificates == 6
 
 
@@ -103,7 +108,9 @@ def mutations(value: object, chosen: random.Random) -> list[object]:
         return [bytes(flipped) if flipped else b"\0", value + b"\0", value[:-1] or b"\1\2"]
     if isinstance(value, int):
         return [value + 1, value ^ 1 << 20, -value - 1]
-    return [f"{value}x"]
+    numbers = json.loads(value) if str(value).startswith("[") else []
+    lists = [[*numbers[:at], other, *numbers[at + 1 :]] for at in (0, len(numbers) - 1) for other in (77, 0.5, None)]
+    return [f"{value}x", *(map(json.dumps, [*lists, numbers[1:], [*numbers, 0], 7]) if numbers else ())]
 
 
 @pytest.mark.parametrize(("table", "column"), COLUMNS, ids=lambda part: part)
@@ -185,7 +192,12 @@ NAMED: dict[str, tuple[str, int | None, str, Callable[[str], str]]] = {
         "certificate",
         lambda t: "UPDATE certificates SET certificate = x'00' WHERE height = 4",
     ),
-    "reading": ("readings", 2, "root", lambda t: "UPDATE readings SET register_wh = 4 WHERE height = 2 AND leaf = 3"),
+    "reading": (
+        "readings",
+        2,
+        "root",
+        lambda t: "UPDATE reading_rows SET register_wh = 4 WHERE height = 2 AND leaf = 3",
+    ),
     "node": ("history_nodes", 3, "hash", lambda t: "UPDATE history_nodes SET hash = zeroblob(32) WHERE level = 2"),
     "gap": ("blocks", 6, "height", lambda t: "DELETE FROM blocks WHERE height = 6"),
     "boundary": ("boundaries", 8, "boundary", lambda t: "UPDATE boundaries SET boundary = x'00' WHERE epoch = 1"),
@@ -274,8 +286,8 @@ def test_readings_may_be_pruned_when_they_are_old_and_not_before(tmp_path: Path)
     report = check(store.path, chain)
     assert report.valid
     assert (report.readings, report.readings_pruned) == (1, 1)
-    store._connection.execute("DELETE FROM readings")
-    store._connection.execute("DELETE FROM reading_columns")
+    store._connection.execute("DELETE FROM reading_rows")
+    store._connection.execute("DELETE FROM reading_signatures")
     store._connection.execute("DELETE FROM reading_batches")
     finding = check(store.path, chain).finding
     assert finding is not None

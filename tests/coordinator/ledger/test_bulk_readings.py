@@ -13,18 +13,12 @@ import pytest
 from coordinator.consensus.errors import DecodeError
 from coordinator.ledger.errors import InvalidReadings
 from coordinator.ledger.formats.codec import Record
+from coordinator.ledger.formats.column import Column, SignedColumn
+from coordinator.ledger.formats.column_arrays import ColumnArrays
 from coordinator.ledger.formats.merkle import SaltTree
+from coordinator.ledger.formats.meter_batch import MeterBatch, decode_batch_arrays
 from coordinator.ledger.machine.meter_log import UNEVENTFUL, Happened, Life, MeterEvent, MeterFacts
-from coordinator.ledger.machine.readings import (
-    SENTINELS_WH,
-    Column,
-    MeterBatch,
-    PendingReadings,
-    ReadingRules,
-    SignedColumn,
-    check_column,
-    check_places,
-)
+from coordinator.ledger.machine.readings import SENTINELS_WH, PendingReadings, ReadingRules, check_column, check_places
 from coordinator.ledger.storage.database import create_database
 from coordinator.ledger.storage.reading_store import StoredReadings
 
@@ -111,6 +105,26 @@ def test_a_column_has_the_encoding_and_the_errors_of_any_record() -> None:
     assert "does not fit" in str(outcome(replace(column, version=-1).encode))
 
 
+def test_columns_as_arrays_have_the_encodings_and_the_errors_of_single_columns() -> None:
+    draw = random.Random(3)
+    for step in range(20, 400):
+        columns = [replace(any_column(draw, step), device=draw.choice(("", "a", "zähler"))) for _ in range(3)]
+        batch = batch_of(*columns)
+        arrays = decode_batch_arrays(batch.encode())
+        assert arrays == batch
+        assert (arrays.encode(), arrays.columns[1:], arrays.columns[-1]) == (
+            batch.encode(),
+            batch.columns[1:],
+            batch.columns[-1],
+        )
+        payloads = [column.encode() for column in columns]
+        data = bytearray(payloads[1])
+        data[draw.randrange(len(data))] = draw.choice((0, 1, 2, 128, 255))
+        payloads[1] = bytes(data)[: draw.choice((None, None, -1, -16, 1))]
+        expected = outcome(lambda all_: batch_of(*map(Column.decode, all_)).columns, payloads)
+        assert outcome(ColumnArrays.decode, payloads, [bytes(64)] * 3) == expected
+
+
 def test_a_large_batch_is_stored_and_found_again(stored: StoredReadings) -> None:
     names = [f"meter-{number}" for number in range(256 + 16 + 3)]
     batch = batch_of(*(Column(name, 60, 60, 0, (1, 2), (number, 2 * number)) for number, name in enumerate(names)))
@@ -124,4 +138,4 @@ def test_a_large_batch_is_stored_and_found_again(stored: StoredReadings) -> None
     assert stored.registers_wh(names, 150) == {}
     assert stored.around_wh(["meter-7", "other"], 150) == {"meter-7": {120: 7, 180: 2**63 - 2}}
     assert stored.around_wh(["meter-7"], 120) == stored.around_wh(["meter-7"], 0) == {"meter-7": {120: 7}}
-    assert [reading.version for reading in stored.newest(["meter-7", "other"]).values()] == [1]
+    assert stored.newest(["meter-7", "other"]).version.tolist() == [1, 0]

@@ -12,7 +12,9 @@ from hypothesis import strategies as st
 
 from coordinator.consensus.errors import DecodeError
 from coordinator.ledger.formats.block import PAYLOAD_MAX, Block, decode_block, decode_payload, encode_payload
+from coordinator.ledger.formats.column import Column
 from coordinator.ledger.formats.envelope import SignedType, decode_envelope
+from coordinator.ledger.formats.meter_batch import MeterBatch, decode_batch
 from coordinator.ledger.formats.receipt import Event, Receipt
 from coordinator.ledger.formats.records import (
     Account,
@@ -28,7 +30,6 @@ from coordinator.ledger.formats.state_tree import StateProof, tree_of
 from coordinator.ledger.formats.transaction import decode_transaction
 from coordinator.ledger.machine.boundary import Boundary, decode_boundary
 from coordinator.ledger.machine.genesis import decode_genesis
-from coordinator.ledger.machine.readings import Column, MeterBatch, decode_batch
 from coordinator.ledger.verification.proofs import decode_event_proof
 from protos.gridaccord.v1 import ledger_pb2 as pb
 from tests.coordinator.ledger.support import QUARTER_S, TIME_MS, Chain

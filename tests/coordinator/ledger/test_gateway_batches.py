@@ -10,10 +10,12 @@ import pytest
 from coordinator.consensus.errors import DecodeError
 from coordinator.consensus.signing import Ed25519Scheme
 from coordinator.ledger.errors import Flaw, GenesisError, InvalidReadings
+from coordinator.ledger.formats.column import SignedColumn, sign_column
+from coordinator.ledger.formats.meter_batch import MeterBatch, decode_batch
 from coordinator.ledger.formats.transaction import SignedTransaction
 from coordinator.ledger.machine.block_readings import check_block_readings
 from coordinator.ledger.machine.gateway_batches import gateway_batch
-from coordinator.ledger.machine.readings import MeterBatch, PendingReadings, SignedColumn, decode_batch, sign_column
+from coordinator.ledger.machine.readings import PendingReadings
 from coordinator.ledger.machine.registry import set_frozen
 from coordinator.ledger.verification.audit import AuditReport, audit
 from coordinator.node.readings.checks import BatchChecks
@@ -95,7 +97,7 @@ def test_an_audit_names_the_gateway_that_vouched_for_a_forgery(node: Node) -> No
 
 def test_a_changed_signature_in_the_ledger_is_not_blamed_on_the_gateway(node: Node) -> None:
     node.commit(node.signed(node.column(OWN)))
-    node.store._connection.execute("UPDATE reading_columns SET signature = ?", (bytes(64),))
+    node.store._connection.execute("UPDATE reading_signatures SET signatures = zeroblob(length(signatures))")
     report = node.audit()
     assert "the signature was not made by this device" in str(report.finding)
     assert not report.disputed

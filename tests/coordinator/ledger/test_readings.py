@@ -14,22 +14,11 @@ from hypothesis import strategies as st
 
 from coordinator.consensus.errors import DecodeError
 from coordinator.ledger.errors import InvalidReadings
+from coordinator.ledger.formats.column import Column, Reading, SignedColumn, sign_column
 from coordinator.ledger.formats.merkle import MerkleTree, SaltTree, leaf_hash, revealed_salts, verify_opening
+from coordinator.ledger.formats.meter_batch import BATCH_COLUMNS_MAX, MeterBatch, decode_batch
 from coordinator.ledger.machine.block_readings import check_block_readings
-from coordinator.ledger.machine.readings import (
-    BATCH_COLUMNS_MAX,
-    SENTINELS_WH,
-    Column,
-    MeterBatch,
-    PendingReadings,
-    Reading,
-    ReadingRules,
-    SignedColumn,
-    check_batch,
-    decode_batch,
-    reading_rules,
-    sign_column,
-)
+from coordinator.ledger.machine.readings import SENTINELS_WH, PendingReadings, ReadingRules, check_batch, reading_rules
 from coordinator.ledger.machine.registry import device_of
 from coordinator.ledger.machine.state import SIGNAL
 from coordinator.ledger.storage.store import Store

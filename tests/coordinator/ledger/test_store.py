@@ -16,8 +16,8 @@ import pytest
 from coordinator.consensus.header import payload_digest
 from coordinator.ledger.errors import StoreCorrupt, StoreError, StoreFull
 from coordinator.ledger.formats.history import verify_inclusion
+from coordinator.ledger.formats.meter_batch import MeterBatch
 from coordinator.ledger.machine.genesis import start
-from coordinator.ledger.machine.readings import MeterBatch
 from coordinator.ledger.storage.store import Store
 from coordinator.ledger.verification.audit import audit
 from tests.coordinator.ledger import crash_child

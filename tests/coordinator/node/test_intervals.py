@@ -21,9 +21,10 @@ from coordinator.interval.chain.region import OFFERS, TARGET, Paid, RegionInterv
 from coordinator.interval.chain.region.recovery import RECOVERED_EVENT
 from coordinator.interval.statements.schedules import Offers, credit
 from coordinator.interval.statements.topics import Interval
+from coordinator.ledger.formats.column import Column, sign_column
 from coordinator.ledger.formats.envelope import Holder, KeyClaim, prove_possession
+from coordinator.ledger.formats.meter_batch import MeterBatch
 from coordinator.ledger.formats.transaction import Transaction, sign_transaction
-from coordinator.ledger.machine.readings import Column, MeterBatch, sign_column
 from coordinator.ledger.storage.keys import load_key
 from coordinator.market.fixed_point import divide_half_even
 from protos.gridaccord.v1 import ledger_pb2 as ledger_pb

@@ -17,17 +17,10 @@ from coordinator.consensus.signing import Ed25519Scheme, Ed25519Signer
 from coordinator.interval.chain.region_records import Parameters
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.errors import InvalidReadings, StoreFull
+from coordinator.ledger.formats.column import Column, Reading, sign_column
+from coordinator.ledger.formats.meter_batch import MeterBatch
 from coordinator.ledger.machine.meter_log import MeterFacts
-from coordinator.ledger.machine.readings import (
-    Column,
-    MeterBatch,
-    PendingReadings,
-    Reading,
-    ReadingRules,
-    check_places,
-    check_signature,
-    sign_column,
-)
+from coordinator.ledger.machine.readings import PendingReadings, ReadingRules, check_places, check_signature
 from coordinator.node.setup.errors import CallFailed
 from coordinator.node.setup.log import Log
 from gridaccord.gateway.adapters.adapter import DeviceError

@@ -11,7 +11,8 @@ import pytest
 from benchmarks.meter_import import create_homes, prepare
 from benchmarks.processes import SERVE, Forked
 from coordinator.ledger.errors import Refusal
-from coordinator.ledger.machine.readings import Column, MeterBatch, sign_column
+from coordinator.ledger.formats.column import Column, sign_column
+from coordinator.ledger.formats.meter_batch import MeterBatch
 from coordinator.node.network.node_calls import NodeCalls
 from coordinator.node.setup.errors import CallFailed
 from gridaccord.gateway.meter_keys import meter_key, state_folder

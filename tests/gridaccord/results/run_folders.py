@@ -14,8 +14,9 @@ from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.metering.energy import metered, meters
 from coordinator.interval.statements.schedules import Bill, Metered
 from coordinator.interval.statements.topics import Interval, Step, Topic
+from coordinator.ledger.formats.column import Column, sign_column
 from coordinator.ledger.formats.envelope import Holder, KeyClaim, prove_possession
-from coordinator.ledger.machine.readings import Column, MeterBatch, sign_column
+from coordinator.ledger.formats.meter_batch import MeterBatch
 from coordinator.ledger.storage.store import Store
 from coordinator.market.coupling.region import RegionAgent
 from protos.gridaccord.v1 import ledger_pb2 as pb

@@ -10,7 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from coordinator.ledger.machine.readings import Column, ReadingRules, check_times
+from coordinator.ledger.formats.column import Column
+from coordinator.ledger.machine.readings import ReadingRules, check_times
 from coordinator.node.setup.errors import ConfigurationError
 from gridaccord.runner.prepare import prepare
 from gridaccord.runner.run_folder import RunFolder

@@ -15,7 +15,8 @@ from typing import Any
 from coordinator.economy.terms import Terms
 from coordinator.interval.conduct.suspects import Suspect, Suspects
 from coordinator.interval.statements.topics import Step, Topic
-from coordinator.ledger.machine.readings import Column, MeterBatch, sign_column
+from coordinator.ledger.formats.column import Column, sign_column
+from coordinator.ledger.formats.meter_batch import MeterBatch
 from coordinator.ledger.machine.state import SIGNAL
 from coordinator.ledger.storage.store import Store
 from coordinator.node.parties.requests import sign_request

@@ -10,6 +10,7 @@ ceiling/<name>  Ceilings; updated with each schedule
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import dataclass
 
 from coordinator.escrow.protocol.netting import WATT_SECONDS_PER_WH
@@ -27,6 +28,8 @@ _OVERLOAD, _TIMES_OFFERED = 2, 100
 _LEAST_W, _NEVER_OFFERED_W = 10**7, 10**9
 _READ_LATE_S, _LAST_DIGIT_WH = 60, 1000
 """A meter may be read a minute late, and may count in whole kWh."""
+_Steps = tuple[tuple[int, int], ...]
+"""A meter's ceilings in W, each after the time from which it applies. The newest comes first."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -83,33 +86,40 @@ class MarketMeters(MeterFacts):
     def __init__(self, view: View) -> None:
         super().__init__(view)
         self._has_ceilings = in_force(view, VERSION_2)
-        self._newest_first: dict[str, list[tuple[int, int]]] = {}
-        self._of_resource: dict[tuple[str, int], list[tuple[int, int]]] = {}
+        self._of_device: dict[str, _Steps] = {}
+        self._of_resource: dict[tuple[str, int], _Steps] = {}
 
     def most_wh(self, device: str, from_s: int, until_s: int) -> int:
         """Return the ceiling between two times. The meters of tie-lines and feeders have none."""
-        steps = self._newest_first.get(device)
-        if steps is None:
-            steps = self._newest_first[device] = self._steps(device)
-        most_w = 0
-        for step_s, ceiling_w in steps:
-            most_w = max(most_w, ceiling_w)
-            if step_s <= from_s:
-                break
-        most_wh = most_w * (until_s - from_s + _READ_LATE_S) // WATT_SECONDS_PER_WH + _LAST_DIGIT_WH
-        return most_wh if steps else INT64_MAX
+        return _most_wh(self._steps(device), from_s, until_s)
 
-    def _steps(self, device: str) -> list[tuple[int, int]]:
-        parsed = parse_register_name(device.removesuffix(CHECK))
-        if parsed is None or not self._has_ceilings:
-            return []
-        name, _, sign = parsed
-        if (name, sign) not in self._of_resource:
-            self._of_resource[name, sign] = self._resource_steps(name, sign)
-        return self._of_resource[name, sign]
+    def most_each_wh(self, devices: Sequence[str], from_s: int, until_s: int) -> Sequence[int]:
+        """Return the ceiling of each device. The meters of a resource share theirs, so it is computed once."""
+        known = self._of_device
+        steps = [known.get(device) or self._steps(device) for device in devices]
+        most_wh = {one: min(_most_wh(one, from_s, until_s), INT64_MAX) for one in set(steps)}
+        return list(map(most_wh.__getitem__, steps))
 
-    def _resource_steps(self, name: str, sign: int) -> list[tuple[int, int]]:
+    def _steps(self, device: str) -> _Steps:
+        if device not in self._of_device:
+            parsed = parse_register_name(device.removesuffix(CHECK)) if self._has_ceilings else None
+            if parsed is not None and parsed[::2] not in self._of_resource:
+                self._of_resource[parsed[::2]] = self._resource_steps(*parsed[::2])
+            self._of_device[device] = () if parsed is None else self._of_resource[parsed[::2]]
+        return self._of_device[device]
+
+    def _resource_steps(self, name: str, sign: int) -> _Steps:
         steps = ceilings_of(self.view, name).steps
         if not steps and (resource := RegionIntervals.of(self.view).resource(name)):
             steps = (Ceiling(0, 0, *_ceilings_w(resource, 0)),)
-        return [(step.from_s, step.injected_w if sign > 0 else step.withdrawn_w) for step in reversed(steps)]
+        return tuple((step.from_s, step.injected_w if sign > 0 else step.withdrawn_w) for step in reversed(steps))
+
+
+def _most_wh(steps: _Steps, from_s: int, until_s: int) -> int:
+    most_w = 0
+    for step_s, ceiling_w in steps:
+        most_w = max(most_w, ceiling_w)
+        if step_s <= from_s:
+            break
+    most_wh = most_w * (until_s - from_s + _READ_LATE_S) // WATT_SECONDS_PER_WH + _LAST_DIGIT_WH
+    return most_wh if steps else INT64_MAX

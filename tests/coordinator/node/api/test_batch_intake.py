@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from coordinator.ledger.errors import InvalidReadings
-from coordinator.ledger.machine.readings import BATCH_MAX
+from coordinator.ledger.formats.meter_batch import BATCH_MAX
 from coordinator.node.api.batch_intake import BatchIntake
 from coordinator.node.setup.errors import Busy
 from coordinator.node.setup.identity import Identity, Role

@@ -21,10 +21,11 @@ from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.chain.region import OFFERS, TARGET, RegionIntervals
 from coordinator.interval.statements.schedules import Offers
 from coordinator.interval.statements.topics import Interval
+from coordinator.ledger.formats.column import Column, SignedColumn, sign_column
 from coordinator.ledger.formats.envelope import Holder, KeyClaim, prove_possession
+from coordinator.ledger.formats.meter_batch import MeterBatch
 from coordinator.ledger.formats.receipt import Receipt
 from coordinator.ledger.formats.transaction import Transaction, sign_transaction
-from coordinator.ledger.machine.readings import Column, MeterBatch, SignedColumn, sign_column
 from coordinator.ledger.storage.keys import load_key
 from coordinator.node.api.proving import verify_receipt
 from coordinator.node.between.paying import Payment as Wanted

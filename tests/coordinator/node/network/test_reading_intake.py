@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 from coordinator.consensus.signing import Ed25519Signer
-from coordinator.ledger.machine.readings import Column, SignedColumn, sign_column
+from coordinator.ledger.formats.column import Column, SignedColumn, sign_column
 from coordinator.node.network.reading_intake import ReadingIntake
 
 CHAIN, HOUR_S = bytes(32), 3600

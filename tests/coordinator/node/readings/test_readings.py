@@ -15,9 +15,10 @@ import pytest
 
 from benchmarks.cluster import ORGANIZATIONS, Cluster
 from coordinator.consensus.signing import Ed25519Scheme, Ed25519Signer
+from coordinator.ledger.formats.column import Column, SignedColumn, sign_column
 from coordinator.ledger.formats.envelope import Holder, KeyClaim, prove_possession
+from coordinator.ledger.formats.meter_batch import MeterBatch
 from coordinator.ledger.formats.transaction import Transaction, sign_transaction
-from coordinator.ledger.machine.readings import Column, MeterBatch, SignedColumn, sign_column
 from coordinator.ledger.storage.keys import load_key
 from coordinator.ledger.verification.audit import AuditReport, audit
 from coordinator.node.setup.errors import CallFailed
