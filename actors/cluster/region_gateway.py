@@ -157,8 +157,18 @@ class TieFlows:
 class RegionGateway:
     """The gateway of one region. It uses the node and the keys of one organization."""
 
-    def __init__(self, home: Path, region: str, fleets: Sequence[FleetHandle], meter_keys: dict[str, bytes]) -> None:
-        """Raises ConfigurationError if the organization's folder `home` is not usable."""
+    def __init__(
+        self,
+        home: Path,
+        region: str,
+        fleets: Sequence[FleetHandle],
+        meter_keys: dict[str, bytes],
+        hub_home: Path | None = None,
+    ) -> None:
+        """Raises ConfigurationError if the organization's folder `home` is not usable.
+
+        `hub_home` is the folder of its node with the hub, if that is another node.
+        """
         self.region = region
         self._calls = NodeCalls(home, region, _STANDSTILL_S)
         self._fleets = tuple(fleets)
@@ -168,7 +178,7 @@ class RegionGateway:
         section: Any = self._calls.genesis.content["modules"]
         self._electric_shares = {name: shares[one.bus] for name, one in read_resources(section[NAME], NAME)}
         metered = any(tie + INJECTED in meter_keys for tie in self._ties())
-        self._tie_flows = TieFlows(home, region) if metered else None
+        self._tie_flows = TieFlows(hub_home or home, region) if metered else None
 
     async def ready(self) -> tuple[str, ...]:
         """Wait until the region's chain finalizes blocks. Return the names of nodes that are still not connected."""
