@@ -183,7 +183,7 @@ async def finality(cluster: Cluster) -> tuple[float, float, float, int]:
 
 
 async def throughput(cluster: Cluster, first: int, count: int) -> float:
-    """Return final transactions per second. Three signers submit through their own nodes, many at a time."""
+    """Return final transactions per second. Three signers submit through their own nodes, 128 in each call."""
     signed = {
         name: [cluster.transfer(name, n, ORGANIZATIONS[0 if name != "alpha" else 1]) for n in range(count)]
         for name in ORGANIZATIONS[1:]
@@ -198,8 +198,9 @@ async def _submit_all(cluster: Cluster, name: str, transactions: Sequence[Any]) 
         for start in range(0, len(transactions), _IN_FLIGHT):
             part = transactions[start : start + _IN_FLIGHT]
             last = start + _IN_FLIGHT >= len(transactions)
-            calls = [client.call("Submit", cluster.request(one, wait=last and one is part[-1]), 60.0) for one in part]
-            await asyncio.gather(*calls)
+            encoded = [one.encoded for one in part]
+            request = service_pb2.SubmitManyRequest(chain_id=cluster.chain_id, transactions=encoded, wait=last)
+            await client.call("SubmitMany", request, 60.0)
 
 
 def on_loopback(folder: Path, quick: bool, log: RowFile) -> None:

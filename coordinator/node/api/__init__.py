@@ -3,6 +3,7 @@
 alerts        conditions that an operator must act on
 batch_intake  receives meter readings from gateways
 queries       answers queries about a chain
+submitting    queues the transactions of a call, and waits for their outcomes
 server        the methods of the API
 proving       lets a client verify a node's replies against a genesis document that it trusts
 """

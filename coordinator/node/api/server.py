@@ -10,17 +10,13 @@ import grpc
 
 from coordinator.consensus.errors import DecodeError
 from coordinator.escrow.ledger.registration import is_hub, region_section
-from coordinator.ledger.errors import InvalidReadings, InvalidTransaction, SequenceTaken
-from coordinator.ledger.formats.messages import parse
-from coordinator.ledger.formats.transaction import Transaction, decode_transaction
-from coordinator.ledger.machine.handlers import READINGS, VERSION
+from coordinator.ledger.errors import InvalidReadings, InvalidTransaction
 from coordinator.ledger.machine.registry import participant_of
-from coordinator.ledger.machine.state import SIGNAL, Change
 from coordinator.node.api.batch_intake import BatchIntake
 from coordinator.node.api.queries import NotFound, Queries
+from coordinator.node.api.submitting import TRANSACTIONS_PER_CALL, reply_of, submit_all
 from coordinator.node.between.escrow_reader import EscrowReader
 from coordinator.node.between.following import FollowedChain
-from coordinator.node.between.own_transactions import outcome_of
 from coordinator.node.chain.host import ChainHost
 from coordinator.node.network.transport import Transport
 from coordinator.node.setup.errors import Busy, PeerRefused, ServiceError
@@ -28,8 +24,6 @@ from coordinator.node.setup.home import NodeSettings
 from coordinator.node.setup.identity import Identity
 from coordinator.node.setup.members import validator_of
 from coordinator.node.setup.metrics import percentile
-from coordinator.node.transactions.outcomes import Outcome
-from protos.gridaccord.v1 import ledger_pb2 as ledger_pb
 from protos.gridaccord.v1 import service_pb2 as pb
 
 PEER_SERVICE, LEDGER_SERVICE = "gridaccord.v1.Peer", "gridaccord.v1.Ledger"
@@ -118,28 +112,15 @@ class LedgerService:
     async def submit(self, request: pb.SubmitRequest, context: Any) -> pb.SubmitReply:
         """Queue a transaction and send it to all peers. With `wait`, reply once it is final."""
         host = await self._host(request.chain_id, context)
-        try:
-            _check_client_transaction(host, decode_transaction(request.transaction).transaction)
-            digest = host.submit(request.transaction)
-        except (InvalidTransaction, DecodeError) as error:
-            host.metrics.refused_transactions.inc()
-            is_taken = isinstance(error, SequenceTaken)
-            code = grpc.StatusCode.UNAVAILABLE if is_taken else grpc.StatusCode.FAILED_PRECONDITION
-            await context.abort(code, str(error))
-            raise
-        if not request.wait:
-            return pb.SubmitReply(digest=digest)
-        transaction = decode_transaction(request.transaction).transaction
-        final = host.outcomes.wait_for(digest)
-        try:
-            outcome = await outcome_of(host, transaction, final)
-        finally:
-            final.cancel()
-        if outcome is None:
-            reason = f"the transaction has expired, or its sequence number {transaction.sequence} is already used"
-            await context.abort(grpc.StatusCode.UNAVAILABLE, f"{reason}; sign it again")
-            raise ServiceError(reason)
-        return _reply(outcome)
+        return (await submit_all(host, [request.transaction], request.wait, context))[0]
+
+    async def submit_many(self, request: pb.SubmitManyRequest, context: Any) -> pb.SubmitManyReply:
+        """Queue several transactions in their order. With `wait`, reply once all are final."""
+        host, count = await self._host(request.chain_id, context), len(request.transactions)
+        if not 0 < count <= TRANSACTIONS_PER_CALL:
+            reason = f"the call has {count} transactions; send 1 to {TRANSACTIONS_PER_CALL}"
+            await context.abort(grpc.StatusCode.INVALID_ARGUMENT, reason)
+        return pb.SubmitManyReply(replies=await submit_all(host, request.transactions, request.wait, context))
 
     async def submit_readings(self, parts: AsyncIterator[pb.ReadingsPart], context: Any) -> pb.SubmitReply:
         """Receive a batch of readings, and submit its hash in a transaction. Reply once the transaction is final."""
@@ -148,7 +129,7 @@ class LedgerService:
         caller = self._identify(context.auth_context())
         code = grpc.StatusCode.FAILED_PRECONDITION
         try:
-            return _reply(await self._intakes[first.chain_id].submit(caller, first, parts))
+            return reply_of(await self._intakes[first.chain_id].submit(caller, first, parts))
         except (InvalidReadings, InvalidTransaction, DecodeError) as error:
             refusal: Exception = error
         except Busy as error:
@@ -259,26 +240,6 @@ def _has_key(host: ChainHost, caller: Identity) -> bool:
     return any(found is not None and found.public_key == caller.public_key for found in participants)
 
 
-def _check_client_transaction(host: ChainHost, transaction: Transaction) -> None:
-    """Raise InvalidTransaction if a transaction would halt this node or could never enter a block.
-
-    Raises DecodeError if its content is malformed.
-    """
-    if transaction.kind == READINGS:
-        raise InvalidTransaction("use SubmitReadings to submit readings, as a batch")
-    change = Change.decode(transaction.content) if transaction.kind == SIGNAL else None
-    if change is not None and change.kind == VERSION:
-        wanted = parse(ledger_pb.Version, change.content, len(change.content)).version
-        if wanted not in host.machine.versions:
-            known = ", ".join(map(str, host.machine.versions))
-            raise InvalidTransaction(f"this node runs version {known}, not {wanted}; install the new release first")
-
-
-def _reply(outcome: Outcome) -> pb.SubmitReply:
-    receipt = outcome.receipt
-    return pb.SubmitReply(digest=receipt.transaction, height=outcome.height, code=receipt.code, detail=receipt.detail)
-
-
 def chain_status(host: ChainHost) -> pb.ChainStatus:
     """Return the status of a chain that this node validates, without its settlements."""
     status, metrics = host.core.status, host.metrics
@@ -326,6 +287,7 @@ def handlers(ledger: LedgerService, transport: Transport) -> Sequence[grpc.Gener
     """Return the gRPC handlers of the services Ledger and Peer."""
     unary: dict[str, Callable[..., Any]] = {
         "Submit": ledger.submit,
+        "SubmitMany": ledger.submit_many,
         "GetStatus": ledger.status,
         "GetBlock": ledger.block,
         "GetTransaction": ledger.transaction,

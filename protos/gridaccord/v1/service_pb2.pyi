@@ -138,6 +138,22 @@ class SubmitReply(_message.Message):
     detail: str
     def __init__(self, digest: _Optional[bytes] = ..., height: _Optional[int] = ..., code: _Optional[str] = ..., detail: _Optional[str] = ...) -> None: ...
 
+class SubmitManyRequest(_message.Message):
+    __slots__ = ("chain_id", "transactions", "wait")
+    CHAIN_ID_FIELD_NUMBER: _ClassVar[int]
+    TRANSACTIONS_FIELD_NUMBER: _ClassVar[int]
+    WAIT_FIELD_NUMBER: _ClassVar[int]
+    chain_id: bytes
+    transactions: _containers.RepeatedScalarFieldContainer[bytes]
+    wait: bool
+    def __init__(self, chain_id: _Optional[bytes] = ..., transactions: _Optional[_Iterable[bytes]] = ..., wait: _Optional[bool] = ...) -> None: ...
+
+class SubmitManyReply(_message.Message):
+    __slots__ = ("replies",)
+    REPLIES_FIELD_NUMBER: _ClassVar[int]
+    replies: _containers.RepeatedCompositeFieldContainer[SubmitReply]
+    def __init__(self, replies: _Optional[_Iterable[_Union[SubmitReply, _Mapping]]] = ...) -> None: ...
+
 class EntriesRequest(_message.Message):
     __slots__ = ("chain_id", "prefix", "after")
     CHAIN_ID_FIELD_NUMBER: _ClassVar[int]

@@ -90,6 +90,29 @@ def test_a_transaction_is_final_on_every_node_and_proven(running: Cluster) -> No
     asyncio.run(scenario())
 
 
+def test_one_call_submits_many_transactions_and_names_a_wrong_one(running: Cluster) -> None:
+    def request(*sequences_and_amounts: tuple[int, int]) -> pb.SubmitManyRequest:
+        signed = [running.transfer("alpha", sequence, "beta", amount) for sequence, amount in sequences_and_amounts]
+        return pb.SubmitManyRequest(chain_id=running.chain_id, transactions=[one.encoded for one in signed], wait=True)
+
+    async def scenario() -> None:
+        first = await next_sequence(running, "alpha", "alpha")
+        async with running.client("alpha") as client:
+            many = request(*((first + number, 10 * MONEY if number == 70 else 1) for number in range(100)))
+            replies = (await client.call("SubmitMany", many, 30.0)).replies
+            assert [reply.code for reply in replies] == [""] * 70 + ["insufficient_balance"] + [""] * 29
+            assert min(reply.height for reply in replies) > 0
+            with pytest.raises(CallFailed, match=f"transaction 0: sequence number {first} is already used"):
+                await client.call("SubmitMany", request((first, 1), (first + 100, 1)))
+            with pytest.raises(CallFailed, match="257 transactions; send 1 to 256"):
+                await client.call("SubmitMany", request(*[(first, 1)] * 257))
+        async with running.client("alpha", "auditor") as client:
+            with pytest.raises(CallFailed, match="needs another role"):
+                await client.call("SubmitMany", request((first + 100, 1)))
+
+    asyncio.run(scenario())
+
+
 def test_a_transaction_that_no_block_can_include_is_refused_with_a_reason(running: Cluster) -> None:
     async def scenario() -> None:
         wrong = running.transfer("alpha", 0, "beta")
