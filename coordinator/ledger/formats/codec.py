@@ -33,6 +33,7 @@ import types
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, fields
 from enum import IntEnum
+from functools import lru_cache
 from itertools import pairwise
 from typing import Annotated, Any, ClassVar, Generic, Self, TypeVar, Union, cast, get_args, get_origin, get_type_hints
 
@@ -109,12 +110,8 @@ class Record:
 
         Raises DecodeError if they are malformed or if bytes are left over.
         """
-        reader = Reader(data)
-        try:
-            record = cls.read(reader)
-            reader.end()
-        except DecodeError as error:
-            raise DecodeError(f"{cls.__name__}: {error}") from None
+        is_short = type(data) is bytes and len(data) <= _REMEMBERED_BYTES
+        record: Self = (_remembered if is_short else _decoded)(cls, data)
         return record
 
     @classmethod
@@ -131,6 +128,21 @@ class Record:
 
 
 _T = TypeVar("_T")
+
+
+def _decoded(kind: Any, data: bytes) -> Any:
+    reader = Reader(data)
+    try:
+        record = kind.read(reader)
+        reader.end()
+    except DecodeError as error:
+        raise DecodeError(f"{kind.__name__}: {error}") from None
+    return record
+
+
+_REMEMBERED_BYTES = 256
+_remembered: Callable[[Any, bytes], Any] = lru_cache(2**13)(_decoded)
+"""Records never change, and a node reads the same short ones in every block."""
 
 
 class OneOf(Generic[_T]):

@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import hashlib
 from dataclasses import dataclass
+from functools import lru_cache
 
 from coordinator.consensus.errors import DecodeError
 from coordinator.consensus.signing import Signer
@@ -18,6 +19,7 @@ from coordinator.ledger.formats.messages import parse
 from protos.gridaccord.v1 import ledger_pb2 as pb
 
 NAME_MAX = 48
+_REMEMBERED_BYTES = 1024
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,8 +58,16 @@ class SignedTransaction:
 
 def decode_transaction(data: bytes) -> SignedTransaction:
     """Decode a signed transaction. Raises DecodeError."""
+    return (_remembered if type(data) is bytes and len(data) <= _REMEMBERED_BYTES else _decoded)(data)
+
+
+def _decoded(data: bytes) -> SignedTransaction:
     envelope = decode_envelope(data, SignedType.TRANSACTION)
     return SignedTransaction(decode_signed_part(envelope.payload), envelope, data)
+
+
+_remembered = lru_cache(2**11)(_decoded)
+"""A node meets a transaction when it arrives, and again in a block."""
 
 
 def decode_signed_part(payload: bytes) -> Transaction:

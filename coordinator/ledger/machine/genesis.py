@@ -38,7 +38,7 @@ from coordinator.ledger.formats.records import (
     checked_asset,
     checked_name,
 )
-from coordinator.ledger.formats.state_tree import UNSALTED, StateTree
+from coordinator.ledger.formats.state_tree import UNSALTED, StateTree, tree_of
 from coordinator.ledger.machine import accounts, registry
 from coordinator.ledger.machine.gateway_batches import check_choice
 from coordinator.ledger.machine.invariants import check_books
@@ -184,10 +184,10 @@ def machine_of(
 def start(genesis: Genesis, machine: Machine) -> LedgerState:
     """Return the state before block 1. Raises GenesisError."""
     content = genesis.content
-    view = View(StateTree(secret=genesis.secret))
     try:
         time_ms = _integer(content, "time_ms", 0)
-        _write(view, genesis)
+        _write(View(draft := _Draft()), genesis)
+        view = View(tree_of(draft.entries.items(), genesis.secret))
         reading_rules(view)
         check_choice(view)
         block = BlockContext(genesis.chain_id, 0, 0, time_ms, _integer(content, "version", 1), machine.scheme)
@@ -205,6 +205,25 @@ def start(genesis: Genesis, machine: Machine) -> LedgerState:
     except BooksBroken as error:
         raise GenesisError(str(error)) from None
     return LedgerState(header := _header(genesis, view.tree, time_ms), view.tree, Frontier().append(header.digest))
+
+
+class _Draft(StateTree):
+    """Collects entries in place. Building a tree from all of them at once is much faster than adding each."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.entries: dict[bytes, bytes] = {}
+
+    def get(self, key: bytes) -> bytes | None:
+        return self.entries.get(key)
+
+    def set(self, key: bytes, value: bytes) -> StateTree:
+        self.entries[key] = value
+        return self
+
+    def delete(self, key: bytes) -> StateTree:
+        self.entries.pop(key, None)
+        return self
 
 
 def _header(genesis: Genesis, tree: StateTree, time_ms: int) -> Header:
@@ -304,7 +323,7 @@ def _text(section: Section, name: str) -> str:
     value = section.get(name)
     if not isinstance(value, str):
         raise GenesisError(f"{name[:60]!r}: must be a string")
-    if len(value) > _TEXT_MAX or any("\ud800" <= character <= "\udfff" for character in value):
+    if len(value) > _TEXT_MAX or (not value.isascii() and any("\ud800" <= one <= "\udfff" for one in value)):
         raise GenesisError(f"{name[:60]!r}: must be valid Unicode of at most {_TEXT_MAX} characters")
     return value
 

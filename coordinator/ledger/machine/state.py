@@ -20,7 +20,7 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 
 from coordinator.consensus.epochs import EpochConfig, boundary_height, epoch_of
 from coordinator.consensus.errors import DecodeError
@@ -341,12 +341,12 @@ class Machine:
             raise InvalidTransaction(reason)
         sequence = participant.next_sequence + 1
         used_bytes = BYTES_AT_ONCE - left
-        used = replace(participant, next_sequence=sequence, used_bytes=used_bytes, used_height=block.height)
+        used = Participant(participant.public_key, sequence, participant.frozen, used_bytes, block.height)
         view.put(Participant.key(transaction.signer), used.encode())
 
     def _carry_out(self, view: View, block: BlockContext, signed: SignedTransaction, place: int) -> Receipt:
         transaction, before = signed.transaction, view.tree
-        receipt = Receipt(block.chain_id, block.height, place, signed.digest(block.chain_id), DONE, ())
+        head = block.chain_id, block.height, place, signed.digest(block.chain_id)
         try:
             if transaction.kind == SIGNAL:
                 events = self._signal(view, block, transaction.signer, transaction.content)
@@ -365,8 +365,8 @@ class Machine:
             if transaction.kind == ACCEPT:
                 drop_impossible(view, transaction.signer, transaction.content)
             code, detail = (error.code, error.detail) if isinstance(error, Rejected) else (MALFORMED, str(error))
-            return replace(receipt, code=code, detail=detail)
-        return replace(receipt, events=(*events, *self._notify(view, block, events)))
+            return Receipt(*head, code, (), detail)
+        return Receipt(*head, DONE, (*events, *self._notify(view, block, events)))
 
     def _signal(self, view: View, block: BlockContext, signer: str, content: bytes) -> Sequence[Event]:
         """Store a validator's signal, and make the change if a quorum wants it.

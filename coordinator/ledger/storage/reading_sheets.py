@@ -98,7 +98,7 @@ class Sheets:
             cell_of[np.searchsorted(pages, found_pages), found_slots] = np.arange(len(cells.numbers))
             own = cell_of[on_page, numbers[left] % SHEET_METERS]
             found[left[own >= 0]] = cells.readings[own[own >= 0]]
-            left = left[(own < 0) & (cell_of >= 0).any(axis=1)[on_page]]
+            left = left[(own < 0) & (cell_of.max(axis=1) >= 0)[on_page]]
         return found
 
     def of_batch(self, height: int, place: int) -> tuple[list[str], IntArray]:
@@ -182,7 +182,9 @@ class Sheets:
 def _fit(readings: ReadingArrays) -> BoolArray:
     """Return which readings a sheet can hold."""
     has_times = (readings.duration_s <= DURATION_MAX_S) & (readings.start_s < _FAR_MS // 1000)
-    return (readings.version == 0) & has_times & (readings.clock_ms > -_FAR_MS) & (readings.clock_ms < _FAR_MS)
+    has_clock = (readings.clock_ms > -_FAR_MS) & (readings.clock_ms < _FAR_MS)
+    fits: BoolArray = (readings.version == 0) & has_times & has_clock
+    return fits
 
 
 def _groups(keys: IntArray) -> tuple[IntArray, IntArray]:

@@ -210,7 +210,7 @@ class BatchChecks:
         places, keys = self._devices.foreign(columns.devices, owner), self._devices.keys(columns.devices)
         if self._refused:
             earlier = ((place, self._refused.pop(_digest(columns[place]), None)) for place in places)
-            copy.signed_by = {place: key for place, key in earlier if key} | copy.signed_by
+            copy.signed_by.update((place, key) for place, key in earlier if key)
         places = [place for place in places if keys[place] is None or keys[place] != copy.signed_by.get(place)]
         unchecked = columns if len(places) == len(columns) else columns.take(np.array(places, np.int64))
         wrong = next(wrong_signatures(unchecked, [keys[place] for place in places], chain_id, self._scheme), None)
