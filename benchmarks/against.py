@@ -15,7 +15,9 @@ import sys
 import time
 import tomllib
 from collections.abc import Iterator, Mapping, Sequence
+from concurrent.futures import ProcessPoolExecutor
 from dataclasses import dataclass
+from itertools import pairwise
 from pathlib import Path
 from typing import Any
 
@@ -24,11 +26,19 @@ import yaml
 
 from benchmarks.cases import Column, Criterion, Row, progress
 from benchmarks.measured_run import CASE, Config
+from benchmarks.service import raw_verification
 
 KIND = "against"
 _ROOT = Path(__file__).resolve().parent.parent
 _CONNECTION = Path("actors/cluster/connection.py")
 _ERROR_CHARACTERS = 600
+_SAMPLES = 5
+_LOOPBACK = """
+import pathlib, sys, tempfile
+from benchmarks import cases, service
+with tempfile.TemporaryDirectory() as folder:
+    service.on_loopback(pathlib.Path(folder), False, cases.RowFile(("name",), pathlib.Path(sys.argv[1]), None))
+"""
 _COMPARED = {
     "prices": ("interval", "bus", "lmp_eur_per_mwh"),
     "bills": ("interval", "resource", "version", "metered_mwh", "credit_micro"),
@@ -80,9 +90,13 @@ def _run(tree: Path, scenario: Mapping[str, Any], folder: Path) -> Outcome:
     _call(tree, [sys.executable, "-c", f"import {module} as cli; cli.{function}()", "run", str(file), "-o", str(run)])
     seconds = time.perf_counter() - started
     events = [json.loads(line) for line in (run / "events.jsonl").read_text(encoding="utf-8").splitlines()]
+    # Intervals can overlap, so their pace is the time from the end of one to the end of the next.
+    ends_s = [one["elapsed_s"] for one in events if one["kind"] == "interval_ended"]
+    if len(ends_s) == 1:
+        ends_s.insert(0, next(one["elapsed_s"] for one in events if one["kind"] == "interval_opened"))
     figures = {
         "s to the report": seconds,
-        "s per interval": statistics.median(one["seconds"] for one in events if one["kind"] == "interval_ended"),
+        "s per interval": statistics.median(later - earlier for earlier, later in pairwise(ends_s)),
         "MB on disk": sum(path.stat().st_size for path in run.rglob("*") if path.is_file()) / 1e6,
     }
     results = {
@@ -120,24 +134,40 @@ def compare_config(config: Config, earlier: Path, folder: Path) -> Iterator[Row]
     """Compare the runs of a configuration. With three regions, this tree also runs it with gateway batches."""
     scenario = config.scenario.model_dump(mode="json", exclude_unset=True, by_alias=True)
     progress(f"{config.name}: running")
-    before, now = (_run(tree, scenario, folder) for tree in (earlier, _ROOT))
+    before = _run(earlier, scenario, folder)
+    first_s, now, last_s = _signature_s(), _run(_ROOT, scenario, folder), _signature_s()
     yield from _rows(config.name, before, now, {"s per interval": 3} if config.regions >= 30 else {})
+    bare_s = config.devices * len(config.scenario.organizations) * (first_s + last_s) / 2
+    aim = 1 / 1.5 if config.devices >= 100_000 else None
+    yield _row(config.name, "s per interval, against bare signatures", bare_s, now.figures["s per interval"], aim)
     if config.regions == 3:
         now = _run(_ROOT, scenario | {"devices": scenario["devices"] | {"gateway_batches": True}}, folder)
         aims = {"s per interval": 10} if config.devices >= 100_000 else {}
         yield from _rows(f"{config.name}, gateway batches", before, now, aims)
 
 
+def _signature_s() -> float:
+    """Return the machine's time for one signature check while all cores do nothing else."""
+    cores = os.cpu_count() or 1
+    with ProcessPoolExecutor(cores) as pool:
+        rows = [pool.submit(raw_verification) for _ in range(_SAMPLES * cores)]
+        return statistics.mean(1 / (row.result().per_s or 1) for row in rows) / cores
+
+
 def compare_service(earlier: Path, folder: Path) -> Iterator[Row]:
-    """Compare the throughput and the finality of four validators."""
+    """Compare the throughput and the finality of four validators. The trees take turns, and medians count."""
     progress("transactions: running")
-    found = []
-    for tree in (earlier, _ROOT):
+    found: dict[Path, list[tuple[float, float]]] = {earlier: [], _ROOT: []}
+    for tree in [*found] * 3:
         file = folder / "service.jsonl"
-        _call(tree, [sys.executable, "-m", "benchmarks.service", "--quick", "--json", str(file)])
+        _call(tree, [sys.executable, "-c", _LOOPBACK, str(file)])
         rows = {row["name"]: row for row in map(json.loads, file.read_text(encoding="utf-8").splitlines())}
-        found.append((rows["final transactions, three signers"]["per_s"], rows["finality, 4 validators"]["p50_s"]))
-    (rate_before, finality_before_s), (rate, finality_s) = found
+        found[tree].append(
+            (rows["final transactions, three signers"]["per_s"], rows["finality, 4 validators"]["p50_s"])
+        )
+    (rate_before, finality_before_s), (rate, finality_s) = (
+        map(statistics.median, zip(*pairs, strict=True)) for pairs in found.values()
+    )
     yield _row("4 validators", "transactions per s", rate_before, rate, 3, is_rate=True)
     yield _row("4 validators", "ms to finality", 1000 * finality_before_s, 1000 * finality_s, 1)
 
