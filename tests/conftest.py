@@ -48,6 +48,7 @@ _SLOW = (
     "gridaccord/simulation/test_agreement.py",
     "gridaccord/test_compare.py",
     "gridaccord/runner/test_gateway_batches.py",
+    "gridaccord/runner/test_overlap.py",
     "coordinator/node/manifests",
     "coordinator/node/byzantine",
     "coordinator/node/between/test_between_regions.py",

@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import Any
 
 from actors.cluster.fleet_handle import FleetHandle
+from actors.cluster.reading_delivery import Delivered, IntervalRefused, ReadingDelivery
 from actors.fleet.area_price import scheduled_lmp
 from actors.fleet.orders import Reason, Refusal, make_order
 from coordinator.day_ahead.books import DayPlan
@@ -22,6 +23,7 @@ from coordinator.economy.contracts import NAME as CONTRACTS
 from coordinator.economy.contracts import blocks_to_pay
 from coordinator.interval.chain.hub_books import NAME as HUB
 from coordinator.interval.chain.region import DISPATCH_EVENT, GRID_CHANGE, NAME, OUTAGE, TARGET
+from coordinator.interval.chain.region.books import GATES_FOR_READINGS
 from coordinator.interval.chain.region.sealing import OPEN, SEAL
 from coordinator.interval.chain.region_records import read_resources
 from coordinator.interval.conduct.meter_names import INJECTED
@@ -32,14 +34,11 @@ from coordinator.interval.statements.schedules import Schedule
 from coordinator.interval.statements.sealed import SealedOffers
 from coordinator.interval.statements.signed import Statement
 from coordinator.interval.statements.topics import ALONE, Interval, Step, Topic
-from coordinator.ledger.formats.column_arrays import ColumnArrays
-from coordinator.ledger.formats.meter_batch import MeterBatch, decode_batch_arrays
 from coordinator.ledger.formats.receipt import Receipt
 from coordinator.market.sites import electric_shares
 from coordinator.node.network.day_ahead_calls import read_day_ahead, register, set_plan
-from coordinator.node.network.node_calls import COLUMNS_PER_BATCH, NodeCalls, event_proof
-from coordinator.node.network.reading_intake import BatchMaker, ReadingIntake, RefusedReading
-from coordinator.node.setup.errors import CallFailed, ServiceError
+from coordinator.node.network.node_calls import NodeCalls, event_proof
+from coordinator.node.network.reading_intake import RefusedReading
 from coordinator.node.setup.home import GRID, Home
 from protos.gridaccord.v1 import service_pb2 as pb
 from topology.region_files import read_region
@@ -53,10 +52,6 @@ _STANDSTILL_S = 180.0
 _LOOK_S = 0.2
 _REST_S = 20.0
 """The longest wait for payments between regions. A payment that lacks readings stays open much longer."""
-
-
-class IntervalRefused(ServiceError):
-    """The region refused a transaction or a batch of readings from its gateway."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,6 +87,13 @@ class RegionInterval:
     not_obeyed: tuple[Refusal, ...] = ()
     refused: tuple[RefusedReading, ...] = ()
     snapshots: tuple[bytes, ...] = field(default=(), repr=False)
+    undelivered: tuple[bytes, ...] = field(default=(), repr=False)
+    """The encoded batches of readings that still have to be delivered."""
+
+    def after(self, delivered: Delivered) -> RegionInterval:
+        """Return the result after the delivery of its readings."""
+        phases = replace(self.phases, readings=delivered.seconds)
+        return replace(self, phases=phases, readings=delivered.readings, refused=delivered.refused, undelivered=())
 
     @property
     def is_coupled(self) -> bool:
@@ -172,8 +174,7 @@ class RegionGateway:
         self.region = region
         self._calls = NodeCalls(home, region, _STANDSTILL_S)
         self._fleets = tuple(fleets)
-        self._intake = ReadingIntake(self._calls.genesis.chain_id, meter_keys.get)
-        self._maker, self._meter_key = BatchMaker(home, region), meter_keys.get
+        self._delivery = ReadingDelivery(home, self._calls, meter_keys)
         shares = electric_shares(read_region(Home(home).chain_folder(region) / GRID).network)
         section: Any = self._calls.genesis.content["modules"]
         self._electric_shares = {name: shares[one.bus] for name, one in read_resources(section[NAME], NAME)}
@@ -183,6 +184,11 @@ class RegionGateway:
     async def ready(self) -> tuple[str, ...]:
         """Wait until the region's chain finalizes blocks. Return the names of nodes that are still not connected."""
         return await self._calls.ready()
+
+    async def can_overlap(self) -> bool:
+        """Return whether an interval's first bill waits for readings that arrive while the next interval trades."""
+        parameters: Any = self._calls.genesis.content["parameters"]
+        return int(parameters.get(GATES_FOR_READINGS, 1)) > 1
 
     async def close(self) -> None:
         """Close the connection to the node."""
@@ -223,6 +229,11 @@ class RegionGateway:
 
         Raises IntervalRefused, CallFailed.
         """
+        traded = await self.trade(interval, from_height)
+        return traded.after(await self.deliver(traded.undelivered, traded.height))
+
+    async def trade(self, interval: Interval, from_height: int) -> RegionInterval:
+        """Run an interval like `run_interval`, but return its readings instead of delivering them."""
         marks = [time.monotonic()]
         await self._submit_offers(interval, from_height)
         marks.append(time.monotonic())
@@ -232,11 +243,6 @@ class RegionGateway:
         ties_w = {} if self._tie_flows is None else await self._tie_flows.scheduled_w(agreed.topic)
         batches = await asyncio.gather(*(fleet.operate(interval, ties_w) for fleet in self._fleets))
         snapshots = tuple(fleet.snapshot for fleet in self._fleets)
-        marks.append(time.monotonic())
-        count, refused = 0, list[RefusedReading]()
-        for batch in filter(None, batches):
-            delivered, left_out = await self._deliver(decode_batch_arrays(batch), agreed.height)
-            count, refused = count + delivered, refused + left_out
         marks.append(time.monotonic())
         is_alone, rows = agreed.topic.attempt == ALONE, agreed.schedule.rows
         area = scheduled_lmp(rows, self._electric_shares)
@@ -249,10 +255,10 @@ class RegionGateway:
             exported_mw=sum(self._electric_shares.get(row.resource, 1.0) * row.power_w for row in rows) / W_PER_MW,
             phases=Phases(*(later - earlier for earlier, later in pairwise(marks))),
             height=agreed.height,
-            readings=count,
+            readings=0,
             not_obeyed=not_obeyed,
-            refused=tuple(refused),
             snapshots=snapshots,
+            undelivered=tuple(filter(None, batches)),
         )
 
     # Offers.
@@ -261,8 +267,10 @@ class RegionGateway:
         """Seal the offers by publishing their hashes. Then close the gate and publish the offers themselves."""
         offers = await asyncio.gather(*(fleet.offers(interval) for fleet in self._fleets))
         opened = [self._calls.with_salt(one) for one in offers]
-        await self._submit(SEAL, SealedOffers(interval, tuple(one.hash for one in opened)).encode())
-        await self._submit(TARGET, interval.encode())
+        sealed = SealedOffers(interval, tuple(one.hash for one in opened))
+        requests = (SEAL, sealed.encode()), (TARGET, interval.encode())
+        for (kind, _), reply in zip(requests, await self._calls.send_together(requests), strict=True):
+            self._check(kind, reply)
         await self._first(Step.GATE, interval, from_height)
         for one in opened:
             await self._submit(OPEN, one.encode())
@@ -274,7 +282,9 @@ class RegionGateway:
         raise AssertionError("the stream of blocks never ends")
 
     async def _submit(self, kind: str, content: bytes) -> None:
-        reply = await self._calls.send(kind, content)
+        self._check(kind, await self._calls.send(kind, content))
+
+    def _check(self, kind: str, reply: pb.SubmitReply) -> None:
         if reply.code and reply.code not in _DONE_BEFORE:
             raise IntervalRefused(f"region {self.region}: {kind}: {reply.code}: {reply.detail}")
 
@@ -332,36 +342,9 @@ class RegionGateway:
                 return
             await asyncio.sleep(_LOOK_S)
 
-    # Readings.
+    async def deliver(self, batches: Sequence[bytes], from_height: int) -> Delivered:
+        """Deliver the readings that `trade` has returned, with the height of its schedule.
 
-    async def _deliver(self, batch: MeterBatch, from_height: int) -> tuple[int, list[RefusedReading]]:
-        """Deliver the readings of a fleet. Return how many the chain accepted, and the devices that were left out."""
-        count, (columns, refused) = 0, self._intake.sift_arrays(batch.arrays)
-        for first in range(0, len(columns), COLUMNS_PER_BATCH):
-            delivered, left_out = await self._deliver_batch(columns[first : first + COLUMNS_PER_BATCH], from_height)
-            count, refused = count + delivered, refused + left_out
-        return count, refused
-
-    async def _deliver_batch(self, columns: ColumnArrays, from_height: int) -> tuple[int, list[RefusedReading]]:
-        """Deliver columns in one batch. If the node refuses some of them, send the batch again without those.
-
-        Raises IntervalRefused if the node refuses the batch for another reason.
+        Raises IntervalRefused, CallFailed.
         """
-        refused: list[RefusedReading] = []
-        while columns:
-            try:
-                reply = await self._calls.deliver(self._maker.batch(columns, self._meter_key), from_height)
-            except CallFailed as error:
-                # Each attempt has fewer columns than the last one, so the loop ends.
-                blamed = self._intake.blamed(columns, error)
-                if not blamed:
-                    raise IntervalRefused(f"region {self.region}: readings: {error}") from None
-                refused += blamed
-                left_out = {one.device for one in blamed}
-                columns = ColumnArrays.of([signed for signed in columns if signed.column.device not in left_out])
-                continue
-            if reply.code:
-                raise IntervalRefused(f"region {self.region}: readings: {reply.code}: {reply.detail}")
-            self._intake.delivered(columns)
-            break
-        return len(columns.clocks_ms), refused
+        return await self._delivery.deliver(batches, from_height)

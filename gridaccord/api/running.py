@@ -9,7 +9,7 @@ import sys
 import threading
 from collections.abc import Coroutine, Mapping
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import redirect_stdout, suppress
+from contextlib import closing, redirect_stdout, suppress
 from dataclasses import dataclass, field
 from datetime import UTC
 from pathlib import Path
@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING
 
 from coordinator.node.setup.errors import ConfigurationError
 from gridaccord.api.files import AnyPath, new_results_folder, read_scenario, read_tables
+from gridaccord.results.errors import RunError
 from gridaccord.results.tables import FOLDER
 from gridaccord.runner.locking import locked_folder
 from gridaccord.scenario.scenario import Scenario
@@ -26,6 +27,7 @@ if TYPE_CHECKING:
     import pyarrow as pa
 
     from actors.cluster.backend import Backend
+    from gridaccord.results.checks.audits import Auditors
     from gridaccord.results.checks.verdict import Verification
     from gridaccord.runner.driver import Run
     from gridaccord.runner.events import Value
@@ -107,6 +109,7 @@ def run(
     # These imports take seconds, and an error in the scenario should not wait for them.
     from gridaccord.report.command import REPORT, create_report
     from gridaccord.results.checks.ac import check_ac_inputs
+    from gridaccord.results.checks.audits import Auditors
     from gridaccord.results.production import production_totals
     from gridaccord.runner.first_release import EARLIER, begin_again, is_of_first_release
     from gridaccord.runner.prepare import prepare
@@ -116,7 +119,7 @@ def run(
         check_ac_inputs(given.case)
     folder = RunFolder(new_results_folder(given.name) if output is None else Path(output))
     listener = listener or RunListener()
-    with locked_folder(folder.path, create=not resume):
+    with locked_folder(folder.path, create=not resume), closing(Auditors()) as auditors:
         doing = "continuing the run" if resume else "creating keys, ledgers and devices"
         listener.say(f"{given.name}: {doing} in {folder.path}")
         if given.commitment and not folder.consortium.exists():
@@ -128,9 +131,9 @@ def run(
                 begin_again(folder, given)
             prepared = prepare(given, folder, resume=resume)
             listener.heading(prepared)
-            _drive(prepared, _backend(given, folder, in_process), listener)
+            _drive(prepared, _backend(given, folder, in_process), listener, auditors)
             folder.complete(prepared.scenario)
-        verification, _ = create_report(folder.path, listener.say, ac)
+        verification, _ = create_report(folder.path, listener.say, ac, auditors)
         return RunResult(folder.path, folder.path / REPORT, production_totals(folder.path), verification)
 
 
@@ -144,9 +147,17 @@ def _backend(scenario: Scenario, folder: RunFolder, in_process: bool) -> Backend
     return RayBackend(scenario.cluster, folder.logs)
 
 
-def _drive(prepared: Run, backend: Backend, listener: RunListener) -> None:
+def _drive(prepared: Run, backend: Backend, listener: RunListener, auditors: Auditors) -> None:
+    from gridaccord.results.run_ledgers import chain_files
     from gridaccord.runner.driver import Driver
     from gridaccord.runner.events import Events
+
+    def on_event(kind: str, fields: Mapping[str, Value]) -> None:
+        if kind == "chains_ready":
+            # The report prefers this organization. Ledgers that are not on this machine are audited afterwards.
+            with suppress(RunError):
+                auditors.follow([*chain_files(prepared.folder.path, min(prepared.scenario.organizations)).values()])
+        listener.event(kind, fields)
 
     async def go() -> None:
         task = asyncio.ensure_future(Driver(prepared, backend, events).run())
@@ -155,7 +166,7 @@ def _drive(prepared: Run, backend: Backend, listener: RunListener) -> None:
         await task
 
     # Ray reports killed processes on standard output, which is reserved for the result. Redirect Ray's messages.
-    with Events(prepared.folder.events, listener.event) as events, redirect_stdout(sys.stderr):
+    with Events(prepared.folder.events, on_event) as events, redirect_stdout(sys.stderr):
         events.add("run_started", scenario=prepared.scenario.name, config_hash=prepared.scenario.config_hash)
         (_run_in_thread if _has_event_loop() else asyncio.run)(go())
         events.add("run_ended", seconds=round(events.elapsed_s, 1))

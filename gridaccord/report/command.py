@@ -19,6 +19,7 @@ from gridaccord.report.figures import figures
 from gridaccord.report.network import coordinates_of, network_figures
 from gridaccord.report.page import page
 from gridaccord.results.checks.ac import write_ac_check
+from gridaccord.results.checks.audits import Auditors
 from gridaccord.results.checks.verdict import Verification
 from gridaccord.results.checks.verification import verify_record, write_verification
 from gridaccord.results.collect import MANIFEST, read_run, write_record
@@ -58,17 +59,17 @@ def report(run: RunPath, as_json: AsJson = False, quiet: Quiet = False, ac: With
 
 
 def create_report(
-    run: Path, show_progress: Callable[[str], None], ac: bool = False
+    run: Path, show_progress: Callable[[str], None], ac: bool = False, auditors: Auditors | None = None
 ) -> tuple[Verification, dict[str, int]]:
     """Verify a run, and write its tables and its page. `ac` adds the AC check. Raises RunError.
 
-    Return the verification, and the number of rows of each table.
+    Return the verification, and the number of rows of each table. `auditors` may have followed the run.
     """
     show_progress(f"reading the ledgers of {run}")
     record = read_run(run)
     counts = write_record(record)
     show_progress(f"verifying {len(record.outcomes)} intervals on {len(record.folder.chains)} chains")
-    verification = verify_record(record)
+    verification = verify_record(record, auditors)
     counts |= write_verification(run, verification)
     try:
         if ac:

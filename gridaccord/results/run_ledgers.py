@@ -1,18 +1,19 @@
 """Finds and reads the ledgers in the folder of a run or of a node.
 
 Everything is read from the folder of one organization. This folder must have the hub's chain and the chain of every
-region, from genesis on. If several organizations have all these chains, the one with the longest chains is read.
+region, from genesis on. If several organizations have all these chains, one with the latest states is read.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator
-from contextlib import AbstractContextManager, contextmanager
+from contextlib import AbstractContextManager, contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 from sqlite3 import Connection
 
 from coordinator.consensus.errors import DecodeError
+from coordinator.consensus.header import decode_header
 from coordinator.format2.state import TranslatedState
 from coordinator.interval.chain import hub_books, region
 from coordinator.interval.chain.hub_books import HubIntervals
@@ -189,9 +190,20 @@ class CompleteChains:
         """The number of blocks of all chains together."""
         return sum(chain.height for chain in (self.hub, *self.regions))
 
+    def outcome(self) -> list[bytes]:
+        """Return the root of each chain's last state. Any transaction changes it."""
+        roots = []
+        for chain in (self.hub, *self.regions):
+            with chain.reading() as connection:
+                row = connection.execute("SELECT header FROM blocks WHERE height = ?", (chain.height,)).fetchone()
+            roots.append(b"")
+            with suppress(DecodeError):  # The audit reports a damaged header.
+                roots[-1] = decode_header(row[0]).state_root
+        return roots
+
 
 def complete_chains(run: Path) -> CompleteChains:
-    """Return the chains of the organization with the most blocks.
+    """Return the chains of the first organization that has reached the same states as the one with the most blocks.
 
     Organizations that lack a chain are skipped. Raises RunError if no organization has every chain.
     """
@@ -208,7 +220,8 @@ def complete_chains(run: Path) -> CompleteChains:
         )
     if not candidates:
         raise RunError(f"{run}: no organization has every ledger ({'; '.join(reasons)}); add the missing ledgers")
-    return max(candidates, key=lambda candidate: candidate.height)
+    longest = max(candidates, key=lambda candidate: candidate.height)
+    return next(one for one in candidates if one is longest or one.outcome() == longest.outcome())
 
 
 def _complete(organization: str, chains: dict[str, ChainFile]) -> CompleteChains:

@@ -7,6 +7,7 @@ run_folder     the folder of a run
 run_market     stores the market of a run, and rebuilds it
 network        delays and cuts the links between organizations
 day_ahead      makes and keeps the day-ahead plans of a run
+audit_worker   a process that audits the ledgers of a run, also while they grow
 driver         runs the intervals one after another, and causes the faults
 prepare        creates the consortium and the fleets
 first_release  resumes a run with ledgers of format 2

@@ -55,6 +55,9 @@ class Driver:
         self._events = events
         self._regions: Mapping[str, RegionGateway] = {}
         self._lacks_readings = False
+        self._overlaps = False
+        self._ending: asyncio.Future[None] | None = None
+        """The end of the previous interval, whose readings are delivered while the next one trades."""
         self._network = Network(run.scenario, backend, events)
         self._homes = {name: run.folder.home(name) for name in run.scenario.organizations}
 
@@ -69,10 +72,14 @@ class Driver:
                 await asyncio.sleep(max(0.0, opens - time.monotonic()))
                 opens += self._pace_s()
                 heights = await self._interval(number, heights)
+            await self._end_previous()
             await self._network.enter(len(run.intervals))
             await self._bills(heights)
             await self._settlement()
         finally:
+            if self._ending is not None:
+                self._ending.cancel()
+                await asyncio.gather(self._ending, return_exceptions=True)
             self._network.close()
             await self._backend.stop()
         for name, home in self._homes.items():
@@ -91,6 +98,7 @@ class Driver:
             set_hosts(home, {name: run.scenario.cluster.host_of(name) for name in self._homes})
         self._regions = await self._backend.start(self._homes, run.parts)
         absent = await asyncio.gather(*(region.ready() for region in self._regions.values()))
+        self._overlaps = all(await asyncio.gather(*(region.can_overlap() for region in self._regions.values())))
         self._events.add("chains_ready", seconds=round(time.monotonic() - started, 3))
         for name in sorted({name for names in absent for name in names}):
             self._events.add("validators_absent", organization=name, log=str(run.folder.logs / f"{name}.log"))
@@ -104,8 +112,9 @@ class Driver:
         await self._network.enter(number)
         await self._announce_outages(number + 1)
         await self._announce_grid_changes(number)
-        active = [region for region in self._regions if region not in silent]
-        work = [asyncio.ensure_future(self._regions[name].run_interval(interval, heights[name])) for name in active]
+        active = {name: region for name, region in self._regions.items() if name not in silent}
+        steps = {name: region.trade if self._overlaps else region.run_interval for name, region in active.items()}
+        work = [asyncio.ensure_future(step(interval, heights[name])) for name, step in steps.items()]
         try:
             await self._inject(faults_at(run.scenario.faults, number))
             done = list(await asyncio.gather(*work))
@@ -114,11 +123,34 @@ class Driver:
                 task.cancel()
         for name in silent:
             done.append(await self._regions[name].run_interval(interval, heights[name]))
-        reached = {one.region: one.height for one in done}
+        await self._end_previous()
+        self._ending = asyncio.ensure_future(self._end(number, done, started))
+        if not self._overlaps:
+            await self._end_previous()
+        return {one.region: one.height for one in done}
+
+    async def _end_previous(self) -> None:
+        ending, self._ending = self._ending, None
+        if ending is not None:
+            await ending
+
+    async def _end(self, number: int, traded: Sequence[RegionInterval], started: float) -> None:
+        """Deliver the readings that are left. Only then is the interval saved, so a resumed run loses none."""
+
+        async def delivered(one: RegionInterval) -> RegionInterval:
+            region = self._regions[one.region]
+            return one.after(await region.deliver(one.undelivered, one.height)) if one.undelivered else one
+
+        work = [asyncio.ensure_future(delivered(one)) for one in traded]
+        try:
+            done = await asyncio.gather(*work)
+        finally:
+            for task in work:
+                task.cancel()
         self._lacks_readings |= any(one.refused for one in done)
-        run.folder.save_interval(number, reached, {one.region: one.snapshots for one in done})
+        reached, snapshots = {one.region: one.height for one in done}, {one.region: one.snapshots for one in done}
+        self._run.folder.save_interval(number, reached, snapshots)
         self._report_interval(number, done, time.monotonic() - started)
-        return reached
 
     async def _set_plans(self, interval: Interval) -> None:
         """Put the plans that begin with this interval on the regions' chains."""

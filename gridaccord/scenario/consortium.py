@@ -9,6 +9,7 @@ from pathlib import Path
 from actors.fleet.plan import BATTERY, LOAD, drawn
 from coordinator.consensus.signing import Ed25519Signer
 from coordinator.escrow.protocol.types import REGION_BYTES_MAX
+from coordinator.interval.chain.region.books import GATES_FOR_READINGS
 from coordinator.interval.conduct.meter_names import parse_register_name
 from coordinator.ledger.machine.gateway_batches import GATEWAY_BATCHES, OWNERS
 from coordinator.market.fixed_point import PRICE_BITS
@@ -121,6 +122,16 @@ def _devices(
         yield DeviceSettings(name=name, owner=owner, account=owner, public_key=key.hex())
 
 
+def _choices(scenario: Scenario) -> dict[str, str]:
+    """Return the parameters that a scenario chooses for the chains of its regions.
+
+    Readings may arrive while the next interval trades, unless there are faults. The bills of a faulty interval change
+    scores and suspects, so the next market must not overtake them.
+    """
+    batches = {GATEWAY_BATCHES: OWNERS} if scenario.devices.gateway_batches else {}
+    return batches if scenario.faults else batches | {GATES_FOR_READINGS: "2"}
+
+
 def _check_region_name(scenario: Scenario, region: str) -> None:
     place = f"{scenario.shown_case}: area"
     if region == HUB:
@@ -183,7 +194,7 @@ def write_consortium(
             ),
             limits={market.asset: _LIMIT},
             devices=tuple(_devices(meters[region], {one.name: one.owner for one in homes}, owners[region])),
-            parameters=any_time | ({GATEWAY_BATCHES: OWNERS} if scenario.devices.gateway_batches else {}),
+            parameters=any_time | _choices(scenario),
         )
         for region in regions
     )

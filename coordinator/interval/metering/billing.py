@@ -284,11 +284,11 @@ class Billing:
         """Return True if it is too early for the first bill: the interval is not over, or readings may still come.
 
         In some regions a participant (the `stepper`) closes the gates, regardless of the clock. Readings may then come
-        until the next gate is closed.
+        until the next gate is closed, or the one after it (`GATES_FOR_READINGS`).
         """
         parameters = books.parameters
         if parameters.stepper:
-            return lacks_readings and interval == books.gate
+            return lacks_readings and interval.end_s > books.readings_due_s
         from_ms = 1000 * (interval.end_s + (parameters.billing_delay_s if lacks_readings else 0))
         if time_ms < from_ms:
             self._again_ms = min(self._again_ms, from_ms)

@@ -189,7 +189,8 @@ class SuspectSearch:
 def _end_of_period(books: RegionIntervals, rules: SuspectRules, gate: Interval, time_ms: int) -> Interval | None:
     """Return the last interval of the latest completed period, or None if that period already has a statement."""
     parameters = books.parameters
-    over_s = gate.start_s if parameters.stepper else min(gate.start_s, time_ms // 1000 - parameters.billing_delay_s)
+    clock_s = min(gate.start_s, time_ms // 1000 - parameters.billing_delay_s)
+    over_s = books.readings_due_s if parameters.stepper else clock_s
     periods = (over_s - parameters.opens_s) // rules.period_s
     end_s = parameters.opens_s + periods * rules.period_s
     last = Interval(max(end_s - parameters.duration_s, 0), parameters.duration_s)

@@ -115,15 +115,18 @@ def audit(
     *,
     chain_id: bytes | None = None,
     progress: Callable[[AuditReport], None] = lambda report: None,
+    grows: Callable[[], bool] | None = None,
 ) -> AuditReport:
     """Verify a ledger file. Raises StoreError if there is no file. All other errors are in the report.
 
     `modules` lists all available ledger modules. The genesis document determines which of them the chain uses.
     `chain_id` is the expected chain. Without it, the audit accepts a ledger of any chain.
+    `grows` is called after the last block. As long as it returns True, the audit looks for more blocks.
+    Nobody may prune the ledger meanwhile.
     """
     if not path.is_file():
         raise StoreError(f"{path}: there is no ledger file; check the path. A node has its ledgers in chains/NAME")
-    auditor = _Auditor(path, modules, scheme, chain_id, progress)
+    auditor = _Auditor(path, modules, scheme, chain_id, progress, grows)
     try:
         auditor.run()
     except _Failure as failure:
@@ -141,6 +144,7 @@ class _Auditor:
         scheme: Scheme,
         chain_id: bytes | None,
         progress: Callable[[AuditReport], None],
+        grows: Callable[[], bool] | None,
     ) -> None:
         self.report = AuditReport(str(path))
         self._path = path
@@ -148,6 +152,7 @@ class _Auditor:
         self._scheme = scheme
         self._expected = chain_id
         self._progress = progress
+        self._grows = grows
         self._nodes = 0
 
     def run(self) -> None:
@@ -211,8 +216,7 @@ class _Auditor:
     def _blocks(self, genesis: Genesis, state: LedgerState) -> LedgerState:
         batches = self._batches = BatchAuditor(self._connection, self._scheme)
         uncertified: int | None = None
-        heights = self._rows("SELECT height FROM blocks WHERE height > ? ORDER BY height", state.header.height)
-        for (height,) in heights:
+        for height in self._heights(state.header.height):
             if height != state.header.height + 1:
                 raise _Failure("blocks", state.header.height + 1, "height", "the block is missing")
             block = self._block(height)
@@ -265,6 +269,20 @@ class _Auditor:
         if list(rows) != expected:
             raise _Failure("receipts", height, "receipt", "the receipts do not follow from the block")
         return applied
+
+    def _heights(self, done: int) -> Iterator[int]:
+        """Yield the heights after `done`, also those of new blocks while the ledger grows."""
+        is_growing = self._grows is not None
+        while True:
+            for (height,) in self._rows("SELECT height FROM blocks WHERE height > ? ORDER BY height", done):
+                yield (done := height)
+            if not (is_growing and self._grows):
+                return
+            self._connection.execute("COMMIT")
+            is_growing = self._grows()
+            self._connection.execute("BEGIN")
+            if not is_growing:
+                self._integrity()
 
     def _check_certificate(self, before: LedgerState, header: Header) -> Certificate | None:
         certificate = self._certificate(header.height)

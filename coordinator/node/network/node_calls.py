@@ -159,6 +159,29 @@ class NodeCalls:
         async with self._sending:
             return await self.again(attempt)
 
+    async def send_together(self, requests: Sequence[tuple[str, bytes]]) -> Sequence[pb.SubmitReply]:
+        """Submit a few transactions in one call, and return their outcomes once all are final. Raises CallFailed.
+
+        Each request has a kind and a content. After a failure, all are sent again, so a repetition must do no harm.
+        """
+        chain_id = self.genesis.chain_id
+
+        async def attempt(client: Client) -> Sequence[pb.SubmitReply]:
+            known = await client.call(
+                "GetParticipant", pb.ParticipantRequest(chain_id=chain_id, participant=self.organization)
+            )
+            bodies = (
+                Transaction(self.organization, sequence, known.height + _VALID_BLOCKS, *request)
+                for sequence, request in enumerate(requests, known.next_sequence)
+            )
+            signed = [sign_transaction(self._signer, chain_id, body).encoded for body in bodies]
+            request = pb.SubmitManyRequest(chain_id=chain_id, transactions=signed, wait=True)
+            reply: pb.SubmitManyReply = await client.call("SubmitMany", request, _PATIENCE_S)
+            return reply.replies
+
+        async with self._sending:
+            return await self.again(attempt)
+
     async def send_all(self, requests: Sequence[tuple[str, bytes]]) -> pb.SubmitReply:
         """Submit up to 250 transactions without waiting for a block after each. Return the outcome of the last one.
 
@@ -207,7 +230,7 @@ class NodeCalls:
             return await self.again(attempt, _COLUMN_S * len(batch.columns))
         except CallFailed as error:
             # A node may have put the batch on the chain just before it went silent. The next node then refuses it.
-            is_known = error.refusal is not None and error.refusal.code is Flaw.DELIVERED_BEFORE
+            is_known = error.refusal is not None and error.refusal.code == Flaw.DELIVERED_BEFORE
             is_repeated = attempts > 1 or (is_known and from_height is not None)
             if error.is_invalid and is_repeated and (found := await self._find(batch, since or 1)):
                 return found

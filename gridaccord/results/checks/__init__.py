@@ -1,7 +1,7 @@
 """The verification of a run from its ledgers alone.
 
 verdict         the results of checks
-audits          audits of all ledgers, each in its own process
+audits          audits of all ledgers, in several processes
 ledgers         are the ledgers valid, and do the copies agree?
 completeness    do the ledgers hold every interval, offer and bill of the run?
 lines           does the dispatch survive outages, and produce its losses?

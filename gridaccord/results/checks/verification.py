@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from gridaccord.results.checks.audits import audits
+from gridaccord.results.checks.audits import Auditors, audits
 from gridaccord.results.checks.completeness import Completeness
 from gridaccord.results.checks.day_ahead.plans import DayAheadChecks
 from gridaccord.results.checks.ledgers import LedgerChecks
@@ -24,9 +24,9 @@ def verify(run: Path) -> Verification:
     return verify_record(read_run(run))
 
 
-def verify_record(record: RunRecord) -> Verification:
+def verify_record(record: RunRecord, auditors: Auditors | None = None) -> Verification:
     """Verify a run that has already been read. Raises RunError if a ledger has disappeared meanwhile."""
-    with audits(record.folder.chains) as under_way:
+    with audits(record.folder.chains, auditors) as under_way:
         market, money, ledgers = MarketChecks(record), MoneyChecks(record), LedgerChecks(record.folder, under_way)
         whole = Completeness(record)
         for part in (market, money, whole, ledgers):

@@ -95,6 +95,19 @@ def test_a_good_ledger_is_valid_and_counted(good: Chain) -> None:
     assert report.certificates == 6
 
 
+@pytest.mark.parametrize("damage", ["", "UPDATE receipts SET receipt = x'00' WHERE height = 3"])
+def test_an_audit_follows_a_growing_ledger_to_its_last_block(tmp_path: Path, damage: str) -> None:
+    chain = Chain(path=tmp_path / "ledger.sqlite")
+
+    def grows() -> bool:
+        chain.add(chain.pay("alice", "bob", 1))
+        change(chain.store.path, damage)
+        return chain.state.header.height < 3
+
+    report = audit(chain.store.path, chain.modules, chain.scheme, grows=grows)
+    assert (report.valid, report.height) == ((False, 2) if damage else (True, 3))
+
+
 CELLS = [(table, column.split()[0]) for table, text in TABLES.items() for column in text.split(", ") if " " in column]
 COLUMNS = [(t, c) for t, c in CELLS if c not in ("PRIMARY", "place)", "leaf)") and not c.endswith(")")]
 

@@ -50,7 +50,7 @@ from coordinator.interval.statements.topics import (
 )
 from coordinator.ledger.formats.codec import Height, Int64, Int128, Record, Uint32
 from coordinator.ledger.machine.readings import reading_rules
-from coordinator.ledger.machine.registry import present_name
+from coordinator.ledger.machine.registry import parameter, present_name
 from coordinator.ledger.machine.view import Context, Records, View, reading_context
 
 NAME = "interval_region"
@@ -71,6 +71,8 @@ OFFER_KEY, SCHEDULED_KEY, SCHEDULE_KEY = b"offer/", b"scheduled", b"schedule/"
 OWED_KEY, STATED_KEY = b"owed/", b"stated/"
 PERIOD_KEY, SINCE_KEY = b"period/", b"since/"
 LOSS_SURPLUS_KEY, LOSS_REFUND_EVENT = b"loss_surplus/", "loss_refund"
+GATES_FOR_READINGS = "gates_for_readings"
+"""A parameter of genesis, 1 or 2. With a stepper, a first bill waits for readings until this many more gates close."""
 BILLING_PREFIXES = tuple(PREFIX + key for key in (PARAMETERS_KEY, GATE_KEY, SCHEDULE_KEY))
 """Prefixes of the entries that decide which bill is due. The decision also depends on meters and readings."""
 PARAMETERS_PREFIX = PREFIX + PARAMETERS_KEY
@@ -249,6 +251,12 @@ class RegionIntervals:
         """UTC time in seconds at which the first interval with an open gate starts."""
         gate = self.gate
         return self.parameters.opens_s if gate is None else gate.end_s
+
+    @property
+    def readings_due_s(self) -> int:
+        """With a stepper, the readings of all intervals that end by this time are due, and bills wait no longer."""
+        gates, gate = int(parameter(self.context.view, GATES_FOR_READINGS) or 1), self.gate
+        return self.parameters.opens_s if gate is None else gate.end_s - gates * gate.duration_s
 
     def is_settled(self, interval: Interval) -> bool:
         """Return whether the deadline for late readings of an interval has passed."""

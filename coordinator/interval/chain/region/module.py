@@ -39,6 +39,7 @@ from dataclasses import replace
 
 from coordinator.interval.chain.region.books import (
     CONNECTION,
+    GATES_FOR_READINGS,
     GRID_CHANGE,
     GRID_EVENT,
     MANDATE,
@@ -79,7 +80,7 @@ from coordinator.ledger.errors import GenesisError, Rejected
 from coordinator.ledger.formats.records import VALIDATOR, Asset
 from coordinator.ledger.machine.misconduct import EVENT as MISCONDUCT_EVENT
 from coordinator.ledger.machine.misconduct import Conviction
-from coordinator.ledger.machine.registry import participant_of
+from coordinator.ledger.machine.registry import parameter, participant_of
 from coordinator.ledger.machine.state import Module
 from coordinator.ledger.machine.versions import VERSION_2
 from coordinator.ledger.machine.view import Context
@@ -148,6 +149,8 @@ def _genesis(context: Context, section: Mapping[str, object]) -> None:
         raise GenesisError(f"{NAME}: stepper {parameters.stepper} is not a participant; add it, or remove `stepper`")
     if context.view.get(Asset.key(parameters.asset)) is None:
         raise GenesisError(f"{NAME}: asset {parameters.asset} does not exist on this chain; add it to `assets`")
+    if (gates := parameter(context.view, GATES_FOR_READINGS)) not in (None, "1", "2"):
+        raise GenesisError(f"parameters: {GATES_FOR_READINGS} is {gates!r:.60}; write 1 or 2")
     books.records.put(PARAMETERS_KEY, parameters.encode())
     for part in (books.ties, books.suspects, books.scores):
         part.initialize(section, NAME)

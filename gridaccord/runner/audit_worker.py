@@ -1,0 +1,49 @@
+"""A process that audits ledgers, and prints a line of JSON for each.
+
+Its first argument is `FOLLOW` or `ONCE`. With `FOLLOW`, the ledgers may grow until the standard input ends. The other
+arguments are pairs of a ledger file and the id of its chain.
+"""
+
+from __future__ import annotations
+
+import json
+import sys
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import asdict
+from pathlib import Path
+
+from coordinator.consensus.signing import Ed25519Scheme
+from coordinator.ledger.errors import StoreError
+from coordinator.ledger.verification.audit import audit
+from coordinator.node.setup.modules import MODULES
+from coordinator.node.setup.pauses import shorten_pauses
+
+FOLLOW, ONCE = "follow", "once"
+_PAUSE_S = 2.0
+
+
+def main(mode: str, *arguments: str) -> None:
+    """Audit the ledgers, and print the reports in their order."""
+    ended = threading.Event()
+    grows = (lambda: not ended.wait(_PAUSE_S)) if mode == FOLLOW else None
+
+    def report(path: str, chain_id: str) -> dict[str, object]:
+        expected, scheme = bytes.fromhex(chain_id), Ed25519Scheme()
+        try:
+            return asdict(audit(Path(path), MODULES, scheme, chain_id=expected, grows=grows))
+        except StoreError as error:
+            return {"error": str(error)}
+
+    shorten_pauses()
+    with ThreadPoolExecutor(len(arguments) // 2 if grows else 1) as pool:
+        reports = pool.map(report, arguments[::2], arguments[1::2])
+        try:
+            sys.stdin.buffer.read()
+        finally:
+            ended.set()
+        print(*map(json.dumps, reports), sep="\n")
+
+
+if __name__ == "__main__":
+    main(*sys.argv[1:])
