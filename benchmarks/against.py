@@ -33,6 +33,7 @@ _ROOT = Path(__file__).resolve().parent.parent
 _CONNECTION = Path("actors/cluster/connection.py")
 _ERROR_CHARACTERS = 600
 _SAMPLES = 5
+_WHOLE = "s to the report"
 _LOOPBACK = """
 import pathlib, sys, tempfile
 from benchmarks import cases, service
@@ -95,7 +96,7 @@ def _run(tree: Path, scenario: Mapping[str, Any], folder: Path) -> Outcome:
     if len(ends_s) == 1:
         ends_s.insert(0, next(one["elapsed_s"] for one in events if one["kind"] == "interval_opened"))
     figures = {
-        "s to the report": seconds,
+        _WHOLE: seconds,
         "s per interval": statistics.median(later - earlier for earlier, later in pairwise(ends_s)),
         "MB on disk": sum(path.stat().st_size for path in run.rglob("*") if path.is_file()) / 1e6,
     }
@@ -123,11 +124,22 @@ def _row(name: str, measured: str, before: float, now: float, aim: float | None,
 
 
 def compare_day(earlier: Path, folder: Path) -> Iterator[Row]:
-    """Compare the runs of `examples/rts_gmlc/day.yaml`."""
-    day = yaml.safe_load((CASE.parent / "day.yaml").read_text(encoding="utf-8")) | {"case": str(CASE)}
+    """Compare the runs of `examples/rts_gmlc/day.yaml`. The secure day of `make run` must take no longer than before."""
+    day, secure = (
+        yaml.safe_load((CASE.parent / name).read_text(encoding="utf-8")) | {"case": str(CASE)}
+        for name in ("day.yaml", "secure_day.yaml")
+    )
     progress("day.yaml: running")
     before, now = (_run(tree, day, folder) for tree in (earlier, _ROOT))
-    yield from _rows("day.yaml", before, now, {"s to the report": 3, "MB on disk": 3})
+    yield from _rows("day.yaml", before, now, {_WHOLE: 3, "MB on disk": 3})
+    progress("secure_day.yaml: running")
+    yield _row(
+        "secure_day.yaml, against day.yaml",
+        _WHOLE,
+        before.figures[_WHOLE],
+        _run(_ROOT, secure, folder).figures[_WHOLE],
+        1,
+    )
 
 
 def compare_config(config: Config, earlier: Path, folder: Path) -> Iterator[Row]:
