@@ -63,6 +63,7 @@ PPM = 1_000_000
 _RULES, _TOTALS, _LOT, _HELD, _USED = b"rules", b"totals/", b"lot/", b"held/", b"used/"
 _SPENT, _ESCROW = b"spent/", b"escrow/"
 _IMPORT, _IMPORTED = b"import/", b"imported/"
+_DATED = (_LOT, _HELD, _ESCROW, _USED, _SPENT, _IMPORT, _IMPORTED, matching.MATCHED, _TOTALS)
 _DAY_S = 86_400
 _WAITING_MAX = 1024
 """If this many shipments are queued for the hub, the region refuses new claims for meters in other regions.
@@ -321,7 +322,7 @@ def _unclaimed_wh(prefix: bytes, value: bytes) -> int:
 
 def _expire(records: Records, final_s: int) -> None:
     """Forget the intervals that ended before this time, because late readings can no longer change them."""
-    for prefix in (_LOT, _HELD, _ESCROW, _USED, _SPENT, _IMPORT, _IMPORTED, matching.MATCHED, _TOTALS):
+    for prefix in _DATED:
         for key, value in records.items(prefix):
             interval = Interval.of_key(key[len(prefix) :])
             if interval.end_s + (_DAY_S if prefix == _TOTALS else 0) >= final_s:
@@ -505,5 +506,6 @@ ORIGIN = Module(
     listeners={BILLED_EVENT: _on_billed, DELIVERED_EVENT: _on_delivered},
     genesis=_genesis,
     check=_check,
+    dated=_DATED,
 )
 """The ledger module. It needs the module `interval_region`."""

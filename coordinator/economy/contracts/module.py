@@ -20,6 +20,7 @@ from coordinator.economy.contracts.books import (
     NAME,
     PAID,
     PAY_DEBT,
+    PRICES,
     RULES,
     RegionContracts,
     Rules,
@@ -134,5 +135,6 @@ CONTRACTS = Module(
     end_of_block=_end_of_block,
     genesis=_genesis,
     check=_check,
+    dated=(PAID, PRICES),
 )
 """The ledger module. It needs the module `interval_region`."""

@@ -20,7 +20,7 @@ from coordinator.ledger.machine.genesis_section import objects_of, text_of
 from coordinator.ledger.machine.registry import participant_of
 from coordinator.ledger.machine.view import Records
 
-_TIE, _TIED, _LINK = b"tie/", b"tied/", b"link/"
+_TIE, TIED_KEY, _LINK = b"tie/", b"tied/", b"link/"
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,19 +57,19 @@ class RegionTies:
 
     def stated(self, interval: Interval) -> bytes | None:
         """Return the TIES message that the validators have signed for an interval, or None."""
-        return self.records.get(_TIED + interval.encode())
+        return self.records.get(TIED_KEY + interval.encode())
 
     def put_stated(self, interval: Interval, message: bytes) -> None:
         """Store a signed TIES message. Raises Rejected if a row is estimated or refers to an unknown tie-line."""
         known = self.owners()
         if any(row.substituted or row.resource not in known for row in TieMeters.decode(message).rows):
             raise Rejected("malformed", "rows must be readings at tie-lines of this region; omit missing readings")
-        self.records.put(_TIED + interval.encode(), message)
+        self.records.put(TIED_KEY + interval.encode(), message)
 
     def prune(self, late_s: int, now_s: int) -> None:
         """Delete the messages about intervals that ended more than `late_s` before `now_s`."""
-        for key, _ in self.records.items(_TIED):
-            if Interval.of_key(key[len(_TIED) :]).end_s + late_s >= now_s:
+        for key, _ in self.records.items(TIED_KEY):
+            if Interval.of_key(key[len(TIED_KEY) :]).end_s + late_s >= now_s:
                 break
             self.records.delete(key)
 

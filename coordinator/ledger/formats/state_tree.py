@@ -16,13 +16,16 @@ To look up a key, start at the root. At each inner node, the key's bit at the st
 1 side. A proof is the path of such a lookup. If the key exists, the path ends at its leaf. A path that ends at another
 key's leaf therefore proves that the key is absent. Trees are immutable and share their nodes. A write copies one path,
 and only copied nodes are hashed again when `root` is read.
+
+A subtree can be paged out. Only its hash stays in memory, and its entries are loaded whenever a lookup reaches it.
 """
 
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
+from itertools import pairwise
 from typing import Annotated
 
 from coordinator.consensus.errors import DecodeError
@@ -38,6 +41,12 @@ UNSALTED = b"unsalted"
 """The secret of the chains of ledger format 2, whose states have no salts."""
 _BITS = 9
 DEPTH_MAX = KEY_MAX * _BITS + 1
+_PAGE_MIN, _PAGE_MAX = 16, 128
+"""The number of entries in a page."""
+
+Entry = tuple[bytes, bytes]
+LoadPage = Callable[[], "StateTree"]
+"""Returns a tree with the entries of a page."""
 
 
 class _Leaf:
@@ -57,6 +66,20 @@ class _Inner:
         self.zero = zero
         self.one = one
         self.hash: bytes | None = None
+
+
+class _Paged(_Inner):
+    """An inner node whose subtree is paged out. Its slots `zero` and `one` are empty, so reading them loads it."""
+
+    __slots__ = ("_load",)
+
+    def __init__(self, bit: int, hashed: bytes, load: LoadPage) -> None:
+        self.bit = bit
+        self.hash = hashed
+        self._load = load
+
+    def __getattr__(self, side: str) -> object:
+        return getattr(self._load().part(b""), side)
 
 
 _Node = _Leaf | _Inner
@@ -118,7 +141,7 @@ class StateTree:
             while path and path[-1].bit > bit:
                 node = path.pop()
             new = _Inner(bit, node, new) if _bit(key, bit) else _Inner(bit, new, node)
-        return StateTree(_rebuilt(path, node, new), self.secret)
+        return StateTree(_rebuilt(path, key, new), self.secret)
 
     def delete(self, key: bytes) -> StateTree:
         """Return the tree without this key."""
@@ -131,7 +154,59 @@ class StateTree:
             return StateTree(secret=self.secret)
         parent = path.pop()
         rest = parent.zero if _bit(key, parent.bit) else parent.one
-        return StateTree(_rebuilt(path, parent, rest), self.secret)
+        return StateTree(_rebuilt(path, key, rest), self.secret)
+
+    def extended(self, entries: Iterable[Entry]) -> StateTree:
+        """Return the tree with more entries. Their keys must sort after all keys of this tree."""
+        # In sorted order, each key joins the path from the root to the previous key. Only this path is copied, once.
+        path: list[_Inner] = []
+        last = self._root
+        while isinstance(last, _Inner):
+            path.append(_Inner(last.bit, last.zero, last.one))
+            last = path[-1].one
+        for parent, child in pairwise(path):
+            parent.one = child
+        for key, value in sorted(dict(entries).items()):
+            assert len(key) <= KEY_MAX, f"a key of {len(key)} bytes; at most {KEY_MAX}"
+            assert len(value) <= VALUE_MAX, f"a value of {len(value)} bytes; at most {VALUE_MAX}"
+            leaf = _Leaf(key, value)
+            if last is not None:
+                bit = _first_difference(last.key, key)
+                lower: _Node = last
+                while path and path[-1].bit > bit:
+                    lower = path.pop()
+                fork = _Inner(bit, lower, leaf)
+                if path:
+                    path[-1].one = fork
+                path.append(fork)
+            last = leaf
+        return StateTree(path[0] if path else last, self.secret)
+
+    def page_out(self, prefix: bytes, save: Callable[[Sequence[Entry]], LoadPage]) -> None:
+        """Give the entries under a prefix to `save`, page by page, and drop them from memory.
+
+        All trees that share these nodes lose them, but no tree's content changes. Other threads may read meanwhile.
+        """
+        if self._root is None or not any(self.items(prefix)):
+            return
+        top = _descend(self._root, prefix, len(prefix) * _BITS)[1]
+        forks = [top] if type(top) is _Inner else []
+        for fork in forks:
+            forks.extend(child for child in (fork.zero, fork.one) if type(child) is _Inner)
+        sizes: dict[int, int] = {}
+
+        def size_of(node: _Node) -> int:
+            return 1 if isinstance(node, _Leaf) else sizes.get(id(node), _PAGE_MAX + 1)
+
+        def paged(node: _Node) -> _Node:
+            if isinstance(node, _Leaf) or not _PAGE_MIN <= size_of(node) <= _PAGE_MAX:
+                return node
+            return _Paged(node.bit, _hashed(node, self.secret), save(list(StateTree(node).items())))
+
+        for fork in reversed(forks):
+            sizes[id(fork)] = size_of(fork.zero) + size_of(fork.one)
+            if size_of(fork) > _PAGE_MAX:
+                fork.zero, fork.one = paged(fork.zero), paged(fork.one)
 
     def items(self, prefix: bytes = b"", after: bytes | None = None) -> Iterator[tuple[bytes, bytes]]:
         """Yield the entries whose key starts with a prefix, sorted by key.
@@ -216,24 +291,7 @@ def tree_of(entries: Iterable[tuple[bytes, bytes]], secret: bytes = b"") -> Stat
 
     Its root matches the chain's state root only if `secret` is the chain's secret.
     """
-    # In sorted order, each key joins the path from the root to the previous key, so no node needs to be copied.
-    path: list[_Inner] = []
-    last: _Leaf | None = None
-    for key, value in sorted(dict(entries).items()):
-        assert len(key) <= KEY_MAX, f"a key of {len(key)} bytes; at most {KEY_MAX}"
-        assert len(value) <= VALUE_MAX, f"a value of {len(value)} bytes; at most {VALUE_MAX}"
-        leaf = _Leaf(key, value)
-        if last is not None:
-            bit = _first_difference(last.key, key)
-            lower: _Node = last
-            while path and path[-1].bit > bit:
-                lower = path.pop()
-            fork = _Inner(bit, lower, leaf)
-            if path:
-                path[-1].one = fork
-            path.append(fork)
-        last = leaf
-    return StateTree(path[0] if path else last, secret)
+    return StateTree(secret=secret).extended(entries)
 
 
 _PLACES = tuple((bit // _BITS, 1 << 8 - bit % _BITS) for bit in range(DEPTH_MAX))
@@ -293,11 +351,14 @@ def _behind(root: _Node, key: bytes) -> list[_Node]:
     return [*found, node] if difference < DEPTH_MAX and not _bit(key, difference) else found
 
 
-def _rebuilt(path: Sequence[_Inner], old: _Node, new: _Node) -> _Node:
-    """Copy a path from the root, replacing the node `old` at its end with `new`. Return the new root."""
+def _rebuilt(path: Sequence[_Inner], key: bytes, new: _Node) -> _Node:
+    """Copy the path of a key from the root, with the node `new` at its end. Return the new root."""
+    size = len(key)
     for parent in reversed(path):
-        new = _Inner(parent.bit, parent.zero, new) if parent.one is old else _Inner(parent.bit, new, parent.one)
-        old = parent
+        bit = parent.bit
+        place, mask = _PLACES[bit]
+        is_one = place < size and (key[place] | 256) & mask
+        new = _Inner(bit, parent.zero, new) if is_one else _Inner(bit, new, parent.one)
     return new
 
 

@@ -99,6 +99,8 @@ class Module:
     `check` raises BooksBroken if the module's own entries contradict each other.
     `since` gives the protocol version that added a kind of transaction, change or agreement. Under earlier versions,
     the kind is unknown.
+    `dated` lists the prefixes of the module's entries that pile up with time and are seldom read. Nodes keep these
+    entries on disk. This changes no result.
     """
 
     name: str
@@ -111,6 +113,7 @@ class Module:
     changes: Mapping[str, Handler] = field(default_factory=dict)
     agreements: Mapping[str, Handler] = field(default_factory=dict)
     since: Mapping[str, int] = field(default_factory=dict)
+    dated: Sequence[bytes] = ()
 
     @property
     def prefix(self) -> bytes:
@@ -189,6 +192,11 @@ class Machine:
     def kinds(self) -> Collection[str]:
         """The kinds of transactions that the chain can carry out."""
         return (SIGNAL, PROPOSE, ACCEPT, *self._handlers)
+
+    @property
+    def dated(self) -> Sequence[bytes]:
+        """The prefixes in `Module.dated` of all modules, as they appear in the state."""
+        return [module.prefix + prefix for module in self.modules for prefix in module.dated]
 
     def apply(self, state: LedgerState, block: Block) -> Applied:
         """Execute a block and return its result. Raises InvalidBlock if the block does not follow from the state."""

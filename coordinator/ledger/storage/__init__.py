@@ -7,5 +7,6 @@ journal_file    the journal: votes and blocks that a validator needs again after
 database        the SQLite file of a ledger
 reading_sheets  the readings of many meters for one interval, in one row
 reading_store   meter readings, which can be pruned
+state_pages     keeps the entries that pile up with time on disk instead of in memory
 store           finalized blocks, receipts and the state
 """

@@ -9,7 +9,7 @@ history root are checked; `audit.py` checks everything.
 from __future__ import annotations
 
 import sqlite3
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -23,7 +23,6 @@ from coordinator.ledger.formats.block import Block
 from coordinator.ledger.formats.history import Frontier, HistoryTree, peak_places
 from coordinator.ledger.formats.meter_batch import MeterBatch
 from coordinator.ledger.formats.receipt import Receipt
-from coordinator.ledger.formats.state_tree import tree_of
 from coordinator.ledger.machine.boundary import Boundary, decode_boundary
 from coordinator.ledger.machine.genesis import Format2Genesis, Genesis, decode_genesis, start
 from coordinator.ledger.machine.registry import CURRENT, committee
@@ -38,6 +37,7 @@ from coordinator.ledger.storage.database import (
 )
 from coordinator.ledger.storage.files import ClosableFile, sync_folder
 from coordinator.ledger.storage.reading_store import StoredReadings
+from coordinator.ledger.storage.state_pages import StatePages
 
 _HEADERS_MAX = 1024
 
@@ -64,6 +64,7 @@ class Store(ClosableFile):
         self.state = state
         self.readings = StoredReadings(connection)
         self._connection = connection
+        self._pages = StatePages(path.parent, ())
 
     @classmethod
     def create(cls, path: Path, genesis: Genesis, machine: Machine) -> Store:
@@ -82,18 +83,21 @@ class Store(ClosableFile):
         return cls(path, open_database(path), genesis, state)
 
     @classmethod
-    def open(cls, path: Path, *, read_only: bool = False) -> Store:
+    def open(cls, path: Path, *, read_only: bool = False, dated: Collection[bytes] = ()) -> Store:
         """Open a ledger. Raises StoreError, or StoreCorrupt with the name of the table that is inconsistent.
 
-        With `read_only`, the store reads a fixed snapshot, even if a node keeps writing to the file.
+        With `read_only`, the store reads a fixed snapshot, even if a node keeps writing to the file. Entries of the
+        state whose keys begin with one of `dated` stay on disk until somebody reads them.
         """
         connection = open_database(path, read_only=read_only)
         try:
             with translate_errors(path):
                 if read_only:
                     connection.execute("BEGIN")
-                genesis = read_genesis(connection)
-                return cls(path, connection, genesis, _load_state(connection, genesis.secret))
+                genesis, pages = read_genesis(connection), StatePages(path.parent, dated)
+                store = cls(path, connection, genesis, _load_state(connection, genesis.secret, pages))
+                store._pages = pages
+                return store
         except DecodeError as error:
             connection.close()
             raise StoreCorrupt(f"{path}: table meta, genesis: {error}; {REMEDY}") from error
@@ -165,6 +169,7 @@ class Store(ClosableFile):
         )
         gone = ((key,) for key, value in after if value is None)
         self._connection.executemany("DELETE FROM state WHERE key = ?", gone)
+        self._pages.written(state.tree, touched)
 
     def payload(self, digest: bytes) -> bytes | None:
         """Return the payload with this digest from a finalized block, or None."""
@@ -274,7 +279,7 @@ def read_genesis(connection: sqlite3.Connection) -> Genesis:
     return Format2Genesis.decode(row[0]) if is_format_2(connection) else decode_genesis(row[0])
 
 
-def _load_state(connection: sqlite3.Connection, secret: bytes) -> LedgerState:
+def _load_state(connection: sqlite3.Connection, secret: bytes, pages: StatePages) -> LedgerState:
     """Return the state after the last block, checked against the header of that block."""
     row = connection.execute("SELECT header FROM blocks ORDER BY height DESC LIMIT 1").fetchone()
     if row is None:
@@ -283,7 +288,7 @@ def _load_state(connection: sqlite3.Connection, secret: bytes) -> LedgerState:
         header = decode_header(row[0])
     except DecodeError as error:
         raise StoreCorrupt(f"table blocks: the header of the last block is damaged ({error}); {REMEDY}") from None
-    tree = tree_of(connection.execute("SELECT key, value FROM state"), secret)
+    tree = pages.read_tree(connection.execute("SELECT key, value FROM state ORDER BY key"), secret)
     if tree.root != header.state_root:
         raise StoreCorrupt(f"table state: it is not the state after the last block (height {header.height}); {REMEDY}")
     node = node_reader(connection)

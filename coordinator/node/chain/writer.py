@@ -202,7 +202,7 @@ class Writer:
     def _open_ledger(self, path: Path) -> None:
         if not path.exists():
             Store.create(path, self._genesis, self._machine).close()
-        self.store = Store.open(path)
+        self.store = Store.open(path, dated=self._machine.dated)
         assert self.store.genesis.chain_id == self._genesis.chain_id, "the ledger belongs to another genesis"
         self.index = TransactionIndex(self.folder / "index.sqlite")
         self.index.catch_up(self.store)

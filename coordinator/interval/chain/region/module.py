@@ -49,8 +49,11 @@ from coordinator.interval.chain.region.books import (
     OFFERS,
     OUTAGE,
     PARAMETERS_KEY,
+    PERIOD_KEY,
     RESOURCE,
     RULES,
+    SCHEDULE_KEY,
+    STATED_KEY,
     TARGET,
     RegionIntervals,
 )
@@ -69,6 +72,7 @@ from coordinator.interval.chain.region_records import (
     read_parameters,
     read_resources,
 )
+from coordinator.interval.chain.region_ties import TIED_KEY
 from coordinator.interval.statements.changes import IntervalChange, changed
 from coordinator.interval.statements.grids import GridChange
 from coordinator.interval.statements.outages import Outage
@@ -176,5 +180,6 @@ INTERVAL_REGION = Module(
     genesis=_genesis,
     listeners={MISCONDUCT_EVENT: _on_conviction, NEW_RULES_EVENT: _on_new_rules},
     since={GRID_CHANGE: VERSION_2},
+    dated=(SCHEDULE_KEY, STATED_KEY, PERIOD_KEY, TIED_KEY),
 )
 """The ledger module. It needs the escrow module of a region."""

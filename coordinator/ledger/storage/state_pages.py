@@ -1,0 +1,101 @@
+"""Keeps the entries that pile up with time, such as the bills of the correction window, on disk instead of in memory.
+
+The ledger's table has only the last state, while other threads still read earlier ones. Pages therefore have a scratch
+file of their own. A page never changes, and its room is used again when no state refers to it. The file has no name, so
+it disappears with the process. The next start builds it again from the ledger.
+"""
+
+from __future__ import annotations
+
+import marshal
+import os
+import tempfile
+import weakref
+import zlib
+from collections import defaultdict
+from collections.abc import Collection, Iterator, Sequence
+from functools import cached_property, lru_cache, partial
+from itertools import islice
+from pathlib import Path
+
+from coordinator.ledger.errors import StoreError
+from coordinator.ledger.formats.state_tree import Entry, LoadPage, StateTree, tree_of
+
+WRITES_PER_SWEEP = 1_024
+"""Entries leave memory whenever this many have been written."""
+_READ_AT_ONCE = 16_384
+_CACHED_PAGES = 8
+
+
+class _Room:
+    """The place of a page in the file. It returns to `free` when the last reference to it is gone."""
+
+    __slots__ = ("_free", "offset", "size")
+
+    def __init__(self, offset: int, size: int, free: list[int]) -> None:
+        self.offset = offset
+        self.size = size
+        self._free = free
+
+    def __del__(self) -> None:
+        self._free.append(self.offset)
+
+
+class StatePages:
+    """Pages out the entries under `prefixes` to a file in `folder`. One thread calls this; any thread reads states."""
+
+    def __init__(self, folder: Path, prefixes: Collection[bytes]) -> None:
+        self._folder = folder
+        self._prefixes = tuple(prefixes)
+        self._writes = 0
+        self._free: defaultdict[int, list[int]] = defaultdict(list)
+        """The offsets of unused rooms, by their size. Each size is a power of two."""
+        self._cached = lru_cache(_CACHED_PAGES)(self._load)
+        self.file_bytes = 0
+
+    def read_tree(self, entries: Iterator[Entry], secret: bytes) -> StateTree:
+        """Return the tree of these sorted entries, without ever holding all of them. Raises StoreError."""
+        tree = StateTree(secret=secret)
+        while more := list(islice(entries, _READ_AT_ONCE)):
+            tree = tree.extended(more)
+            self._sweep(tree)
+        return tree
+
+    def written(self, tree: StateTree, keys: Collection[bytes]) -> None:
+        """Note that these keys of a final state were written, and page entries out if it is time. Raises StoreError."""
+        self._writes += sum(key.startswith(self._prefixes) for key in keys) if self._prefixes else 0
+        if self._writes >= WRITES_PER_SWEEP:
+            self._writes = 0
+            self._sweep(tree)
+
+    def _sweep(self, tree: StateTree) -> None:
+        try:
+            for prefix in self._prefixes:
+                tree.page_out(prefix, self._save)
+        except OSError as error:
+            raise StoreError(f"{self._folder}: cannot write a scratch file: {error.strerror}; make room") from None
+
+    @cached_property
+    def _descriptor(self) -> int:
+        with tempfile.TemporaryFile(dir=self._folder) as file:
+            descriptor = os.dup(file.fileno())
+        weakref.finalize(self, os.close, descriptor)
+        return descriptor
+
+    def _save(self, entries: Sequence[Entry]) -> LoadPage:
+        data = zlib.compress(marshal.dumps(list(entries)), 1)
+        size = 1 << len(data).bit_length()
+        free = self._free[size]
+        if not free:
+            free.append(self.file_bytes)
+            self.file_bytes += size
+        room, done = _Room(free.pop(), len(data), free), 0
+        while done < len(data):
+            done += os.pwrite(self._descriptor, data[done:], room.offset + done)
+        return partial(self._cached, room)
+
+    def _load(self, room: _Room) -> StateTree:
+        try:
+            return tree_of(marshal.loads(zlib.decompress(os.pread(self._descriptor, room.size, room.offset))))
+        except (OSError, zlib.error) as error:
+            raise StoreError(f"{self._folder}: a scratch file is damaged ({error}); check the disk") from None
