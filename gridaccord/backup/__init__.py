@@ -3,5 +3,6 @@
 folder     the content of a backup, and how to write and check it
 saving     makes a backup
 restoring  restores a node's folder, or one of its ledgers
+snapshots  makes snapshots for a new member, and checks them
 command    the commands `gridaccord backup` and `restore`
 """

@@ -27,10 +27,13 @@ from coordinator.interval.statements.shipments import Batch, Shipment
 from coordinator.interval.statements.signed import STATEMENT, Statement
 from coordinator.interval.statements.topics import ALONE, Interval, Step, Topic
 from coordinator.ledger.formats.receipt import Event, Receipt
+from coordinator.ledger.formats.state_tree import tree_of
 from coordinator.ledger.machine.accounts import balance
 from coordinator.ledger.machine.genesis import Format2Genesis, Genesis, machine_of, start
+from coordinator.ledger.machine.meter_log import logs
 from coordinator.ledger.machine.state import LedgerState
 from coordinator.ledger.machine.view import View
+from coordinator.ledger.storage.database import snapshot_height
 from coordinator.node.setup.modules import MODULES
 from gridaccord.results.ledger_blocks import LedgerBlock, blocks_of
 from gridaccord.results.run_ledgers import ChainFile, read_view
@@ -111,6 +114,8 @@ class RegionHistory:
     loss_refunds_micro: dict[Interval, int] = field(default_factory=dict)
     """The surplus of loss prices that consumers got back."""
     day_ahead: DayAheadHistory = field(default_factory=DayAheadHistory)
+    snapshot_height: int = 0
+    """If the ledger began as a snapshot, the history has only what is needed to check the bills after this height."""
 
     @staticmethod
     def empty(name: str, genesis: Genesis, view: View) -> RegionHistory:
@@ -125,13 +130,23 @@ class RegionHistory:
     def take_over(self, first: LedgerState) -> None:
         """Begin with the offers, unbilled schedules and neutral account that genesis took from an earlier chain."""
         books = RegionIntervals.of(first.view)
-        for interval in {Interval.of_key(key.removeprefix(OFFER_KEY)) for key, _ in books.records.items(OFFER_KEY)}:
-            self.offers[interval] = books.offers(interval)
+        self._take_offers(books)
         for interval in books.scheduled():
             rows = tuple(Scheduled(name, one.power_w, one.price) for name, one in books.positions(interval).items())
             spread = books.parameters.imbalance_spread
             self.schedules[interval] = ScheduleSet(Schedule(0, rows), 0, 0, first.header.time_ms, spread)
         self.recovered_micro += balance(first.view, NEUTRAL.decode(), books.parameters.asset) - books.total_owed()
+
+    def resume(self, height: int, first: View) -> None:
+        """Begin with the state of a snapshot."""
+        books = RegionIntervals.of(first)
+        self.snapshot_height, self.parameters = height, books.parameters
+        self.registered = {name: log.registered_height for name, log in logs(first).items()}
+        self._take_offers(books)
+
+    def _take_offers(self, books: RegionIntervals) -> None:
+        for interval in {Interval.of_key(key.removeprefix(OFFER_KEY)) for key, _ in books.records.items(OFFER_KEY)}:
+            self.offers[interval] = books.offers(interval)
 
     def sorted_offers(self, interval: Interval) -> dict[str, Curve]:
         """Return the offers of an interval, sorted by resource name as in the chain's state."""
@@ -150,7 +165,8 @@ class RegionHistory:
     def add_block(self, found: LedgerBlock) -> None:
         """Add the next block."""
         for transaction, receipt in found.done():
-            self.day_ahead.add(transaction, receipt)
+            if not self.snapshot_height:
+                self.day_ahead.add(transaction, receipt)
             if transaction.kind == OFFERS:
                 self._add_offers(Offers.decode(transaction.content))
             elif transaction.kind == OPEN:
@@ -219,8 +235,11 @@ def read_region_history(chain: ChainFile) -> RegionHistory:
     """Read a region's chain as it is now."""
     with chain.reading() as connection:
         record = RegionHistory.empty(chain.name, chain.genesis, read_view(connection))
-        if chain.genesis.has_module(predecessor.NAME):
+        if height := snapshot_height(connection):
+            record.resume(height, View(tree_of(connection.execute("SELECT key, value FROM snapshot_state"))))
+        elif chain.genesis.has_module(predecessor.NAME):
             record.take_over(start(chain.genesis, machine_of(chain.genesis, MODULES, Ed25519Scheme())))
         for found in blocks_of(connection):
-            record.add_block(found)
+            if found.header.height > height:
+                record.add_block(found)
     return record

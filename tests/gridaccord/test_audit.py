@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from coordinator.ledger.verification.audit import AuditReport
-from gridaccord.cli.proofs import audit as command
+from gridaccord.cli import audit_progress
 from tests.coordinator.ledger.support import Chain
 from tests.gridaccord.support import gridaccord
 
@@ -79,7 +79,7 @@ def test_a_wrong_option_is_exit_code_two(ledger: Chain) -> None:
 
 def test_progress_comes_every_two_seconds(capsys: pytest.CaptureFixture[str]) -> None:
     now = iter((0.0, 1.0, 2.5, 3.0, 4.6))
-    progress = command._Progress(lambda: next(now))
+    progress = audit_progress._Progress(lambda: next(now))
     for height in range(4):
         progress(AuditReport("ledger", height=height))
     assert capsys.readouterr().err == "height 1, 0 readings\nheight 3, 0 readings\n"

@@ -9,4 +9,5 @@ reading_sheets  the readings of many meters for one interval, in one row
 reading_store   meter readings, which can be pruned
 state_pages     keeps the entries that pile up with time on disk instead of in memory
 store           finalized blocks, receipts and the state
+snapshot        ledgers that begin with a certified state instead of genesis
 """

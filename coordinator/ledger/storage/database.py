@@ -52,6 +52,9 @@ _TABLES_3 = _CHAIN_TABLES | {
 }
 """The tables up to format 3, which have a row for each reading. A node continues such a file in its own format."""
 
+SNAPSHOT_TABLE = f"CREATE TABLE snapshot_state ({TABLES['state']}) STRICT, WITHOUT ROWID"
+"""Only a ledger that began as a snapshot has this table."""
+
 _WITH_ROWID = ("blocks", "certificates", "boundaries", "receipts", "reading_signatures", "meters", "reading_sheets")
 _BY_PAYLOAD = {"blocks_by_payload": "blocks (payload_digest)"}
 _INDICES_3 = _BY_PAYLOAD | {"readings_by_batch": "readings (height, place, leaf)"}
@@ -153,6 +156,17 @@ def has_sheets(connection: sqlite3.Connection) -> bool:
 def is_format_2(connection: sqlite3.Connection) -> bool:
     """Return whether the first release wrote this ledger. It can be read, but not continued."""
     return _format(connection) == _FORMAT_2
+
+
+def snapshot_height(connection: sqlite3.Connection) -> int:
+    """Return the height of the snapshot with which a ledger began, or 0 if it began with genesis."""
+    row = connection.execute("SELECT CAST(value AS BLOB) FROM meta WHERE name = 'snapshot'").fetchone()
+    return int.from_bytes(row[0], "big") if row and row[0] else 0
+
+
+def first_height(connection: sqlite3.Connection) -> int:
+    """Return the height of the oldest block after genesis. It is 1, unless the ledger began as a snapshot."""
+    return int(connection.execute("SELECT min(height) FROM blocks WHERE height > 0").fetchone()[0] or 1)
 
 
 def _connect(path: Path, mode: str) -> sqlite3.Connection:
@@ -271,6 +285,8 @@ def integrity_problems(connection: sqlite3.Connection) -> list[str]:
         found = dict(connection.execute("SELECT name, sql FROM sqlite_schema WHERE sql IS NOT NULL"))
         if is_format_2(connection):
             found.pop("base_state", None)
+        elif found.get("snapshot_state") == SNAPSHOT_TABLE and snapshot_height(connection):
+            del found["snapshot_state"]
         if found != {name: sql for name, (_, sql) in _schema(with_sheets=has_sheets(connection)).items()}:
             return ["the definition of a table or an index is wrong"]
         rows = [str(row[0]) for row in connection.execute("PRAGMA integrity_check(3)")]

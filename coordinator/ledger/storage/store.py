@@ -30,8 +30,10 @@ from coordinator.ledger.machine.state import Applied, LedgerState, Machine
 from coordinator.ledger.storage.database import (
     REMEDY,
     create_database,
+    first_height,
     is_format_2,
     open_database,
+    snapshot_height,
     transaction,
     translate_errors,
 )
@@ -171,6 +173,25 @@ class Store(ClosableFile):
         self._connection.executemany("DELETE FROM state WHERE key = ?", gone)
         self._pages.written(state.tree, touched)
 
+    @property
+    def snapshot_height(self) -> int:
+        """The height of the snapshot with which this ledger began, or 0 if it began with genesis."""
+        with translate_errors(self.path):
+            return snapshot_height(self._connection)
+
+    @property
+    def first_height(self) -> int:
+        """The height of the oldest block after genesis. A snapshot lacks the blocks before it."""
+        with translate_errors(self.path):
+            return first_height(self._connection)
+
+    @property
+    def oldest_readings_height(self) -> int | None:
+        """The height of the oldest block whose readings are stored, or None."""
+        with translate_errors(self.path):
+            oldest: int | None = self._connection.execute("SELECT min(height) FROM reading_batches").fetchone()[0]
+        return oldest
+
     def payload(self, digest: bytes) -> bytes | None:
         """Return the payload with this digest from a finalized block, or None."""
         return self._one("SELECT payload FROM blocks WHERE payload_digest = ? LIMIT 1", digest)
@@ -240,7 +261,7 @@ class Store(ClosableFile):
         """
         end_ms = self.state.header.time_ms - late_limit_s * 1000
         with self._writing():
-            (oldest,) = self._connection.execute("SELECT min(height) FROM reading_batches").fetchone()
+            oldest = self.oldest_readings_height
             if oldest is None:
                 return 0
             # Blocks before the oldest batch have no readings. Skip them, because decoding headers is slow.

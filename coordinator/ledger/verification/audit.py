@@ -9,6 +9,7 @@ registers and clocks of each device must not run backwards. All money on the cha
 The audit needs little memory besides the state, because it loads only one block and one batch of readings at a time.
 
 The blocks of a ledger of format 2 cannot be executed again. `FORMAT_2_SCOPE` says what its audit covers.
+Neither can the blocks up to the height of a snapshot, for which `SNAPSHOT_SCOPE` says the same.
 """
 
 from __future__ import annotations
@@ -17,12 +18,13 @@ import sqlite3
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
+from itertools import starmap
 from pathlib import Path
 from typing import Any
 
 from coordinator.consensus.certificate import Certificate, decode_certificate, verify_certificate
 from coordinator.consensus.epochs import boundary_height
-from coordinator.consensus.errors import DecodeError, InvalidCertificate
+from coordinator.consensus.errors import ConflictingFinalizations, DecodeError, InvalidCertificate
 from coordinator.consensus.header import Header, decode_header, payload_digest
 from coordinator.consensus.light_client import LightClient
 from coordinator.consensus.signing import Scheme, VoteKind
@@ -35,24 +37,36 @@ from coordinator.ledger.errors import (
     StoreError,
 )
 from coordinator.ledger.formats.block import Block
-from coordinator.ledger.formats.history import Frontier, leaves_root
+from coordinator.ledger.formats.history import Frontier, leaves_root, peak_places
 from coordinator.ledger.formats.receipt import Receipt
-from coordinator.ledger.formats.state_tree import KEY_MAX, VALUE_MAX, tree_of
+from coordinator.ledger.formats.state_tree import KEY_MAX, VALUE_MAX, StateTree, tree_of
 from coordinator.ledger.machine.boundary import Boundary, decode_boundary, follow
 from coordinator.ledger.machine.genesis import Format2Genesis, Genesis, machine_of, start
 from coordinator.ledger.machine.invariants import check_books
 from coordinator.ledger.machine.meter_log import logs
 from coordinator.ledger.machine.registry import CURRENT, committee
 from coordinator.ledger.machine.state import Applied, LedgerState, Module
-from coordinator.ledger.storage.database import integrity_problems, open_database, translate_errors
-from coordinator.ledger.storage.store import read_genesis
-from coordinator.ledger.verification.audit_readings import BatchAuditor, check_devices
+from coordinator.ledger.storage.database import (
+    first_height,
+    integrity_problems,
+    open_database,
+    snapshot_height,
+    translate_errors,
+)
+from coordinator.ledger.storage.snapshot import window_start_ms
+from coordinator.ledger.storage.store import node_reader, read_genesis
+from coordinator.ledger.verification.audit_readings import BatchAuditor, all_device_keys, check_devices
 from coordinator.ledger.verification.format_2_readings import Format2Readings
 
 _PROGRESS_BLOCKS = 64
+_CheckReadings = Callable[[Block, Sequence[Receipt]], tuple[int, int]]
 FORMAT_2_SCOPE = (
     "ledger format 2: the audit checks that a quorum signed the blocks, their receipts and the last state, that the"
     " money in this state adds up, and that devices signed the readings; it does not execute the blocks again"
+)
+SNAPSHOT_SCOPE = (
+    "the ledger begins with a snapshot: the audit checks that a quorum signed its state and its blocks from"
+    " height {} on, and that devices signed their readings; it executes only the blocks after the snapshot"
 )
 
 
@@ -90,7 +104,7 @@ class AuditReport:
     scope: str = ""
     """What the audit checks, if that is less than everything."""
     base_height: int = 0
-    """The height at which the audit began. Every audit begins with genesis."""
+    """The height at which the audit began. It is 0, unless the ledger begins with a snapshot."""
     readings_disputed: int = 0
     """Readings for which a gateway has vouched, although their device did not sign them."""
     disputed: Sequence[str] = ()
@@ -164,7 +178,10 @@ class _Auditor:
                 if isinstance(genesis, Format2Genesis):
                     self._format_2(genesis)
                 else:
-                    self._after(genesis, self._blocks(genesis, self._start(genesis)))
+                    self._batches, state = BatchAuditor(connection, self._scheme), self._start(genesis)
+                    if height := snapshot_height(connection):
+                        state = self._snapshot(genesis, state, height)
+                    self._after(genesis, self._blocks(genesis, state))
         self._progress(self.report)
 
     @contextmanager
@@ -185,7 +202,7 @@ class _Auditor:
 
     def _genesis(self) -> Genesis:
         names = [name for (name,) in self._rows("SELECT name FROM meta ORDER BY name")]
-        if names != ["format", "genesis"]:
+        if names != ["format", "genesis", *(["snapshot"] if snapshot_height(self._connection) else [])]:
             raise _Failure("meta", None, "name", f"the names are {names}; they must be format and genesis")
         with _named("meta", 0, "genesis"):
             genesis = read_genesis(self._connection)
@@ -214,7 +231,7 @@ class _Auditor:
         return state
 
     def _blocks(self, genesis: Genesis, state: LedgerState) -> LedgerState:
-        batches = self._batches = BatchAuditor(self._connection, self._scheme)
+        batches = self._batches
         uncertified: int | None = None
         for height in self._heights(state.header.height):
             if height != state.header.height + 1:
@@ -240,7 +257,9 @@ class _Auditor:
         return state
 
     def _block(self, height: int) -> Block:
-        row = next(self._rows("SELECT digest, payload_digest, header, payload FROM blocks WHERE height = ?", height))
+        query = "SELECT digest, payload_digest, header, payload FROM blocks WHERE height = ?"
+        if (row := next(self._rows(query, height), None)) is None:
+            raise _Failure("blocks", height, "height", "the block is missing")
         digest, of_payload, encoded, payload = row
         with _named("blocks", height, "header"):
             header = decode_header(encoded)
@@ -343,7 +362,8 @@ class _Auditor:
         with _named("state", height, "invariants"):
             check_books(state.tree)
         with _named("readings", None, "device"):
-            check_devices(self._connection, self._batches.oldest_s, self.report.readings_pruned > 0, logs(state.view))
+            is_pruned = self.report.readings_pruned > 0 or first_height(self._connection) > 1
+            check_devices(self._connection, self._batches.oldest_s, is_pruned, logs(state.view))
 
     def _compare_table(self, table: str, height: int | None, expected: Iterator[tuple[bytes, bytes]]) -> None:
         for key, value in self._rows(f"SELECT key, value FROM {table} ORDER BY key"):
@@ -354,10 +374,11 @@ class _Auditor:
 
     def _check_extent(self, tip: int, epoch_length: int) -> None:
         """Check that no table has surplus rows, such as a receipt of a block that does not exist."""
+        first = first_height(self._connection)
         for table in ("certificates", "receipts"):
             low, high = next(self._rows(f"SELECT min(height), max(height) FROM {table}"))
-            if low is not None and not 1 <= low <= high <= tip:
-                raise _Failure(table, high if high > tip else low, "height", f"it must be from 1 to {tip}")
+            if low is not None and not first <= low <= high <= tip:
+                raise _Failure(table, high if high > tip else low, "height", f"it must be from {first} to {tip}")
         (nodes,) = next(self._rows("SELECT count(*) FROM history_nodes"))
         if nodes != self._nodes:
             raise _Failure("history_nodes", tip, "hash", f"the table has {nodes} hashes instead of {self._nodes}")
@@ -370,7 +391,40 @@ class _Auditor:
                 )
                 raise _Failure("boundaries", header.height, "epoch", reason)
 
-    # Ledger format 2.
+    # Blocks that a quorum has signed, but that cannot be executed again.
+
+    def _snapshot(self, genesis: Genesis, initial: LedgerState, height: int) -> LedgerState:
+        """Return the state of a snapshot. Check it and its blocks by the validators that follow from genesis."""
+        first, (tip,) = first_height(self._connection), next(self._rows("SELECT max(height) FROM blocks"))
+        if not first <= height <= tip:
+            raise _Failure("meta", None, "snapshot", f"its height must be from {first} to {tip}")
+        self.report = replace(self.report, base_height=height, scope=SNAPSHOT_SCOPE.format(first))
+        header, epochs = self._block(height).header, height // genesis.epoch_length
+        with _named("boundaries", None, "boundary"):
+            rows = self._rows("SELECT boundary FROM boundaries WHERE epoch < ? ORDER BY epoch", epochs)
+            client = follow(genesis, (decode_boundary(row) for (row,) in rows), self._scheme)
+        if client.epoch != epochs:
+            raise _Failure("boundaries", None, "epoch", f"the end of epoch {client.epoch} is missing")
+        if self._verified_certificate(header, client) is None:
+            raise _Failure("certificates", height, "certificate", "no quorum has signed the snapshot")
+        state, history = LedgerState(header, self._tree(genesis, "snapshot_state", header), Frontier()), initial.history
+        if first > 1:
+            if self._block(first).header.time_ms >= window_start_ms(state):
+                raise _Failure("blocks", first - 1, "height", "it is missing, but its readings can still change bills")
+            with _named("history_nodes", first, "hash"):
+                history = Frontier(first, tuple(starmap(node_reader(self._connection), peak_places(first))))
+            self._nodes += len(history.peaks)
+        keys = all_device_keys(state)
+
+        def check_readings(block: Block, receipts: Sequence[Receipt]) -> tuple[int, int]:
+            return self._batches.check(state, block, Applied(state, tuple(receipts), ()), keys)
+
+        for number in range(first, height + 1):
+            block, history = self._linked_block(genesis, number, history)
+            self._signed_block(block, client, check_readings)
+            if number % genesis.epoch_length == 0 and self._certificate(number) is None:
+                raise _Failure("certificates", number, "certificate", "the last block of an epoch must have one")
+        return replace(state, history=history)
 
     def _format_2(self, genesis: Genesis) -> None:
         self.report = replace(self.report, scope=FORMAT_2_SCOPE)
@@ -381,13 +435,9 @@ class _Auditor:
             client = follow(genesis, (decode_boundary(row) for (row,) in rows), self._scheme)
         readings = Format2Readings(self._connection, last, self._scheme)
         for height in range(tip + 1):
-            block = self._block(height)
-            if (block.header.chain_id, block.header.history_root) != (genesis.chain_id, history.root):
-                raise _Failure("blocks", height, "history_root", "it does not follow from the earlier blocks")
-            history, nodes = history.grown(block.header.digest)
-            self._check_nodes(height, nodes)
+            block, history = self._linked_block(genesis, height, history)
             if height:
-                self._signed_block(block, client, readings)
+                self._signed_block(block, client, readings.check)
         if self._certificate(tip) is None:
             raise _Failure("certificates", tip, "certificate", "the last block has none; the ledger is cut short")
         self._check_extent(tip, genesis.epoch_length)
@@ -403,27 +453,45 @@ class _Auditor:
         header = self._block(heights[-1]).header
         if not header.height:
             raise _Failure("blocks", 1, "height", "there is no signed block, so nothing vouches for the state")
-        if any(self._rows("SELECT 1 FROM state WHERE length(key) > ? OR length(value) > ?", KEY_MAX, VALUE_MAX)):
-            raise _Failure("state", header.height, "value", "an entry is too large")
-        tree = tree_of(self._rows("SELECT key, value FROM state"), genesis.secret)
-        if tree.root != header.state_root:
-            raise _Failure("state", header.height, "value", "the entries do not match the last header")
-        with _named("state", header.height, "invariants"):
-            check_books(tree)
-        return LedgerState(header, tree, Frontier())
+        return LedgerState(header, self._tree(genesis, "state", header), Frontier())
 
-    def _signed_block(self, block: Block, client: LightClient, readings: Format2Readings) -> None:
-        height = block.header.height
-        certificate = self._certificate(height)
+    def _tree(self, genesis: Genesis, table: str, header: Header) -> StateTree:
+        """Return the state in a table, which must be the one that the header names."""
+        if any(self._rows(f"SELECT 1 FROM {table} WHERE length(key) > ? OR length(value) > ?", KEY_MAX, VALUE_MAX)):
+            raise _Failure(table, header.height, "value", "an entry is too large")
+        tree = tree_of(self._rows(f"SELECT key, value FROM {table}"), genesis.secret)
+        if tree.root != header.state_root:
+            raise _Failure(table, header.height, "value", "the entries do not match the header of this height")
+        with _named(table, header.height, "invariants"):
+            check_books(tree)
+        return tree
+
+    def _linked_block(self, genesis: Genesis, height: int, history: Frontier) -> tuple[Block, Frontier]:
+        """Return a block whose header names this history, and the history with the block."""
+        block = self._block(height)
+        if (block.header.chain_id, block.header.history_root) != (genesis.chain_id, history.root):
+            raise _Failure("blocks", height, "history_root", "it does not follow from the earlier blocks")
+        history, nodes = history.grown(block.header.digest)
+        self._check_nodes(height, nodes)
+        return block, history
+
+    def _verified_certificate(self, header: Header, client: LightClient) -> Certificate | None:
+        certificate = self._certificate(header.height)
         if certificate is not None:
-            with _named("certificates", height, "certificate"):
-                client.verify(block.header, certificate)
-        stored = [row for (row,) in self._rows("SELECT receipt FROM receipts WHERE height = ? ORDER BY place", height)]
-        if not stored or leaves_root(stored) != block.header.receipts_root:
+            with _named("certificates", header.height, "certificate"):
+                client.verify(header, certificate)
+        return certificate
+
+    def _signed_block(self, block: Block, client: LightClient, check_readings: _CheckReadings) -> None:
+        height = block.header.height
+        certificate = self._verified_certificate(block.header, client)
+        rows = dict(self._rows("SELECT place, receipt FROM receipts WHERE height = ? ORDER BY place", height))
+        stored = [*rows.values()]
+        if not stored or leaves_root(stored) != block.header.receipts_root or [*rows] != [*range(len(rows))]:
             raise _Failure("receipts", height, "receipt", "the receipts do not match the header")
         receipts = [Receipt.decode(row) for row in stored]
         with _named("readings", height, "root"):
-            self._count(receipts, *readings.check(block, receipts), certificate)
+            self._count(receipts, *check_readings(block, receipts), certificate)
 
     def _rows(self, query: str, *arguments: int) -> Iterator[tuple[Any, ...]]:
         return self._connection.execute(query, arguments)
@@ -436,5 +504,5 @@ def _named(table: str, height: int | None, field: str) -> Iterator[None]:
         yield
     except (DecodeError, InvalidCertificate, InvalidProof, InvalidReadings, BooksBroken) as error:
         raise _Failure(table, height, field, str(error)) from None
-    except (StoreCorrupt, StoreError) as error:
+    except (ConflictingFinalizations, StoreCorrupt, StoreError) as error:
         raise _Failure(table, height, field, str(error)) from None

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import sqlite3
-from collections.abc import Mapping
+from collections import defaultdict
+from collections.abc import Mapping, Sequence
 from itertools import pairwise
 
 import numpy as np
@@ -14,6 +15,7 @@ from coordinator.ledger.errors import InvalidReadings
 from coordinator.ledger.formats.block import Block
 from coordinator.ledger.formats.column import Column, Reading
 from coordinator.ledger.formats.meter_batch import MeterBatch, same_readings
+from coordinator.ledger.formats.records import KEY, KeyHolder
 from coordinator.ledger.machine.block_readings import Devices, committed_batches
 from coordinator.ledger.machine.gateway_batches import binds_signatures, vouching_owner
 from coordinator.ledger.machine.meter_log import MeterLog
@@ -32,6 +34,16 @@ from coordinator.ledger.machine.state import Applied, LedgerState
 from coordinator.ledger.storage.reading_store import History, StoredReadings
 
 DISPUTED_MAX = 100
+
+
+def all_device_keys(state: LedgerState) -> defaultdict[str, list[bytes]]:
+    """Return every key that each device has ever had."""
+    keys = defaultdict[str, list[bytes]](list)
+    for key, value in state.tree.items(KEY):
+        holder = KeyHolder.decode(value)
+        if holder.is_device:
+            keys[holder.name].append(key.removeprefix(KEY))
+    return keys
 
 
 class BatchAuditor:
@@ -53,10 +65,13 @@ class BatchAuditor:
         Validators did not compare a block's readings with readings from before the cutoff, so neither does the audit.
         """
 
-    def check(self, before: LedgerState, block: Block, applied: Applied) -> tuple[int, int]:
+    def check(
+        self, before: LedgerState, block: Block, applied: Applied, keys: Mapping[str, Sequence[bytes]] | None = None
+    ) -> tuple[int, int]:
         """Verify a block's readings. Return the number of verified readings and the number of pruned ones.
 
-        Raises InvalidReadings or StoreCorrupt.
+        For a block of a snapshot, `before` is a later state, and `keys` has `all_device_keys`. The rules of the block's
+        time are then unknown, so only hashes and signatures are checked. Raises InvalidReadings or StoreCorrupt.
         """
         verified = pruned = 0
         height = block.header.height
@@ -68,8 +83,11 @@ class BatchAuditor:
                 continue
             if not same_readings(batch.commitment, commitment):
                 raise InvalidReadings(f"the batch of transaction {place} does not match its hash on the chain")
-            owner = vouching_owner(commitment, before.view, block.header.chain_id, self._scheme)
-            self._check_columns(batch, before, block.header, owner if owner and binds_signatures(batch) else None)
+            if keys is None:
+                owner = vouching_owner(commitment, before.view, block.header.chain_id, self._scheme)
+                self._check_columns(batch, before, block.header, owner if owner and binds_signatures(batch) else None)
+            elif not binds_signatures(batch):
+                self._check_signers(batch, keys, block.header.chain_id)
             self.oldest_s[height] = block.header.time_ms // 1000 - reading_rules(before.view).late_limit_s
             verified += batch.size
             self._batches += 1
@@ -91,6 +109,12 @@ class BatchAuditor:
             if not self._devices.belongs_to(columns.devices[place], owner):
                 check_signature(columns[place], keys[place], header.chain_id, self._scheme)
             self._dispute(columns[place].column, header.height, owner)
+
+    def _check_signers(self, batch: MeterBatch, keys: Mapping[str, Sequence[bytes]], chain_id: bytes) -> None:
+        for signed in batch.columns:
+            device = signed.column.device
+            if not any(signed.envelope.is_signed_by(key, chain_id, self._scheme) for key in keys.get(device, ())):
+                raise InvalidReadings(f"{device} has not signed its readings")
 
     def _dispute(self, column: Column, height: int, owner: str | None) -> None:
         self.readings_disputed += len(column.clocks_ms)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import sqlite3
-from collections import defaultdict
 from collections.abc import Sequence
 from dataclasses import replace
 
@@ -14,11 +13,11 @@ from coordinator.ledger.formats.column import SignedColumn
 from coordinator.ledger.formats.envelope import PAYLOAD_MAX, Envelope
 from coordinator.ledger.formats.messages import parse
 from coordinator.ledger.formats.receipt import DONE, Receipt
-from coordinator.ledger.formats.records import KEY, KeyHolder
 from coordinator.ledger.machine.handlers import READINGS
 from coordinator.ledger.machine.readings import reading_rules
 from coordinator.ledger.machine.state import LedgerState
 from coordinator.ledger.storage.reading_store import StoredReadings
+from coordinator.ledger.verification.audit_readings import all_device_keys
 from protos.gridaccord.v1 import ledger_pb2 as pb
 
 
@@ -29,11 +28,7 @@ class Format2Readings:
         self._stored = StoredReadings(connection)
         self._scheme = scheme
         self._kept_from_ms = last.header.time_ms - 1000 * reading_rules(last.view).late_limit_s
-        self._keys = defaultdict[str, list[bytes]](list)
-        for key, value in last.tree.items(KEY):
-            holder = KeyHolder.decode(value)
-            if holder.is_device:
-                self._keys[holder.name].append(key.removeprefix(KEY))
+        self._keys = all_device_keys(last)
 
     def check(self, block: Block, receipts: Sequence[Receipt]) -> tuple[int, int]:
         """Return the numbers of a block's verified and pruned readings. Raises InvalidReadings or StoreCorrupt."""

@@ -45,6 +45,7 @@ class Queries(StoreThread[TransactionIndex]):
             height = header.height
         block = store.block(height) if height <= store.state.header.height else None
         if block is None:
+            _check_kept(store, height)
             raise NotFound(f"no final block at height {height}; the chain is at height {store.state.header.height}")
         certificate = store.certificate(height)
         return pb.BlockReply(block=block.encode(), certificate=b"" if certificate is None else certificate.encode())
@@ -105,7 +106,9 @@ class Queries(StoreThread[TransactionIndex]):
 
         With `inclusion`, prove instead that the history contains the block at `height`. Raises NotFound.
         """
-        tree = self._now().history
+        store = self._now()
+        tree = store.history
+        _check_kept(store, height if inclusion else size - 1)
         if inclusion and height < tree.size:
             proof = tree.prove_inclusion(height, tree.size)
         elif not inclusion and 0 < size <= tree.size:
@@ -129,3 +132,9 @@ class Queries(StoreThread[TransactionIndex]):
             history=history,
             header=header.encode(),
         )
+
+
+def _check_kept(store: Store, height: int) -> None:
+    """Raise NotFound if a block is older than those that came with this node's snapshot."""
+    if (first := store.first_height) > 1 and 0 <= height < first:
+        raise NotFound(f"this node joined from a snapshot and has the blocks from height {first} on; ask another node")

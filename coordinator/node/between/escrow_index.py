@@ -60,6 +60,7 @@ class EscrowIndex:
     def catch_up(self, store: Store) -> None:
         """Add the final blocks that are not in the index yet."""
         tip = store.state.header.height
+        self._done = self._done or store.first_height - 1
         while self._done < tip:
             last = min(tip, self._done + _BLOCKS_PER_STEP)
             heights = range(self._done + 1, last + 1)

@@ -203,6 +203,8 @@ class ChainHost:
         floors = [record.view for record in recovered.records if isinstance(record, FloorRecord)]
         rejoins = must_rejoin or floors[-1:] == [NEVER]  # A restore notes the loss in the journal.
         self._log.info("opened", height=height, journal=recovered.message, rejoin=rejoins)
+        if snapshot_height := await asyncio.wrap_future(self.writer.submit(lambda: store.snapshot_height)):
+            self._log.info("ledger begins with a snapshot", height=snapshot_height)
         if not recovered.is_new:
             self._step(Recovered(recovered.records))
         self._step(Start(secrets.randbits(63) if must_rejoin else None))

@@ -34,7 +34,7 @@ class TransactionIndex:
     def catch_up(self, store: Store) -> None:
         """Index all blocks that are missing here."""
         row = self._connection.execute("SELECT height FROM done").fetchone()
-        first = 0 if row is None else row[0]
+        first = store.first_height - 1 if row is None else row[0]
         tip = store.state.header.height
         for height in range(first + 1, tip + 1):
             self.add(height, store.receipts(height))

@@ -40,6 +40,8 @@ from coordinator.node.setup.members import (
     write_first_files,
 )
 from coordinator.node.setup.setting_errors import explain
+from gridaccord.backup.snapshots import add_snapshots, install_snapshots
+from gridaccord.cli.audit_progress import audit_progress
 from gridaccord.cli.consortium.contents import encode_change
 from gridaccord.cli.consortium.serve import (
     FINAL_WITHIN_S,
@@ -94,6 +96,9 @@ def admit(
         typer.Option("-o", "--output", metavar="DIR", help="A new folder for the files that the member's node needs."),
     ] = None,
     address: Address = "",
+    snapshot: Annotated[
+        bool, typer.Option("--snapshot", help="Add snapshots to DIR, so that the node need not begin at genesis.")
+    ] = False,
 ) -> None:
     """Admit a new organization, or accept an existing member's new keys.
 
@@ -109,6 +114,8 @@ def admit(
     chains = chain or own
     if output is not None and output.exists():
         raise ConfigurationError(f"{output}: exists already; remove it, or choose another folder")
+    if snapshot and output is None:
+        raise ConfigurationError("--snapshot: the snapshots need a folder; add -o DIR")
 
     async def work(client: Client, opened: Home) -> None:
         known = await _known_chains(client)
@@ -130,15 +137,23 @@ def admit(
     # The folder is written last, so that the operator can repeat a command that has failed.
     if output is not None:
         write_first_files(opened, new, chains, output)
+        for line in add_snapshots(opened, output) if snapshot else ():
+            typer.echo(line)
         typer.echo(f"{output}: send this folder to {new.name}")
 
 
 def join(
     home: HomePath,
     folders: Annotated[list[Path], typer.Argument(metavar="DIR...", help="The folders from `gridaccord admit -o`.")],
+    quiet: Annotated[bool, typer.Option("--quiet", help="Show no progress.")] = False,
 ) -> None:
-    """Set up your node's folder with the files that other members created for you with `admit`."""
+    """Set up your node's folder with the files that other members created for you with `admit`.
+
+    If the folders have snapshots, this command checks them, and the node begins with them instead of genesis.
+    """
     settings = merge_first_files(home, folders)
+    for line in install_snapshots(Home(home), folders, audit_progress(quiet=quiet)):
+        typer.echo(line)
     for verb, chains in (("validates", settings.chains), ("follows", settings.follows)):
         if chains:
             typer.echo(f"{settings.name} {verb} {', '.join(chain.name for chain in chains)}")

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import json
 import time
-from collections.abc import Callable
 from dataclasses import asdict, replace
 from pathlib import Path
 from typing import Annotated
@@ -23,10 +22,10 @@ from coordinator.ledger.verification.audit import AuditReport, Finding
 from coordinator.ledger.verification.audit import audit as audit_ledger
 from coordinator.ledger.verification.trusted import TrustedCheckpoint
 from coordinator.node.setup.modules import MODULES
+from gridaccord.cli.audit_progress import audit_progress
 from gridaccord.results.run_ledgers import chain_file, is_region
 
 LEDGER_FILE = "ledger.sqlite"
-_PROGRESS_AFTER_S = 2.0
 _CHAIN_ID_DIGITS = 64
 
 LedgerPath = Annotated[
@@ -62,7 +61,7 @@ def audit(
     file = path / LEDGER_FILE if path.is_dir() else path
     trusted = None if checkpoint is None else TrustedCheckpoint.read(checkpoint)
     started = time.monotonic()
-    progress = _ignore if quiet else _Progress(time.monotonic)
+    progress = audit_progress(quiet=quiet)
     report = audit_ledger(file, MODULES, Ed25519Scheme(), chain_id=read_chain_id(chain_id), progress=progress)
     if trusted is not None and report.valid:
         report = replace(report, finding=_other_history(file, trusted))
@@ -99,7 +98,9 @@ def _wrong_bill(ledger: Path, report: AuditReport) -> Finding | None:
     region = read_region_history(chain)
     gate = RegionIntervals.of(region.view).gate
     late_s = reading_rules(region.view).late_limit_s
-    from_s = gate.start_s - late_s + 2 * gate.duration_s if gate and report.readings_pruned else 0
+    from_s = (
+        gate.start_s - late_s + 2 * gate.duration_s if gate and (report.readings_pruned or report.base_height) else 0
+    )
     wrong = check_energy(check, chain, region, from_s)
     return None if wrong is None else Finding("blocks", wrong.height, "bill", str(check.failures[0]))
 
@@ -117,11 +118,12 @@ def read_chain_id(text: str | None) -> bytes | None:
 
 
 def _show(report: AuditReport, seconds: float, *, trusted: bool) -> None:
+    first = f"snapshot at height {report.base_height}" if report.base_height else "genesis"
     pairs = {
         "ledger": report.path,
         "chain": f"{report.chain} {report.chain_id}"
         + ("" if trusted else " (from the file; check it with --chain-id)"),
-        "verified": f"genesis to height {report.height}, {_rate(report.blocks, 'blocks', seconds)}",
+        "verified": f"{first} to height {report.height}, {_rate(report.blocks, 'blocks', seconds)}",
         "transactions": f"{report.transactions:,}",
         "certificates": f"{report.certificates:,}",
         "readings": _rate(report.readings, "readings", seconds) + f"; {report.readings_pruned:,} pruned",
@@ -138,21 +140,3 @@ def _show(report: AuditReport, seconds: float, *, trusted: bool) -> None:
 def _rate(number: int, unit: str, seconds: float) -> str:
     rate = f", {number / seconds:,.0f}/s" if number and seconds > 0 else ""
     return f"{number:,} {unit}{rate}"
-
-
-def _ignore(report: AuditReport) -> None:
-    """Show no progress."""
-
-
-class _Progress:
-    """Prints a line on standard error every two seconds."""
-
-    def __init__(self, clock: Callable[[], float]) -> None:
-        self._clock = clock
-        self._last = clock()
-
-    def __call__(self, report: AuditReport) -> None:
-        now = self._clock()
-        if now - self._last >= _PROGRESS_AFTER_S:
-            self._last = now
-            typer.echo(f"height {report.height:,}, {report.readings:,} readings", err=True)

@@ -115,9 +115,9 @@ class _Ledger:
 
     def latest(self, height: int, find: Callable[[Block, Sequence[Receipt]], Iterator[_T]]) -> tuple[int, _T] | None:
         """Call `find` on each block, backwards from `height`. Return the most recent match with its block's height."""
-        for at in range(height, 0, -1):
+        for at in range(height, self.store.first_height - 1, -1):
             block = self.store.block(at)
-            assert block is not None, "a ledger has all blocks up to its last one"
+            assert block is not None, "a ledger has all blocks from its first to its last one"
             for item in reversed([*find(block, self.store.receipts(at))]):
                 return at, item
         return None
@@ -141,12 +141,13 @@ def _links(
     yield from _readings(region, interval, device, resource)
     if position.version:
         yield _bill(region, interval, resource, position)
-    height = next(
+    heights = (
         receipt.height
         for receipt in region.store.receipts_with(DISPATCH_EVENT.encode())
         for event in receipt.events
         if event.kind == DISPATCH_EVENT and Dispatch.decode(event.payload).interval == interval
     )
+    height = _existing(next(heights, None))
     power = f"{'withdraw' if position.power_w < 0 else 'inject'} {decimal(position.power_w)} MW"
     _, schedule = _existing(region.statement(height, interval, Step.SCHEDULE))
     has_offer = any(row.resource == resource for row in Schedule.decode(schedule.message).rows)
@@ -245,5 +246,6 @@ def offer_text(curve: Curve) -> str:
 
 
 def _existing(found: _T | None) -> _T:
-    assert found is not None, "an interval with a schedule has its statements, offers and certificates"
+    if found is None:
+        raise RunError("the evidence is older than this ledger's blocks; ask a node that did not join from a snapshot")
     return found

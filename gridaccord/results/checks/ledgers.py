@@ -55,6 +55,10 @@ class LedgerChecks:
         report = self._audits[chain.name].result()
         finding = "" if report.finding is None else str(report.finding)
         self.audits.add_condition(report.valid, None, "", chain.name, finding)
+        if report.base_height:
+            self.audits.add_condition(
+                False, None, "", chain.name, "the ledger begins with a snapshot, not with genesis"
+            )
         for line in report.disputed:
             self.audits.add_condition(False, None, "", chain.name, line)
         common = min(copy.height for copy in copies.values())

@@ -1,0 +1,139 @@
+"""A snapshot continues like the whole ledger, and the audit refuses it after any change."""
+
+from __future__ import annotations
+
+import shutil
+import sqlite3
+from contextlib import closing
+from dataclasses import replace
+
+import pytest
+
+from coordinator.ledger.errors import InvalidProof
+from coordinator.ledger.formats.history import verify_consistency, verify_inclusion
+from coordinator.ledger.formats.meter_batch import MeterBatch
+from coordinator.ledger.storage import snapshot
+from coordinator.ledger.storage.snapshot import write_snapshot
+from coordinator.ledger.storage.store import Store
+from coordinator.ledger.verification.audit import audit
+from coordinator.ledger.verification.trusted import TrustedCheckpoint
+from tests.coordinator.ledger.support import QUARTER_S, TIME_MS, Chain
+
+START_S, WINDOW_S = TIME_MS // 1000, 4 * QUARTER_S
+
+
+def grow(chain: Chain, quarters: int):
+    """Add a payment and a reading for each quarter of an hour. Return the blocks."""
+    blocks = []
+    for _ in range(quarters):
+        number = chain.state.header.height // 2
+        end_s = START_S + (number + 1) * QUARTER_S
+        batch = MeterBatch(bytes([number]) * 16, (chain.column("meter-a", end_s - QUARTER_S, [number]),))
+        blocks.append(chain.make(chain.pay("alice", "bob", 1), certified=False, time_ms=end_s * 1000))
+        blocks.append(chain.make(chain.readings("alice", batch), batches={0: batch}))
+    chain.store.commit(blocks)
+    chain.store.prune_readings(WINDOW_S + 60)
+    return blocks
+
+
+def chain_in(folder, **options) -> Chain:
+    parameters = {"late_limit_s": str(WINDOW_S)}
+    return Chain(real=False, path=folder / "ledger.sqlite", epoch_length=4, parameters=parameters, **options)
+
+
+def audited(chain: Chain, path):
+    return audit(path, chain.modules, chain.scheme, chain_id=chain.chain_id)
+
+
+@pytest.fixture(scope="module")
+def good(tmp_path_factory):
+    chain = chain_in(folder := tmp_path_factory.mktemp("snapshot"))
+    with chain.store:
+        grow(chain, 11)
+        write_snapshot(chain.path, folder / "snapshot.sqlite")
+    return chain, folder / "snapshot.sqlite"
+
+
+@pytest.mark.parametrize(("quarters", "first"), [(1, 1), (6, 2), (9, 8), (10, 10)])
+def test_a_snapshot_continues_like_the_whole_ledger(tmp_path, quarters, first):
+    chain, path = chain_in(tmp_path), tmp_path / "snapshot.sqlite"
+    with chain.store:
+        grow(chain, quarters)
+        write_snapshot(chain.path, path)
+        with Store.open(path) as store:
+            store.commit(grow(chain, 3))
+            assert (store.first_height, store.snapshot_height) == (first, 2 * quarters)
+            assert (store.state.header, store.state.history) == (chain.state.header, chain.state.history)
+            history, whole = store.history, chain.store.history
+            for header in store.headers(first, 100):
+                size = header.height
+                verify_inclusion(whole.root, whole.size, size, header.digest, history.prove_inclusion(size, whole.size))
+                proof = history.prove_consistency(size, whole.size)
+                verify_consistency(size, whole.size, header.history_root, whole.root, proof)
+    report = audited(chain, path)
+    assert (report.finding, report.base_height, report.height) == (None, 2 * quarters, 2 * quarters + 6)
+    assert f"blocks from height {first} on" in report.scope
+    write_snapshot(path, tmp_path / "next.sqlite")
+    report = audited(chain, tmp_path / "next.sqlite")
+    assert (report.finding, report.base_height) == (None, 2 * quarters + 6)
+
+
+def changed(value):
+    if isinstance(value, bytes):
+        return value[:-1] + bytes([value[-1] ^ 1]) if value else b"x"
+    return value + (1 if isinstance(value, int) else "x")
+
+
+def test_the_audit_refuses_a_changed_value_or_a_missing_row_in_any_table(good, tmp_path):
+    (chain, intact), path, tried = good, tmp_path / "changed.sqlite", 0
+    assert audited(chain, intact).valid
+    with closing(sqlite3.connect(intact)) as source:
+        for (table,) in source.execute("SELECT name FROM sqlite_schema WHERE type = 'table'").fetchall():
+            cursor = source.execute(f"SELECT * FROM {table}")
+            rows, names = cursor.fetchall(), [column[0] for column in cursor.description]
+            where = " AND ".join(f"{name} = ?" for name in names)
+            for row in rows[-1:] + rows[:1]:
+                edits = [
+                    (f"UPDATE OR REPLACE {table} SET {n} = ?", (changed(v),)) for n, v in zip(names, row, strict=True)
+                ]
+                for statement, values in [*edits, (f"DELETE FROM {table}", ())]:
+                    shutil.copy(intact, path)
+                    with closing(sqlite3.connect(path)) as connection, connection:
+                        connection.execute("PRAGMA synchronous = OFF")
+                        edited = connection.execute(f"{statement} WHERE {where}", (*values, *row))
+                        assert edited.rowcount == 1
+                    assert not audited(chain, path).valid, f"{statement} in {row}"
+                    tried += 1
+    assert tried > 60
+
+
+def test_a_snapshot_must_have_all_blocks_of_the_correction_window(good, tmp_path, monkeypatch):
+    chain, _ = good
+    monkeypatch.setattr(snapshot, "_first_kept", lambda store, needed_height: 20)
+    write_snapshot(chain.path, tmp_path / "short.sqlite")
+    assert "its readings can still change bills" in audited(chain, tmp_path / "short.sqlite").finding.reason
+
+
+def test_other_validators_cannot_sign_a_snapshot(tmp_path, monkeypatch):
+    """The forger has the chain's genesis, but only keys of its own."""
+    chain = chain_in(tmp_path)
+    genuine = chain.certificate
+
+    def forged(header, validators):
+        found = genuine(header, validators)
+        return replace(found, signatures=tuple(chain.signer("carol").sign(header.digest) for _ in found.signers))
+
+    with chain.store:
+        grow(chain, 8)
+        monkeypatch.setattr(chain, "certificate", forged)
+        grow(chain, 1)
+        write_snapshot(chain.path, tmp_path / "forged.sqlite")
+    finding = audited(chain, tmp_path / "forged.sqlite").finding
+    assert (finding.table, finding.height) == ("certificates", 18)
+
+
+def test_a_checkpoint_must_not_be_older_than_the_snapshot(good):
+    with Store.open(good[1], read_only=True) as store:
+        TrustedCheckpoint.of(store).check_ledger(store)
+        with pytest.raises(InvalidProof, match="older than the snapshot"):
+            replace(TrustedCheckpoint.of(store), size=3).check_ledger(store)
