@@ -88,9 +88,18 @@ def processes(root: int) -> dict[int, Role]:
 
 def peak_mb(process: int) -> float:
     """Return the largest resident set of a process, or 0 if the process has ended."""
+    return _status_mb(process, "VmHWM:")
+
+
+def private_mb(process: int) -> float:
+    """Return the resident memory of a process now, without libraries and other files, or 0 if it has ended."""
+    return _status_mb(process, "RssAnon:")
+
+
+def _status_mb(process: int, field: str) -> float:
     with suppress(OSError):
         for line in (_PROC / str(process) / "status").read_text(encoding="utf-8").splitlines():
-            if line.startswith("VmHWM:"):
+            if line.startswith(field):
                 return int(line.split()[1]) * 1024 / 1e6
     return 0.0
 

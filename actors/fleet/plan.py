@@ -10,7 +10,7 @@ Power is in W, and is positive for injection. Energy is in Wh, and prices are in
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from enum import IntEnum
 from functools import cached_property
@@ -112,7 +112,7 @@ class PlannedResource:
     """
 
     name: str
-    curves: tuple[Curve, ...]
+    curves: Sequence[Curve]
     injected: bool
     withdrawn: int = 0
     feeder: bool = False

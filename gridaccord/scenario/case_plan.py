@@ -11,9 +11,11 @@ plus a random error.
 from __future__ import annotations
 
 import hashlib
+from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
+from actors.fleet.curves import Curves
 from actors.fleet.errors import FleetError
 from actors.fleet.plan import PER_MILLE, FleetPlan, Late, Lying, PlannedResource, PlannedStore, PlannedStrategy
 from coordinator.interval.statements.schedules import Curve
@@ -183,27 +185,30 @@ Placed = dict[str, tuple[PlannedResource, str]]
 
 def _units(case: Case, markets: Sequence[MarketInterval], parameters: FleetParameters) -> Placed:
     strategy_of = {case.grid.resource_names[strategy.unit]: strategy for strategy in parameters.strategies}
-    curves: dict[str, list[Curve]] = {}
+    curves, withdrawing = defaultdict[str, Curves](Curves), set[str]()
     bus_of: dict[str, str] = {}
     for market in markets:
         for offer in parameters.unit_offers(case, market):
             name, curve = offer.id, Curve.of(offer)
-            curves.setdefault(name, []).append(curve)
+            curves[name].append(curve)
+            if curve.lowest_w < 0:
+                withdrawing.add(name)
             bus_of[name] = offer.bus
     found = {}
     for name, offered in curves.items():
-        withdraws = any(curve.lowest_w < 0 for curve in offered)
         found[name] = (
-            PlannedResource(name, tuple(offered), True, int(withdraws), strategy=strategy_of.get(name)),
+            PlannedResource(name, offered, True, int(name in withdrawing), strategy=strategy_of.get(name)),
             bus_of[name],
         )
     return found
 
 
 def _loads(case: Case, markets: Sequence[MarketInterval], parameters: FleetParameters, households: int) -> Placed:
-    demand = [interval_demand_w(case.grid, market) for market in markets]
     flexible = (parameters.flexible_per_mille, parameters.willingness_micro_per_mwh)
-    curves = {bus: tuple(load_curve(given[bus], *flexible) for given in demand) for bus in case.load_buses}
+    curves = {bus: Curves() for bus in case.load_buses}
+    for demand_w in (interval_demand_w(case.grid, market) for market in markets):
+        for bus, offered in curves.items():
+            offered.append(load_curve(demand_w[bus], *flexible))
     injecting = [bus for bus, offered in curves.items() if any(curve.highest_w > 0 for curve in offered)]
     households -= len(injecting)
     if households < len(curves):

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Mapping, Sequence
+from array import array
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
 from typing import TypeVar
@@ -22,6 +23,28 @@ from topology.varying import Values, is_off, varied
 SECONDS_PER_HOUR = 3600
 _POWERS = ("demand", "available", "must_take")
 _Name = TypeVar("_Name")
+
+
+class Row(Mapping[_Name, float]):
+    """The numbers of one interval by name. All rows of a table share `places`, so a row needs 8 bytes a number."""
+
+    __slots__ = ("_numbers", "_places")
+
+    def __init__(self, places: Mapping[_Name, int], numbers: Iterable[float]) -> None:
+        self._places = places
+        self._numbers = array("d", numbers)
+
+    def __getitem__(self, name: _Name) -> float:
+        return self._numbers[self._places[name]]
+
+    def __iter__(self) -> Iterator[_Name]:
+        return iter(self._places)
+
+    def __len__(self) -> int:
+        return len(self._places)
+
+    def __repr__(self) -> str:
+        return repr(dict(self))
 
 
 @dataclass(frozen=True)
@@ -77,9 +100,10 @@ def market_intervals(case: Case, source: str) -> tuple[MarketInterval, ...]:
     return tuple(map(MarketInterval, *times, demand, available, must_take, changes, weights, day_ahead))
 
 
-def _by_interval(columns: Mapping[_Name, FloatArray | Sequence[float]], count: int) -> list[dict[_Name, float]]:
+def _by_interval(columns: Mapping[_Name, FloatArray | Sequence[float]], count: int) -> list[Mapping[_Name, float]]:
     rows = np.array(list(columns.values())).reshape(len(columns), count).T
-    return [dict(zip(columns, row.tolist(), strict=True)) for row in rows]
+    places = {name: place for place, name in enumerate(columns)}
+    return [Row(places, row.tolist()) if places else {} for row in rows]
 
 
 def run_intervals(case: Case, source: str, hours: int | None) -> tuple[MarketInterval, ...]:

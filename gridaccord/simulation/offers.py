@@ -76,7 +76,9 @@ class OfferTables:
         at_first = {offer.id: Curve.of(offer) for offer in parameters.unit_offers(case, first)}
         found = {one.id: self._unit_row(one, costs.get(one.id), at_first[names[one.id]]) for one in units}
         rows = {names[unit]: row for unit, row in found.items() if row and unit not in strategic}
-        self.curves = {names[unit]: self._curves_of(row) for unit, row in found.items() if row and unit in strategic}
+        self.curves: dict[str, Sequence[Curve]] = {
+            names[unit]: self._curves_of(row) for unit, row in found.items() if row and unit in strategic
+        }
         self.curves |= self._other_units([one for one in units if found[one.id] is None])
         of_plans = (one for plan in market.plans.values() for one in plan.resources)
         self.curves |= {one.name: one.curves for one in of_plans if one.name in planned}

@@ -64,7 +64,7 @@ class Study(Strict):
     foresight: bool = True
     """Also compute `foresight_cost`, the lowest possible cost if all intervals were known in advance.
 
-    This needs a lot of memory if the scenario covers several weeks.
+    This needs a lot of memory if stores hold their energy for several weeks.
     """
 
 

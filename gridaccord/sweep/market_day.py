@@ -31,7 +31,7 @@ from coordinator.market.offers import MICRO
 from coordinator.market.refinement import refined
 from coordinator.market.sites import electric_shares
 from gridaccord.scenario.case_plan import buses_of_resources
-from gridaccord.scenario.cases import MarketInterval
+from gridaccord.scenario.cases import MarketInterval, Row
 from gridaccord.scenario.day_ahead.planning import Account, planned_days
 from gridaccord.scenario.market import ScenarioMarket, market_of
 from gridaccord.scenario.scenario import Scenario
@@ -168,6 +168,7 @@ class _Regions:
         self.results: dict[int, dict[str, tuple[int, float]]] = {}
         self._fleets = [Resources(market.plans[region.name]) for region in cut.regions]
         self._stores = [store for region in cut.regions for store in market.plans[region.name].stores]
+        self._places: dict[str, int] = {}
         self._honest = honest_offers(market.plans.values())
         buses = buses_of_resources(market.case, market.parameters)
         self.resources = {name: Resource(bus, "") for name, bus in buses.items()}
@@ -238,10 +239,12 @@ class _Regions:
         units = [(row, cost) for row, cost in priced if not row.resource.startswith((LOAD, *STORES))]
         regions = zip(market.cut.regions, schedules, strict=True)
         prices = {region.name: scheduled_lmp(rows, shares) for region, rows in regions}
+        profits = {row.resource: profit(cost, row.power_w, per_mwh(row.price)) for row, cost in units}
+        self._places = self._places or {name: place for place, name in enumerate(profits)}
         return IntervalFigures(
             hours=timed.hours,
             operation=operation((row.resource, curve, row.power_w) for row, curve in priced),
-            profits={row.resource: profit(cost, row.power_w, per_mwh(row.price)) for row, cost in units},
+            profits=Row(self._places, (profits[name] for name in self._places)),
             objective=cleared.objective_micro_per_h / MICRO,
             central=central.objective_micro_per_h / MICRO,
             rounds=cleared.rounds,
