@@ -75,8 +75,14 @@ class HostCluster:
             time.sleep(0.05)
 
     def wait_for_workers(self) -> None:
-        """Wait until the head has started Ray on all workers. It also does so after a worker's failure."""
+        """Wait until Ray runs on all workers."""
         self.do("on", HEAD, f"python -c {shlex.quote(_COUNT_NODES)}")
+
+    def restart_ray(self, host: int) -> None:
+        """Start Ray afresh on a worker, with the commands of `cluster.yaml`."""
+        config = yaml.safe_load((self.home(HEAD) / "cluster.yaml").read_text(encoding="utf-8"))
+        commands = "; ".join(config["worker_start_ray_commands"])
+        self.do("on", host, f"export RAY_HEAD_IP={config['provider']['head_ip']}; {commands}")
 
     def launch(self) -> None:
         """Create the hosts, and start Ray on them."""
@@ -86,6 +92,8 @@ class HostCluster:
         with (self.home(HEAD) / ".profile").open("a", encoding="utf-8") as profile:
             # The second variable keeps Ray from looking up the route to a public name server.
             profile.write("export RAY_AUTH_MODE=token RAY_ENABLE_WINDOWS_OR_OSX_CLUSTER=0\n")
+            # Otherwise the head restarts a failed worker at times of its own choosing, even during the next run.
+            profile.write("export AUTOSCALER_HEARTBEAT_TIMEOUT_S=86400\n")
         text = (ROOT / "cluster.yaml").read_text(encoding="utf-8")
         for host in (HEAD, *WORKERS):
             text = text.replace(f"192.0.2.{9 + host}", f"10.213.0.{host}")

@@ -53,7 +53,7 @@ def _seconds_to(run: Path, kind: str) -> float:
 
 
 def _start_with_all_nodes(cluster: HostCluster, name: str) -> subprocess.Popen[bytes]:
-    """Start a run in which every node takes part. Ray may restart a worker once more just after its return."""
+    """Start a run in which every node takes part. On a busy machine, a node may start too late."""
     for _ in range(ATTEMPTS):
         cluster.wait_for_workers()
         process = cluster.gridaccord(f"run {SCENARIO} -o {name}")
@@ -72,6 +72,7 @@ def _disturbed_run(cluster: HostCluster, name: str, failure: str, host: int, aft
     cluster.do(failure, host)
     cluster.finish(process)
     cluster.do(REMEDIES[failure], host)
+    cluster.restart_ray(host)
     return cluster.home(HEAD) / name
 
 

@@ -8,7 +8,7 @@ import pytest
 from actors.cluster.machines.homes import elsewhere
 from benchmarks.host_cluster import HEAD, WORKERS, host_cluster
 from benchmarks.interruptions import RunProcess, differences
-from benchmarks.lost_hosts import ATTEMPTS, SCENARIO, sweep_rows, write_inputs
+from benchmarks.lost_hosts import SCENARIO, sweep_rows, write_inputs
 from gridaccord.results.checks.verification import verify
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux" or os.geteuid() != 0, reason="creates network namespaces")
@@ -31,10 +31,8 @@ def test_a_run_loses_a_host_but_no_result_and_no_ledger(tmp_path):
         assert verify(run).unchecked == ("the ledgers of bravo: hub is missing, coast is missing, valley is missing",)
         assert elsewhere(run / "consortium/bravo").host == "10.213.0.2"
 
-        # Ray may restart a worker once more just after its return.
-        for _ in range(ATTEMPTS):
-            if elsewhere(run / "consortium/bravo"):
-                cluster.wait_for_workers()
-                cluster.finish(cluster.gridaccord(f"run {SCENARIO} -o run --resume"))
+        cluster.restart_ray(2)
+        cluster.wait_for_workers()
+        cluster.finish(cluster.gridaccord(f"run {SCENARIO} -o run --resume"))
         assert {chain.agreeing for chain in verify(run).chains} == {("alpha", "bravo", "charlie", "delta")}
         assert not [path for host in WORKERS for path in (cluster.home(host) / ".local/state/gridaccord").iterdir()]
