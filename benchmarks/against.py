@@ -124,7 +124,7 @@ def _row(name: str, measured: str, before: float, now: float, aim: float | None,
 
 
 def compare_day(earlier: Path, folder: Path) -> Iterator[Row]:
-    """Compare the runs of `examples/rts_gmlc/day.yaml`. The secure day of `make run` must take no longer than before."""
+    """Compare the runs of `examples/rts_gmlc/day.yaml`. The secure day must take no longer than it did."""
     day, secure = (
         yaml.safe_load((CASE.parent / name).read_text(encoding="utf-8")) | {"case": str(CASE)}
         for name in ("day.yaml", "secure_day.yaml")
