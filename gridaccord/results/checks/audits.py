@@ -11,9 +11,11 @@ import subprocess
 import sys
 from collections.abc import Iterator, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
+from coordinator.ledger.errors import StoreError
+from coordinator.ledger.storage.database import open_database
 from coordinator.ledger.verification.audit import AuditReport, Finding
 from gridaccord.results.errors import RunError
 from gridaccord.results.run_ledgers import ChainFile
@@ -28,6 +30,7 @@ class _Worker:
 
     def __init__(self, chains: Sequence[ChainFile], mode: str) -> None:
         self.files = {chain.path: _stat(chain.path) for chain in chains}
+        self._mode = mode
         arguments = (text for chain in chains for text in (str(chain.path), chain.genesis.chain_id.hex()))
         command = [sys.executable, "-P", "-m", audit_worker.__name__, mode, *arguments]
         pipe = subprocess.PIPE
@@ -53,6 +56,11 @@ class _Worker:
         """Wait for the end of the process, and close its pipes."""
         with self._process:
             self._process.wait()
+        # A node that stops while another process reads its ledger leaves the last blocks in SQLite's log. The last
+        # connection that can write moves them into the ledger's file.
+        for path in self.files if self._mode == audit_worker.FOLLOW else ():
+            with suppress(StoreError):
+                open_database(path).close()
 
 
 def _stat(path: Path) -> os.stat_result:

@@ -62,5 +62,6 @@ def test_slow_readings_hold_up_no_market_and_survive_an_interruption(
     assert result.prices.equals(expected.prices)
     assert not of_kind(events(result.folder), "refused_readings")
     assert [one["readings"] for one in of_kind(events(result.folder), "interval_ended")] == [80, 40, 40]
+    assert not any(file.stat().st_size for file in result.folder.rglob("*-wal"))
     assert modes[0] == audit_worker.FOLLOW
     assert all(proof.blocks == proof.height for proof in result.verification.chains)
