@@ -27,19 +27,16 @@ from topology.errors import GridError
 from topology.regions import Interconnection, RegionGrid
 
 
-class KronReduction:
-    """The reduction of one region's network to its boundary. Injections are in W, angles in rad, rows in W/rad."""
+class LaplacianReduction:
+    """The reduction of a Laplacian to its boundary buses. Injections are in W, angles in rad, rows in W/rad."""
 
-    def __init__(self, region: RegionGrid) -> None:
-        network = region.network
-        self._network = network
-        self.boundary = region.boundary
-        interior = np.ones(network.bus_count, dtype=np.bool_)
+    def __init__(self, laplacian: sp.csr_matrix, boundary: IntArray, name: str) -> None:
+        self.boundary, self._bus_count = boundary, laplacian.shape[0]
+        interior = np.ones(self._bus_count, dtype=np.bool_)
         interior[self.boundary] = False
         self._interior = np.flatnonzero(interior)
-        laplacian = sp.csr_matrix(network.laplacian)
         inner_rows = laplacian[self._interior]
-        self._solve = factorized(sp.csc_matrix(inner_rows[:, self._interior]), network.name)
+        self._solve = factorized(sp.csc_matrix(inner_rows[:, self._interior]), name)
         to_boundary = inner_rows[:, self.boundary].toarray()
         self._transfer = self._solve(to_boundary)
         outer = laplacian[self.boundary][:, self.boundary].toarray()
@@ -59,36 +56,54 @@ class KronReduction:
 
         The result has the shape (flowgates, buses). For the region's own lines, the caller adds `private_rows`.
         """
-        factors = np.empty((len(boundary_rows), self._network.bus_count))
+        factors = np.empty((len(boundary_rows), self._bus_count))
         factors[:, self.boundary] = boundary_rows
         factors[:, self._interior] = -(boundary_rows @ self._transfer.T)
         return factors
 
     def angles(self, injection: FloatArray, boundary_angles: FloatArray) -> FloatArray:
         """Return the angles of all buses of the region, given the angles of its boundary buses."""
-        angles = np.empty(self._network.bus_count)
+        angles = np.empty(self._bus_count)
         angles[self.boundary] = boundary_angles
         angles[self._interior] = self._solve(injection[self._interior]) - self._transfer @ boundary_angles
         return angles
 
+    def rows_by_boundary_angle(self, ends: sp.csc_matrix) -> FloatArray:
+        """Return how flows change with each boundary angle. `ends` says how they change with the angle of every bus."""
+        return np.asarray(ends[:, self.boundary].toarray() - ends[:, self._interior] @ self._transfer)
+
+    def rows_by_injection(self, ends: sp.csc_matrix) -> FloatArray:
+        """Return the same flows per injection at each bus, at fixed boundary angles."""
+        rows = np.zeros(ends.shape)
+        rows[:, self._interior] = self._solve(ends[:, self._interior].T.toarray()).T
+        return rows
+
+
+class KronReduction(LaplacianReduction):
+    """The reduction of one region's network to its boundary."""
+
+    def __init__(self, region: RegionGrid) -> None:
+        self._network = region.network
+        super().__init__(sp.csr_matrix(region.network.laplacian), region.boundary, region.network.name)
+
     def boundary_rows(self, branches: IntArray) -> FloatArray:
         """Return how these lines' flows change with each boundary angle, in W/rad; shape (branches, boundary)."""
-        return self._boundary_rows(self._weighted_ends(branches))
+        return self.rows_by_boundary_angle(self._weighted_ends(branches))
 
     def private_rows(self, branches: IntArray) -> FloatArray:
         """Return the flow on these lines per injection at each bus of the region, at fixed boundary angles.
 
         The shape is (branches, buses).
         """
-        return self._private_rows(self._weighted_ends(branches))
+        return self.rows_by_injection(self._weighted_ends(branches))
 
     def combined_boundary_rows(self, weights: FloatArray) -> FloatArray:
         """Like `boundary_rows`, for weighted sums of all lines' flows. `weights` has the shape (sums, branches)."""
-        return self._boundary_rows(sp.csc_matrix(weights @ self._all_ends))
+        return self.rows_by_boundary_angle(sp.csc_matrix(weights @ self._all_ends))
 
     def combined_private_rows(self, weights: FloatArray) -> FloatArray:
         """Like `private_rows`, for weighted sums of all lines' flows."""
-        return self._private_rows(sp.csc_matrix(weights @ self._all_ends))
+        return self.rows_by_injection(sp.csc_matrix(weights @ self._all_ends))
 
     def interior_response(self, branches: IntArray) -> FloatArray:
         """Return the flow on every line if each of these lines' susceptance is sent between its ends, as a power.
@@ -96,14 +111,6 @@ class KronReduction:
         The boundary angles stay fixed. The shape is (all branches, `branches`).
         """
         return np.asarray(self._all_ends @ self.private_rows(branches).T)
-
-    def _boundary_rows(self, ends: sp.csc_matrix) -> FloatArray:
-        return np.asarray(ends[:, self.boundary].toarray() - ends[:, self._interior] @ self._transfer)
-
-    def _private_rows(self, ends: sp.csc_matrix) -> FloatArray:
-        rows = np.zeros(ends.shape)
-        rows[:, self._interior] = self._solve(ends[:, self._interior].T.toarray()).T
-        return rows
 
     @cached_property
     def _all_ends(self) -> sp.csc_matrix:

@@ -17,4 +17,5 @@ central            central clearing with full information, the reference for the
 refinement         places the steps of quadratic costs where the optimum lies
 alone              clearing of a single region without the others
 coupling/          clearing by regions that keep their networks and offers private
+tree/              coupling in groups of regions, for grids with very many regions
 """

@@ -54,8 +54,16 @@ class ProtocolError(GridAccordError, ValueError):
     """A message that breaks the protocol. The text names the region that sent it (or the hub) and what is wrong."""
 
     def __init__(self, region: int, problem: str) -> None:
-        self.region = region
+        self.region, self.problem = region, problem
         super().__init__(f"{'hub' if region < 0 else f'region {region}'}: {problem}")
+
+
+class TreeMessageError(GridAccordError, ValueError):
+    """A message in a tree that breaks the protocol. `sender` is the name of a region or a group."""
+
+    def __init__(self, sender: str, receiver: str, problem: str) -> None:
+        self.sender = sender
+        super().__init__(f"{receiver} refuses a message from {sender}: {problem}")
 
 
 class RoundLimitError(GridAccordError, RuntimeError):

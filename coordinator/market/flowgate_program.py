@@ -33,6 +33,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 import numpy as np
+import scipy.sparse as sp
 
 from coordinator.market.component_balance import ComponentBalance
 from coordinator.market.errors import InfeasibleError
@@ -48,6 +49,7 @@ DUAL_NOISE_MICRO = 0.02
 DUAL_NOISE_SHARE = 1e-12
 """Shadow prices below this share of the largest one also count as zero."""
 FEW_GATES = 48
+_FEW_COLUMNS = 50
 LAZY_TOLERANCE_W = 0.25
 MISS_W = 4.0
 """If a solution violates a row by more than this, the program is solved again, more accurately."""
@@ -57,6 +59,10 @@ DISPLACEMENT_MAX_W = 63
 GATE_EXTRA_W = 48
 LOSS_ROW = "losses/"
 """The beginning of the names of rows for losses."""
+BUS_ROW = "bus/"
+"""The beginning of the names of rows that balance a boundary bus, in a program that has angles as columns."""
+_BUS_PRICE_FACTOR = 100.0
+"""Missing a bus's balance costs this multiple of the line violation price, which is beyond the range of prices."""
 
 
 def imbalance_price_factor(balance: ComponentBalance) -> float:
@@ -74,11 +80,11 @@ def displacements_w(seed: bytes, row_names: Sequence[str], balances: int) -> Int
     """Return each row's displacement. A balance moves up or down by 16 to 63 W; a limit widens by 64 to 111 W.
 
     Displacing a balance can send up to 63 W more over a line that is already full. Limits widen by more than that, to
-    make room for this flow. A row for losses is an equation, and stays as it is.
+    make room for this flow. The rows for losses and buses are equations, and stay as they are.
     """
     balance = [_displacement_w(seed, name) for name in row_names[:balances]]
     gates = [
-        0 if name.startswith(LOSS_ROW) else abs(_displacement_w(seed, name)) + GATE_EXTRA_W
+        0 if name.startswith((LOSS_ROW, BUS_ROW)) else abs(_displacement_w(seed, name)) + GATE_EXTRA_W
         for name in row_names[balances:]
     ]
     return np.array(balance + gates, dtype=np.int64)
@@ -104,7 +110,7 @@ class FlowgateProgram:
     lower_w: FloatArray
     upper_w: FloatArray
     balance: ComponentBalance
-    factors: FloatArray
+    factors: FloatArray | sp.csr_matrix
     base_w: FloatArray
     gate_base_w: FloatArray
     gate_min_w: FloatArray
@@ -137,16 +143,18 @@ class Optimum:
     balance_sign: IntArray
 
 
-def solve_flowgates(program: FlowgateProgram, seed: bytes, likely: BoolArray | None = None) -> Optimum:
+def solve_flowgates(
+    program: FlowgateProgram, seed: bytes, likely: BoolArray | None = None, first: IntArray | None = None
+) -> Optimum:
     """Return the optimal quantities, with prices chosen by the price rule.
 
     The quantities come from the program itself. The prices come from the same program with displaced right-hand sides.
     If there are many flowgates, the solver begins with only those that are `likely` to bind. It then adds any
     overloaded flowgates and solves again, until no more are found. The result is therefore the optimum of the whole
-    program.
+    program. In the same way, the solver can begin with only the `first` columns. Zero must be a bound of all others.
     """
     shift = displacements_w(seed, program.row_names, program.component_count).astype(np.float64)
-    model = _LazyProgram(program, likely)
+    model = _LazyProgram(program, likely, first)
     plain = model.solve_or_relax(np.zeros_like(shift))
     balances = program.component_count
     short = np.sign(-plain.imbalance_w) * (np.abs(plain.imbalance_w) > LAZY_TOLERANCE_W)
@@ -214,27 +222,35 @@ class _LazySolution:
 
 
 class _LazyProgram:
-    """The program, with flowgates added to the solver only when they are needed.
+    """The program, with flowgates and columns added to the solver only when they are needed.
 
     Each row has two slack columns, one for each direction. They let a solution violate the row, at a penalty.
     """
 
-    def __init__(self, program: FlowgateProgram, likely: BoolArray | None) -> None:
-        self._program = program
-        gates, components = len(program.factors), program.component_count
+    def __init__(self, program: FlowgateProgram, likely: BoolArray | None, first: IntArray | None) -> None:
+        self._program, self._balances = program, program.balance.matrix_with_slacks()
+        self._columns = own = np.arange(program.balance.columns) if first is None else first
+        self._places = np.arange(len(own))
+        """The solver's number for each of the program's `_columns`."""
+        gates, components = len(program.gate_base_w), program.component_count
         self._rows = np.arange(gates) if likely is None or gates <= FEW_GATES else np.flatnonzero(likely)
         penalty = np.full(components, self._line_price * imbalance_price_factor(program.balance))
         lower, upper = self._balance_bounds(np.zeros(components + gates))
         self._model = LinearProgram(
-            cost=np.concatenate([program.price_micro_per_mwh / MICRO, penalty, penalty]),
-            matrix=program.balance.matrix_with_slacks(),
+            cost=np.concatenate([program.price_micro_per_mwh[own] / MICRO, penalty, penalty]),
+            matrix=self._balances
+            if first is None
+            else self._balances[:, np.append(own, np.arange(-2 * components, 0))],
             row_lower=lower,
             row_upper=upper,
-            column_lower=np.concatenate([program.lower_w / POWER_UNIT_W, np.zeros(2 * components)]),
-            column_upper=np.concatenate([program.upper_w / POWER_UNIT_W, self._slack_upper()]),
+            column_lower=np.concatenate([program.lower_w[own] / POWER_UNIT_W, np.zeros(2 * components)]),
+            column_upper=np.concatenate([program.upper_w[own] / POWER_UNIT_W, self._slack_upper()]),
             presolve=False,
         )
-        self._blocks: list[int] = []
+        if len(own) < program.balance.columns:
+            self._model.expect_new_columns()
+        self._blocks = [(len(own), components)]
+        """The first column and the number of rows of each block of slack columns."""
         self._append(self._rows, np.zeros(components + gates))
 
     def _slack_upper(self) -> FloatArray:
@@ -260,9 +276,33 @@ class _LazyProgram:
 
     def _append(self, gates: IntArray, shift: FloatArray) -> None:
         lower, upper = self._gate_bounds(gates, shift)
-        penalty = np.full(len(gates), self._line_price)
-        self._model.add_elastic_rows(self._program.factors[gates], lower, upper, penalty)
-        self._blocks.append(len(gates))
+        names = self._program.row_names[self._program.component_count :]
+        penalty = self._line_price * np.where([names[gate].startswith(BUS_ROW) for gate in gates], _BUS_PRICE_FACTOR, 1)
+        factors, width = self._program.factors[gates], self._model.column_count
+        if isinstance(factors, sp.csr_matrix) or not np.array_equal(self._columns, np.arange(factors.shape[1])):
+            own = sp.csr_matrix(factors)[:, self._columns]
+            factors = sp.csr_matrix((own.data, self._places[own.indices], own.indptr), (len(gates), width))
+        self._model.add_elastic_rows(factors, lower, upper, penalty)
+        self._blocks.append((width, len(gates)))
+
+    def _add_useful_columns(self, solved: _LazySolution) -> bool:
+        """Add the missing columns that would lower the cost most at these prices. Return False if none would."""
+        program, count = self._program, self._program.balance.columns
+        if len(self._columns) == count:
+            return False
+        worth = (solved.energy_price @ self._balances)[:count] + solved.shadow_price @ program.factors
+        gain = (worth - program.price_micro_per_mwh) * np.where(program.upper_w > 0, 1, -1)
+        gain[self._columns] = 0
+        useful = np.flatnonzero(gain > DUAL_NOISE_MICRO)
+        if not useful.size:
+            return False
+        new = useful[np.argsort(-gain[useful], kind="stable")[: max(_FEW_COLUMNS, len(self._columns) // 4)]]
+        self._places = np.append(self._places, self._model.column_count + np.arange(len(new)))
+        self._columns = np.append(self._columns, new)
+        matrix = sp.vstack([self._balances[:, new], sp.csr_matrix(program.factors[self._rows][:, new])])
+        bounds = program.lower_w[new] / POWER_UNIT_W, program.upper_w[new] / POWER_UNIT_W
+        self._model.add_columns(program.price_micro_per_mwh[new] / MICRO, sp.csc_matrix(matrix), *bounds)
+        return True
 
     def solve_or_relax(self, shift: FloatArray) -> _LazySolution:
         """Return the result of `solve`.
@@ -279,7 +319,7 @@ class _LazyProgram:
             return partial
 
     def _bound_slacks(self, upper: FloatArray) -> None:
-        self._model.set_column_upper(len(self._program.price_micro_per_mwh), upper)
+        self._model.set_column_upper(self._blocks[0][0], upper)
 
     def unable_to_balance(self, imbalance_w: FloatArray) -> BoolArray:
         """Return True for each component whose imbalance would remain even if all offer steps were published."""
@@ -295,11 +335,12 @@ class _LazyProgram:
         self._model.set_row_bounds(np.concatenate([lower, gate_lower]), np.concatenate([upper, gate_upper]))
         while True:
             solution, quantity_w, flow_w = self._solve_accurately(shift)
-            new = self._violated(flow_w, shift)
-            if not new.size:
-                return self._with_all_gates(solution, quantity_w)
-            self._append(new, shift)
-            self._rows = np.concatenate([self._rows, new])
+            solved, new = self._with_all_gates(solution, quantity_w), self._violated(flow_w, shift)
+            if not (self._add_useful_columns(solved) or new.size):
+                return solved
+            if new.size:
+                self._append(new, shift)
+                self._rows = np.concatenate([self._rows, new])
 
     def _solve_accurately(self, shift: FloatArray) -> tuple[Solution, FloatArray, FloatArray]:
         """Return an optimum that satisfies its rows, with its quantities and gate flows (W).
@@ -310,7 +351,8 @@ class _LazyProgram:
         """
         for solve in (self._model.solve, self._model.solve_unscaled, self._model.solve_from_scratch):
             solution = solve()
-            quantity_w = solution.columns[: len(self._program.price_micro_per_mwh)] * POWER_UNIT_W
+            quantity_w = np.zeros(self._program.balance.columns)
+            quantity_w[self._columns] = solution.columns[self._places] * POWER_UNIT_W
             flow_w = self._program.factors @ quantity_w
             missed_w = self._missed_w(solution, quantity_w, flow_w, shift)
             if missed_w <= MISS_W:
@@ -340,7 +382,7 @@ class _LazyProgram:
 
     def _with_all_gates(self, solution: Solution, quantity_w: FloatArray) -> _LazySolution:
         program = self._program
-        components, gates = program.component_count, len(program.factors)
+        components, gates = program.component_count, len(program.gate_base_w)
         stretch = self._stretch(solution)
         shadow_price, violation_w = np.zeros(gates), np.zeros(gates)
         shadow_price[self._rows] = solution.duals[components:] * MICRO
@@ -354,12 +396,10 @@ class _LazyProgram:
 
         Each block of slack columns has the upward slacks first, then the downward slacks.
         """
-        first = len(self._program.price_micro_per_mwh)
         parts = []
-        for size in (self._program.component_count, *self._blocks):
+        for first, size in self._blocks:
             up, down = solution.columns[first : first + size], solution.columns[first + size : first + 2 * size]
             parts.append((down - up) * POWER_UNIT_W)
-            first += 2 * size
         return np.concatenate(parts)
 
 

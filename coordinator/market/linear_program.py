@@ -23,6 +23,7 @@ _LOG = logging.getLogger(__name__)
 _FEASIBILITY = 1e-9
 _SMALLEST_ENTRY = 1e-12
 _SEARCH_NODES = 200
+_DEVEX = 1
 _INFEASIBLE = (highspy.HighsModelStatus.kInfeasible, highspy.HighsModelStatus.kUnboundedOrInfeasible)
 
 
@@ -106,7 +107,7 @@ class LinearProgram:
         self._highs.changeColsBounds(len(places), places, np.zeros_like(upper), upper)
 
     def add_elastic_rows(
-        self, matrix: FloatArray, row_lower: FloatArray, row_upper: FloatArray, penalty: FloatArray
+        self, matrix: FloatArray | sp.csr_matrix, row_lower: FloatArray, row_upper: FloatArray, penalty: FloatArray
     ) -> None:
         """Append rows whose bounds may be exceeded, at a cost of `penalty` per unit.
 
@@ -122,6 +123,13 @@ class LinearProgram:
             count, slack, np.zeros(count), np.full(count, np.inf), 0, none, none, np.zeros(0, dtype=np.float64)
         )
         own = np.arange(rows)
+        if isinstance(matrix, sp.csr_matrix):
+            ends = np.repeat(matrix.indptr[1:], 2)
+            indices = np.insert(matrix.indices, ends, np.stack([first + own, first + rows + own], axis=1).ravel())
+            values = np.insert(matrix.data, ends, np.tile([1.0, -1.0], rows))
+            starts = (matrix.indptr[:-1] + 2 * own).astype(np.int32)
+            self._highs.addRows(rows, row_lower, row_upper, values.size, starts, indices.astype(np.int32), values)
+            return
         indices = np.hstack(
             [np.tile(np.arange(columns), (rows, 1)), (first + own)[:, None], (first + rows + own)[:, None]]
         )
@@ -130,6 +138,20 @@ class LinearProgram:
         self._highs.addRows(
             rows, row_lower, row_upper, values.size, starts, indices.ravel().astype(np.int32), values.ravel()
         )
+
+    def expect_new_columns(self) -> None:
+        """Do without scaling and exact edge weights, which HiGHS would compute anew after each `add_columns`."""
+        self._set("simplex_scale_strategy", 0)
+        self._set("simplex_dual_edge_weight_strategy", _DEVEX)
+
+    def add_columns(self, cost: FloatArray, matrix: sp.csc_matrix, lower: FloatArray, upper: FloatArray) -> None:
+        """Append columns. `matrix` has their coefficients in all rows."""
+        starts, rows = matrix.indptr[:-1].astype(np.int32), matrix.indices.astype(np.int32)
+        self._highs.addCols(len(cost), cost, lower, upper, matrix.nnz, starts, rows, matrix.data)
+
+    @property
+    def column_count(self) -> int:
+        return int(self._highs.getNumCol())
 
     def solve_unscaled(self) -> Solution:
         """Solve again from the current basis, without scaling.

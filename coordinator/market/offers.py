@@ -313,25 +313,27 @@ class TabulatedBook:
         The result has one entry for each step of `book`. Shares are rounded down. The remaining watts go to the
         earliest offers that still have room, one watt each.
         """
-        step_width = self.steps.width_w[self.step_of_row]
-        accepted = accepted_w[self.step_of_row]
-        share = np.array(
-            [
-                w * a // s
-                for w, a, s in zip(self.book.width_w.tolist(), accepted.tolist(), step_width.tolist(), strict=True)
-            ],
-            dtype=np.int64,
-        )
-        left = accepted_w.copy()
-        np.subtract.at(left, self.step_of_row, share)
-        order = np.argsort(self.step_of_row, kind="stable")
-        ranked = self.step_of_row[order]
-        room = share[order] < self.book.width_w[order]
-        rank = np.cumsum(room) - 1
-        first = np.searchsorted(ranked, ranked)
-        rank_in_step = rank - (np.cumsum(room) - room)[first]
-        share[order] += room & (rank_in_step < left[ranked])
-        return share
+        return shared_pro_rata(accepted_w, self.steps.width_w, self.step_of_row, self.book.width_w)
+
+
+def shared_pro_rata(accepted_w: IntArray, merged_w: IntArray, step_of_row: IntArray, width_w: IntArray) -> IntArray:
+    """Divide the accepted power of merged steps among their parts. `width_w` has the width of each part."""
+    step_width = merged_w[step_of_row]
+    accepted = accepted_w[step_of_row]
+    share = np.array(
+        [w * a // s for w, a, s in zip(width_w.tolist(), accepted.tolist(), step_width.tolist(), strict=True)],
+        dtype=np.int64,
+    )
+    left = accepted_w.copy()
+    np.subtract.at(left, step_of_row, share)
+    order = np.argsort(step_of_row, kind="stable")
+    ranked = step_of_row[order]
+    room = share[order] < width_w[order]
+    rank = np.cumsum(room) - 1
+    first = np.searchsorted(ranked, ranked)
+    rank_in_step = rank - (np.cumsum(room) - room)[first]
+    share[order] += room & (rank_in_step < left[ranked])
+    return share
 
 
 def tabulate(book: OfferBook, rules: MarketRules) -> TabulatedBook:

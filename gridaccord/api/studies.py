@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any
 
 from pydantic import ValidationError
 
+from coordinator.market.tree.layout import Tree
 from coordinator.node.setup.errors import ConfigurationError
 from coordinator.node.setup.setting_errors import explain
 from gridaccord.api.examples import EXAMPLES, example_folder
@@ -85,17 +86,19 @@ class Study:
         pricing: str | PricingRule = "nodal",
         *,
         coupled: bool = False,
+        groups: int | Tree | None = None,
     ) -> StudyResult:
         """Simulate the market in this process, and return data frames. Raises GridAccordError.
 
         `strategies` maps the ids of units and the names of stores to objects or classes. Each one gets its own copy.
         `pricing` is `nodal`, `zonal`, `pay-as-bid`, or a function from an `Auction` to a `Settlement`.
         With `coupled`, the regions clear each interval as in a run. This is slower, and decides ties as a run does.
+        With `groups`, they couple in a tree. Give the most members of a group, or nested lists of the regions' names.
         """
         given, rule = named_strategies(strategies or {}), pricing_rule(pricing)
-        setting = self._setting(given, None)
+        setting = self._setting(given, None, groups)
         self._warn(setting)
-        result = finished(Simulation(setting, given, rule, coupled=coupled))
+        result = finished(Simulation(setting, given, rule, coupled=coupled or groups is not None))
         self._latest = given
         return result
 
@@ -149,9 +152,9 @@ class Study:
         with nullcontext(scenario.case) if self._has_files else _stored_beside(self.case, folder) as case:
             return run(scenario.model_copy(update={"case": case}), folder, in_process=in_process, listener=listener)
 
-    def _setting(self, strategies: Mapping[str, object], seed: int | None) -> Setting:
+    def _setting(self, strategies: Mapping[str, object], seed: int | None, groups: int | Tree | None = None) -> Setting:
         scenario = self.scenario if seed is None else self.scenario.model_copy(update={"seed": seed})
-        return Setting(scenario, self.case, strategies)
+        return Setting(scenario, self.case, strategies, groups)
 
     def _warn(self, setting: Setting) -> None:
         keys = [key for key in ("faults", "contracts", "communities") if getattr(self.scenario, key)]

@@ -16,6 +16,8 @@ from actors.fleet.strategies import LiveStrategy
 from coordinator.interval.statements.topics import Interval
 from coordinator.market.fixed_point import PRICE_BITS
 from coordinator.market.offers import MICRO
+from coordinator.market.tree.layout import Tree
+from coordinator.market.tree.session import check_supported
 from coordinator.node.setup.errors import ConfigurationError
 from gridaccord.scenario.market import market_of
 from gridaccord.scenario.scenario import Scenario
@@ -47,13 +49,17 @@ def named_strategies(strategies: Mapping[str, object]) -> dict[str, object]:
 class Setting:
     """The part of a simulation that never changes. `resources` has the names that users know: a unit has its id."""
 
-    def __init__(self, scenario: Scenario, case: Case, strategic: Collection[str]) -> None:
+    def __init__(
+        self, scenario: Scenario, case: Case, strategic: Collection[str], groups: int | Tree | None = None
+    ) -> None:
         """`strategic` names the units and stores that get a strategy besides those of the scenario.
 
-        Raises ConfigurationError, GridError, OfferError, FleetError.
+        With `groups`, the regions couple in a tree. Raises ConfigurationError, GridError, OfferError, FleetError.
         """
-        self.scenario = scenario
+        self.scenario, self.groups = scenario, groups
         market = market_of(scenario, case, on_chains=False, with_plans=scenario.commitment)
+        if groups is not None:
+            check_supported(build_dc_network(market.case.grid), commitment=scenario.commitment)
         self.days = days_of(market) if scenario.commitment else []
         self.market = market = market.with_plans(self.days) if self.days else market
         grid, stores = market.case.grid, [site.store for site in market.parameters.stores]
@@ -121,7 +127,11 @@ class _Network:
         scenario, tables = self._setting.scenario, self._setting.tables
         cut = cut_network(self.venue.network, self.venue.regions)
         market = RegionalMarket(
-            cut, seed=scenario.seed, round_limit=scenario.market.round_limit, rules=self.venue.rules
+            cut,
+            seed=scenario.seed,
+            round_limit=scenario.market.round_limit,
+            rules=self.venue.rules,
+            groups=self._setting.groups,
         )
         return CoupledClearing(market, tables.names, tables.sites)
 

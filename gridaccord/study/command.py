@@ -93,6 +93,9 @@ DayAheadOption = Annotated[
         "--commitment", help="Decide a day ahead which units run, within their minimums, ramps and minimum times."
     ),
 ]
+GroupSize = Annotated[
+    int | None, typer.Option(min=2, help="Couple very many regions in a tree of groups with at most this many members.")
+]
 RoundLimit = Annotated[int, typer.Option(min=1, help="Give up after this number of rounds.")]
 Seed = Annotated[int, typer.Option(help="Breaks ties between equally good prices.")]
 Asset = Annotated[str, typer.Option(help="The currency.")]
@@ -146,6 +149,7 @@ def clear(
     security: Security = "",
     losses: Losses = False,
     commitment: DayAheadOption = False,
+    group_size: GroupSize = None,
 ) -> None:
     """Clear one interval of a case: prices, flows and dispatch."""
     settings = Settings(
@@ -160,6 +164,7 @@ def clear(
         security=outage_list(security),
         losses=losses,
         commitment=commitment,
+        group_size=group_size,
     )
     _progress(f"reading {case}", quiet)
     content = read_case(case, plan=_plans(plan, settings))
@@ -201,6 +206,7 @@ def couple(
     security: Security = "",
     losses: Losses = False,
     commitment: DayAheadOption = False,
+    group_size: GroupSize = None,
 ) -> None:
     """Clear all intervals of a case, without ledgers or devices."""
     settings = Settings(
@@ -214,6 +220,7 @@ def couple(
         security=outage_list(security),
         losses=losses,
         commitment=commitment,
+        group_size=group_size,
     )
     scenarios = scenario_folders(case)
     if output is not None:

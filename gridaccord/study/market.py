@@ -18,6 +18,8 @@ from coordinator.market.coupling.session import (
 )
 from coordinator.market.losses import Losses
 from coordinator.market.offers import MICRO, MarketRules, StepTable
+from coordinator.market.tree.layout import Tree
+from coordinator.market.tree.session import TreeSession
 from gridaccord.scenario.cases import price_seed
 from gridaccord.study import money
 from topology.grid import Grid
@@ -31,7 +33,7 @@ class RegionalMarket:
     """Couples the intervals of all regions one after another. Each interval reuses work from the previous one.
 
     In the first round, regions publish only the offers within `window_per_mwh` of the last prices. `seed` breaks ties
-    between equally good prices.
+    between equally good prices. With `groups`, the regions couple in a tree (see `TreeSession`).
     """
 
     def __init__(
@@ -43,12 +45,17 @@ class RegionalMarket:
         window_per_mwh: float = DEFAULT_WINDOW_PER_MWH,
         round_limit: int = DEFAULT_ROUND_LIMIT,
         rules: MarketRules | None = None,
+        groups: int | Tree | None = None,
     ) -> None:
         self.cut = cut
         self.rules = rules or MarketRules()
         self._unit = money.LARGER_UNIT if money.needs_larger_unit(self.rules) else 1
         in_rounds = self.rules if self._unit == 1 else money.rules_in_larger_unit(self.rules)
-        self._session = CouplingSession(cut, in_rounds, asset=asset, seed=seed)
+        self._session = (
+            CouplingSession(cut, in_rounds, asset=asset, seed=seed)
+            if groups is None
+            else TreeSession(cut, in_rounds, groups, asset=asset, seed=seed)
+        )
         self._window = PublicationWindow(round(window_per_mwh * MICRO / self._unit))
         self._round_limit = round_limit
         self._beacon = price_seed(seed)

@@ -13,6 +13,7 @@ from coordinator.market.fixed_point import PRICE_BITS, from_fixed
 from coordinator.market.offers import MICRO, MarketRules, Offer, OfferBook, TabulatedBook, build_book, tabulate
 from coordinator.market.refinement import focused, refined, true_optimum
 from coordinator.market.sites import price_at_sites
+from coordinator.market.tree.session import check_supported
 from gridaccord.scenario.cases import MarketInterval, interval_demand_w, interval_offers, market_intervals
 from gridaccord.scenario.day_ahead.inputs import region_days
 from gridaccord.scenario.day_ahead.planning import planned_days
@@ -40,6 +41,7 @@ class Settings:
 
     Without a `convention`, the case keeps its own. `segments` cuts each quadratic cost into this many equal steps. By
     default, steps are refined where the optimum lies. With `commitment`, a day-ahead stage decides which units run.
+    With `group_size`, regions couple in a tree of groups that have at most so many members.
     """
 
     regions: str = BY_AREA
@@ -53,6 +55,7 @@ class Settings:
     security: Outages = ()
     losses: bool = False
     commitment: bool = False
+    group_size: int | None = None
 
 
 def check_case(case: Case, intervals: Sequence[MarketInterval]) -> None:
@@ -77,6 +80,8 @@ class Study:
         self.settings = replace(settings, convention=case.grid.convention)
         network = build_dc_network(case.grid)
         regions, self._rules = choose_regions(case.grid, network, settings.regions), rules_for(case)
+        if settings.group_size is not None:
+            check_supported(network, commitment=settings.commitment)
 
         def market_on(grid: Grid) -> RegionalMarket:
             return RegionalMarket(
@@ -86,6 +91,7 @@ class Study:
                 window_per_mwh=settings.window_per_mwh,
                 round_limit=settings.round_limit,
                 rules=self._rules,
+                groups=settings.group_size,
             )
 
         self._markets = ChangingMarket(case.grid, market_on)

@@ -36,7 +36,7 @@ class Published:
 
     The data consists of single offer steps, in order of publication, and the latest totals for the unpublished steps.
     At gate closure, the region put all its steps into a Merkle tree, and sent the tree's `root` and `size`. Every
-    published step must be in that tree.
+    published step must be in that tree, unless a group of regions has merged the steps of its members (`is_merged`).
     """
 
     region: int
@@ -53,6 +53,7 @@ class Published:
     loading_fine: IntArray = field(default_factory=lambda: np.zeros(0, dtype=np.int64))
     unpublished_more_w: IntArray = field(default_factory=lambda: np.zeros(0, dtype=np.int64))
     unpublished_less_w: IntArray = field(default_factory=lambda: np.zeros(0, dtype=np.int64))
+    is_merged: bool = False
 
     @property
     def count(self) -> int:
@@ -121,7 +122,8 @@ class Published:
         expect(all(c <= components for c in message.component), region, "a published step is in an unknown component")
         converted = self._converted(message, components)
         component = integers(message.component) if message.component else np.zeros(count, dtype=np.int64)
-        self._check_opening(message, component, converted)
+        if not self.is_merged:
+            self._check_opening(message, component, converted)
         self.converted.append(converted._replace(step=converted.step + self.count))
         self.bus.append(integers(message.bus))
         self.price.append(integers(message.price_micro_per_mwh))

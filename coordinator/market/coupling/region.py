@@ -85,8 +85,11 @@ its LMP contradicts this assumption. For example, a step priced at 30 was assume
 """
 
 
-class RegionAgent:
-    """A region's side of the protocol. Pseudonyms and salts derive from `secret`, which the region never sends."""
+class OfferingRegion:
+    """A region's commitments to its lines and offers, and its choice of the offer steps to publish.
+
+    Pseudonyms and salts derive from `secret`, which the region never sends.
+    """
 
     def __init__(self, region: RegionGrid, rules: MarketRules, secret: bytes, asset: str = "EUR") -> None:
         self.index = region.index
@@ -101,11 +104,8 @@ class RegionAgent:
         order = np.random.default_rng(int.from_bytes(self._derive(b"pseudonyms"), "big")).permutation(size)
         self._pseudonym = order.astype(np.int64)
         self._loss_bus = self._pseudonym[size - zones :]
-        self._screen: Screen | None = None
-        self._losses: OwnLosses | None = None
         self._last_price: FloatArray | None = None
         self._state: IntervalState | None = None
-        self._result: RoundResult | None = None
         self._lines = CommittedLines(region, self._reduction, self._derive(b"lines"))
 
     def _derive(self, *parts: bytes) -> bytes:
@@ -134,29 +134,10 @@ class RegionAgent:
             ],
         ).SerializeToString(deterministic=True)
 
-    def join(self, public: PublicNetwork) -> None:
-        """Join the interconnection formed by all boundary equivalents, starting with no active flowgates."""
-        self._public = public
-        self._block = public.interconnection.boundary_of(self.index)
-        self._scope.topology_id = public.topology_id
-        components = self._region.network.components
-        labels = public.component_of(self.index, components[self._region.boundary])
-        self._component = labels[components]
-        self._site_component = component_at_sites(self._component, public.component_count, self._region.network)
-        region = self._region
-        if region.network.security is not None:
-            self._screen = Screen(region, self._reduction, public, self._lines, self._rules.tolerance_w)
-        if region.network.resistance is not None:
-            self._losses = OwnLosses(region, self._reduction, public)
-        self._forget_rows()
-
-    def _forget_rows(self) -> None:
-        self._openings: tuple[bytes, ...] = ()
-        self._factors = OwnFactors(self._region, self._reduction, self._public, self._losses)
-
-    @property
-    def _rows(self) -> ActiveRows:
-        return self._factors.rows
+    def _number_components(self, component: IntArray, count: int) -> None:
+        """Set the AC component of each bus, as the receiver of the region's messages numbers them."""
+        self._component, self._component_count = component, count
+        self._site_component = component_at_sites(component, count, self._region.network)
 
     def expect_prices(self, price: FloatArray | None) -> None:
         """Set the expected price at each of the region's sites, in micro-units per MWh.
@@ -184,9 +165,6 @@ class RegionAgent:
         salts = SaltTree(self._derive(b"offers", about), steps.count)
         tree = MerkleTree(self._leaf_hashes(steps, order, salts))
         self._window = window
-        if self._losses is not None:
-            self._losses.begin()
-            self._factors.use(self._rows.without_losses())
         self._state = IntervalState(
             interval=interval,
             steps=steps,
@@ -198,10 +176,133 @@ class RegionAgent:
             published=np.zeros(steps.count, dtype=np.bool_),
             order=np.zeros(0, dtype=np.int64),
         )
-        if self._last_price is not None and len(self._region.network.markets) > 1:
-            self._widen_for_carriers(self._state, reference)
         commitment = pb.IntervalCommitment(interval=interval, offers_root=tree.root, offers_size=tree.size)
         return pb.OfferCommitment(scope=self._scope, intervals=[commitment]).SerializeToString(deterministic=True)
+
+    def _balance(self, steps: StepTable) -> ComponentBalance:
+        site, none = steps.bus, np.zeros(0, dtype=np.int64)
+        converted = converted_steps(self._region.network, site, self._component)
+        return ComponentBalance.of(self._component_count, self._site_component[site], none, none, converted)
+
+    def _leaf_hashes(self, steps: StepTable, order: IntArray, salts: SaltTree) -> list[bytes]:
+        site = steps.bus[order]
+        columns = (self._pseudonym[site], steps.price_micro_per_mwh[order], steps.width_w[order])
+        converted = converted_steps(self._region.network, site, self._component)
+        contents = step_contents((*columns, self._site_component[site]), converted)
+        return [leaf_hash(salt + content) for salt, content in zip(salts.salts, contents, strict=True)]
+
+    @property
+    def _current(self) -> IntervalState:
+        if self._state is None:
+            raise ProtocolError(self.index, "no interval is committed; commit offers first")
+        return self._state
+
+    def _opened_steps(self, chosen: IntArray, base_w: IntArray, loading_w: FloatArray) -> pb.IntervalSubmission:
+        """Return a submission without factors. It proves the `chosen` steps, which are in the order of their leaves."""
+        state = self._current
+        steps, leaves = state.steps, state.leaf_of_step[chosen]
+        more, less = self._unpublished_room_w(state)
+        converted = converted_steps(self._region.network, steps.bus[chosen], self._component)
+        return pb.IntervalSubmission(
+            interval=state.interval,
+            round=state.round,
+            base_w=base_w.tolist(),
+            flowgate_loading_fine=to_fine(loading_w).tolist(),
+            leaf=runs(leaves),
+            bus=self._pseudonym[steps.bus[chosen]].tolist(),
+            price_micro_per_mwh=steps.price_micro_per_mwh[chosen].tolist(),
+            width_w=steps.width_w[chosen].tolist(),
+            salt_seed=state.salts.reveal(leaves.tolist()),
+            proof=state.tree.open(leaves.tolist()),
+            component=self._site_component[steps.bus[chosen]].tolist() if self._component_count > 1 else [],
+            unpublished_more_w=more.tolist(),
+            unpublished_less_w=less.tolist(),
+            converted_step=converted.step.tolist(),
+            converted_component=converted.component.tolist(),
+            converted_ratio=converted.ratio.tolist(),
+        )
+
+    def _unpublished_room_w(self, state: IntervalState) -> tuple[IntArray, IntArray]:
+        """Return how far unpublished offer steps could raise and lower each component's injection, up to `ROOM_W`."""
+        balance = self._balance(state.steps)
+        taken_w = np.where(self._inframarginal(state), state.steps.width_w, 0).astype(np.float64)
+        upper_w = np.where(state.published, 0, state.steps.width_w).astype(np.float64)
+        more, less = np.minimum(balance.room(taken_w, np.zeros_like(upper_w), upper_w), ROOM_W).astype(np.int64)
+        return more, less
+
+    def _inframarginal(self, state: IntervalState) -> BoolArray:
+        """Return True for unpublished offer steps that count as fully accepted."""
+        cheap = state.steps.price_micro_per_mwh < state.low_price[state.steps.bus]
+        return np.asarray(cheap & ~state.published)
+
+    def _misplaced(self, state: IntervalState, price: FloatArray) -> BoolArray:
+        """Return True for each unpublished offer step whose assumed outcome contradicts the LMP.
+
+        Either the step was assumed accepted but costs more than the LMP, or it was assumed rejected but costs less.
+        """
+        margin = state.steps.price_micro_per_mwh - price[state.steps.bus]
+        taken = self._inframarginal(state)
+        wrong = np.where(taken, margin > MISPLACED_TOLERANCE_MICRO, margin < -MISPLACED_TOLERANCE_MICRO)
+        return np.asarray(wrong & ~state.published)
+
+    def _widen(self, state: IntervalState, price: FloatArray, misplaced: BoolArray) -> None:
+        """Extend the range of prices in which offer steps are published, so that it surrounds the new LMPs.
+
+        The margin around the LMPs doubles with each call.
+
+        An LMP beyond the market's cap or floor may only mean that too few offers are published. Extending the range
+        that far would needlessly reveal the last-resort steps, which shed demand or curtail injections. As long as any
+        ordinary offer is misplaced, the LMPs are therefore clipped to the cap and floor.
+        """
+        state.widenings += 1
+        if (state.steps.kind[misplaced] == StepKind.OFFER).any():
+            price = np.clip(price, self._rules.price_floor_micro_per_mwh, self._rules.price_cap_micro_per_mwh)
+        reach = self._window.half_width_micro_per_mwh * 2.0**state.widenings
+        state.low_price = np.minimum(state.low_price, price - reach)
+        state.high_price = np.maximum(state.high_price, price + reach)
+
+
+class RegionAgent(OfferingRegion):
+    """A region's side of the protocol."""
+
+    def __init__(self, region: RegionGrid, rules: MarketRules, secret: bytes, asset: str = "EUR") -> None:
+        super().__init__(region, rules, secret, asset)
+        self._screen: Screen | None = None
+        self._losses: OwnLosses | None = None
+        self._result: RoundResult | None = None
+
+    def join(self, public: PublicNetwork) -> None:
+        """Join the interconnection formed by all boundary equivalents, starting with no active flowgates."""
+        self._public = public
+        self._block = public.interconnection.boundary_of(self.index)
+        self._scope.topology_id = public.topology_id
+        components = self._region.network.components
+        labels = public.component_of(self.index, components[self._region.boundary])
+        self._number_components(labels[components], public.component_count)
+        region = self._region
+        if region.network.security is not None:
+            self._screen = Screen(region, self._reduction, public, self._lines, self._rules.tolerance_w)
+        if region.network.resistance is not None:
+            self._losses = OwnLosses(region, self._reduction, public)
+        self._forget_rows()
+
+    def _forget_rows(self) -> None:
+        self._openings: tuple[bytes, ...] = ()
+        self._factors = OwnFactors(self._region, self._reduction, self._public, self._losses)
+
+    @property
+    def _rows(self) -> ActiveRows:
+        return self._factors.rows
+
+    def commit(self, interval: pb.Interval, steps: StepTable, window: PublicationWindow) -> bytes:
+        """Return the commitment to these offer steps, and begin the interval without losses."""
+        commitment = super().commit(interval, steps, window)
+        if self._losses is not None:
+            self._losses.begin()
+            self._factors.use(self._rows.without_losses())
+        if self._last_price is not None and len(self._region.network.markets) > 1:
+            self._widen_for_carriers(self._current, self._last_price)
+        return commitment
 
     def _widen_for_carriers(self, state: IntervalState, reference: FloatArray) -> None:
         """Widen the price window in a grid with several carriers, so that a few more offers are published.
@@ -230,24 +331,6 @@ class RegionAgent:
         for sign, spare_w in ((1, more_w + net_w), (-1, less_w - net_w)):
             state.widen_to_next(balance, reference, sign, spare_w[balance.row] < ROOM_W)
             state.widen_to_next(balance, reference, sign, shared & at_converter)
-
-    def _balance(self, steps: StepTable) -> ComponentBalance:
-        site, none = steps.bus, np.zeros(0, dtype=np.int64)
-        converted = converted_steps(self._region.network, site, self._component)
-        return ComponentBalance.of(self._public.component_count, self._site_component[site], none, none, converted)
-
-    def _leaf_hashes(self, steps: StepTable, order: IntArray, salts: SaltTree) -> list[bytes]:
-        site = steps.bus[order]
-        columns = (self._pseudonym[site], steps.price_micro_per_mwh[order], steps.width_w[order])
-        converted = converted_steps(self._region.network, site, self._component)
-        contents = step_contents((*columns, self._site_component[site]), converted)
-        return [leaf_hash(salt + content) for salt, content in zip(salts.salts, contents, strict=True)]
-
-    @property
-    def _current(self) -> IntervalState:
-        if self._state is None:
-            raise ProtocolError(self.index, "no interval is committed; commit offers first")
-        return self._state
 
     @property
     def _round_result(self) -> RoundResult:
@@ -332,30 +415,9 @@ class RegionAgent:
         loading_w, factors = self._factors.loading_w(base), self._factors.unsent(sites, self._pseudonym)
         if self._losses is not None:
             factors.append(self._losses.add_columns(self._factors.values, per_component, loading_w))
-        more, less = self._unpublished_room_w(state)
-        leaves = state.leaf_of_step[new]
-        several = self._public.component_count > 1
-        converted = converted_steps(network, steps.bus[new], self._component)
-        message = pb.IntervalSubmission(
-            interval=state.interval,
-            round=state.round,
-            base_w=per_component.tolist(),
-            flowgate_loading_fine=to_fine(loading_w).tolist(),
-            leaf=runs(leaves),
-            bus=self._pseudonym[steps.bus[new]].tolist(),
-            price_micro_per_mwh=steps.price_micro_per_mwh[new].tolist(),
-            width_w=steps.width_w[new].tolist(),
-            salt_seed=state.salts.reveal(leaves.tolist()),
-            proof=state.tree.open(leaves.tolist()),
-            factors=factors,
-            component=self._site_component[steps.bus[new]].tolist() if several else [],
-            unpublished_more_w=more.tolist(),
-            unpublished_less_w=less.tolist(),
-            converted_step=converted.step.tolist(),
-            converted_component=converted.component.tolist(),
-            converted_ratio=converted.ratio.tolist(),
-            base_rest_fine=self._rest_fine(site_w[network.bus_count :]),
-        )
+        message = self._opened_steps(new, per_component, loading_w)
+        message.factors.extend(factors)
+        message.base_rest_fine.extend(self._rest_fine(site_w[network.bus_count :]))
         return pb.Submission(scope=self._scope, intervals=[message]).SerializeToString(deterministic=True)
 
     def _rest_fine(self, drawn_w: IntArray) -> list[int]:
@@ -367,19 +429,6 @@ class RegionAgent:
         lost = scaled(power_w << FINE_BITS, ends.ratio) - (scaled(power_w, ends.ratio) << FINE_BITS)
         np.add.at(rest, self._component[ends.bus], lost)
         return rest.tolist() if rest.any() else []
-
-    def _unpublished_room_w(self, state: IntervalState) -> tuple[IntArray, IntArray]:
-        """Return how far unpublished offer steps could raise and lower each component's injection, up to `ROOM_W`."""
-        balance = self._balance(state.steps)
-        taken_w = np.where(self._inframarginal(state), state.steps.width_w, 0).astype(np.float64)
-        upper_w = np.where(state.published, 0, state.steps.width_w).astype(np.float64)
-        more, less = np.minimum(balance.room(taken_w, np.zeros_like(upper_w), upper_w), ROOM_W).astype(np.int64)
-        return more, less
-
-    def _inframarginal(self, state: IntervalState) -> BoolArray:
-        """Return True for unpublished offer steps that count as fully accepted."""
-        cheap = state.steps.price_micro_per_mwh < state.low_price[state.steps.bus]
-        return np.asarray(cheap & ~state.published)
 
     def inject(self, message: bytes) -> bytes:
         """Store the round's result and return the region's equivalent injections at its boundary buses."""
@@ -519,32 +568,6 @@ class RegionAgent:
         network = self._region.network
         loaded = loaded_lines(flow_w, network.flow_min_w, network.flow_max_w, self._rules.tolerance_w, margin)
         return self._factors.not_active(np.flatnonzero(loaded))
-
-    def _misplaced(self, state: IntervalState, price: FloatArray) -> BoolArray:
-        """Return True for each unpublished offer step whose assumed outcome contradicts the LMP.
-
-        Either the step was assumed accepted but costs more than the LMP, or it was assumed rejected but costs less.
-        """
-        margin = state.steps.price_micro_per_mwh - price[state.steps.bus]
-        taken = self._inframarginal(state)
-        wrong = np.where(taken, margin > MISPLACED_TOLERANCE_MICRO, margin < -MISPLACED_TOLERANCE_MICRO)
-        return np.asarray(wrong & ~state.published)
-
-    def _widen(self, state: IntervalState, price: FloatArray, misplaced: BoolArray) -> None:
-        """Extend the range of prices in which offer steps are published, so that it surrounds the new LMPs.
-
-        The margin around the LMPs doubles with each call.
-
-        An LMP beyond the market's cap or floor may only mean that too few offers are published. Extending the range
-        that far would needlessly reveal the last-resort steps, which shed demand or curtail injections. As long as any
-        ordinary offer is misplaced, the LMPs are therefore clipped to the cap and floor.
-        """
-        state.widenings += 1
-        if (state.steps.kind[misplaced] == StepKind.OFFER).any():
-            price = np.clip(price, self._rules.price_floor_micro_per_mwh, self._rules.price_cap_micro_per_mwh)
-        reach = self._window.half_width_micro_per_mwh * 2.0**state.widenings
-        state.low_price = np.minimum(state.low_price, price - reach)
-        state.high_price = np.maximum(state.high_price, price + reach)
 
     def _clearing(
         self, result: RoundResult, angles: FloatArray, price: FloatArray, boundary: BoundaryValues

@@ -185,7 +185,7 @@ class CouplingSession:
         steps: Sequence[StepTable],
         flowgates_before: int,
     ) -> Outcome:
-        public = self.hub.public_outcome()
+        public, clearings = self.hub.public_outcome(), tuple(region.clearing for region in self.regions)
         offers = sum(table.offer_count for table in steps)
         return Outcome(
             agreement=agreement,
@@ -196,9 +196,9 @@ class CouplingSession:
             disclosed_share=agreement.published_steps / max(1, offers),
             active_flowgates=len(public.flowgates) - len(self.public.loss_zones),
             new_flowgates=len(public.flowgates) - flowgates_before,
-            clearings=tuple(region.clearing for region in self.regions),
+            clearings=clearings,
             certificates=tuple(region.certificate for region in self.regions),
-            congested=self._congested(),
+            congested=congested_lines(self.cut, clearings, public),
             public=public,
         )
 
@@ -206,15 +206,16 @@ class CouplingSession:
         for region, data in zip(self.regions, messages, strict=True):
             traffic.count(message, region.name, data)
 
-    def _congested(self) -> dict[str, int]:
-        public = self.cut.interconnection
-        congested: dict[str, int] = {}
-        for region, agent in zip(self.cut.regions, self.regions, strict=True):
-            shadow = agent.clearing.shadow_price
-            congested.update((region.network.branch_labels[i], int(shadow[i])) for i in np.flatnonzero(shadow))
-        tie = self.hub.public_outcome().tie_shadow_price
-        congested.update((public.tie_labels[i], int(tie[i])) for i in np.flatnonzero(tie))
-        return congested
+
+def congested_lines(cut: RegionCut, clearings: Sequence[Clearing], public: PublicOutcome) -> dict[str, int]:
+    """Return the shadow price of each congested branch and tie-line, by its label."""
+    congested: dict[str, int] = {}
+    for region, clearing in zip(cut.regions, clearings, strict=True):
+        shadow = clearing.shadow_price
+        congested.update((region.network.branch_labels[i], int(shadow[i])) for i in np.flatnonzero(shadow))
+    tie = public.tie_shadow_price
+    congested.update((cut.interconnection.tie_labels[i], int(tie[i])) for i in np.flatnonzero(tie))
+    return congested
 
 
 def _accepts(vote: bytes) -> bool:

@@ -1,0 +1,123 @@
+"""A group that is a member of a larger one. Upwards it sends the messages of a region."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+import numpy as np
+import scipy.sparse as sp
+
+from coordinator.ledger.formats.merkle import MerkleTree, leaf_hash
+from coordinator.market.coupling.wire import to_fine
+from coordinator.market.fixed_point import FACTOR_BITS, to_fixed
+from coordinator.market.offers import MarketRules, shared_pro_rata
+from coordinator.market.tree.hub import GroupHub
+from coordinator.market.tree.layout import GroupNetwork
+from coordinator.market.tree.messages import ACCEPT, FACTOR_TYPE, Result, parsed_result
+from coordinator.market.tree.proof import composed
+from protos.gridaccord.v1 import coupling_pb2 as pb
+from protos.gridaccord.v1 import tree_pb2
+from topology.arrays import IntArray
+
+
+class MemberGroup(GroupHub):
+    """A group with the number `place` among the members of a larger one."""
+
+    def __init__(self, network: GroupNetwork, place: int, rules: MarketRules, asset: str) -> None:
+        super().__init__(network, rules, asset)
+        self.outline, self._scope = network.outline, pb.Scope(carrier="electricity", asset=asset, region=place)
+        self._by_injection = network.reduction.bus_factors(np.eye(len(network.boundary)))
+        """The effect of 1 W at each of the members' boundary buses on each row of the group's submission."""
+
+    def boundary_equivalent(self) -> bytes:
+        """Return the message that the group publishes once per topology."""
+        return self.network.equivalent(self._scope)
+
+    def join(self, topology_id: bytes) -> None:
+        """Join the group whose members have this topology."""
+        self._scope.topology_id = topology_id
+
+    def commit(self, interval: pb.Interval, commitments: Sequence[bytes]) -> bytes:
+        """Return the group's commitment: a Merkle root over those of its members. Raises ProtocolError."""
+        self.start(interval, commitments)
+        tree = MerkleTree([*map(leaf_hash, commitments)])
+        commitment = pb.IntervalCommitment(interval=interval, offers_root=tree.root, offers_size=tree.size)
+        return pb.OfferCommitment(scope=self._scope, intervals=[commitment]).SerializeToString(deterministic=True)
+
+    def submit(self, submissions: Sequence[bytes]) -> bytes:
+        """Merge the first submissions of the members. Raises ProtocolError."""
+        self.collect(submissions)
+        return self._submission()
+
+    def divide(self, data: bytes) -> list[bytes]:
+        """Return the result of each member, given the group's result. Raises ProtocolError."""
+        network, message = self.network, parsed_result(data, self._scope, self._interval, self._round + 1)
+        sizes = len(network.boundary), len(network.outer_ties), len(network.public.link_ends)
+        result, self._result = Result.read(message, *sizes, self._rules), data
+        result.check_answers(self._merged_w, len(self.gates))
+        accepted_w = shared_pro_rata(result.accepted_w, self._merged_w, self._merged_step, self._pooled.width_w)
+        return self._divide(result._replace(accepted_w=accepted_w), balanced=message.balanced)
+
+    def vote(self, votes: Sequence[bytes]) -> bytes:
+        """Accept the last result, or object with a new submission. Raises ProtocolError."""
+        return ACCEPT if self.count_votes(votes) else self._submission()
+
+    def certify(self, certificates: Sequence[bytes]) -> bytes:
+        """Return the group's certificate, given those of its members. Raises ProtocolError and CertificateError."""
+        return composed(self.network, self._result, self._exchanges(certificates), self._rules).encode()
+
+    def _submission(self) -> bytes:
+        """Return the pool as seen from the group's boundary. Steps with equal prices and factors become one step."""
+        pool, size, buses = self._pooled, self.network.size, len(self.network.boundary)
+        flowgates = self._new_flowgates()
+        pooled = np.c_[pool.factors.toarray(), pool.fixed_w]
+        effect = self._by_injection @ pooled[:size]
+        effect[buses:] += pooled[size:]
+        factors = to_fixed(effect[:, :-1], FACTOR_BITS)
+        alike = _first_equal_column(factors)[pool.step_site]
+        key, first, self._merged_step = np.unique(
+            np.stack([alike, pool.price_micro_per_mwh]), axis=1, return_index=True, return_inverse=True
+        )
+        self._merged_w = np.zeros(len(first), dtype=np.int64)
+        np.add.at(self._merged_w, self._merged_step, pool.width_w)
+        sites, site = np.unique(key[0], return_inverse=True)
+        steps = pb.IntervalSubmission(
+            interval=self._interval,
+            round=self._round,
+            base_w=pool.base_w.tolist(),
+            flowgate_loading_fine=to_fine(effect[:, -1]).tolist(),
+            bus=(len(pool.link_site) + site).tolist(),
+            price_micro_per_mwh=key[1].tolist(),
+            width_w=self._merged_w.tolist(),
+            component=pool.component[first].tolist() if len(pool.base_w) > 1 else [],
+            unpublished_more_w=pool.unpublished_more_w.tolist(),
+            unpublished_less_w=pool.unpublished_less_w.tolist(),
+        )
+        sent = factors[:, np.append(pool.link_site, sites)].astype(FACTOR_TYPE).tobytes()
+        message = tree_pb2.MemberSubmission(scope=self._scope, steps=steps, flowgates=flowgates, factors=sent)
+        return message.SerializeToString(deterministic=True)
+
+    def _new_flowgates(self) -> list[pb.Flowgate]:
+        """Return the flowgates that the larger group lacks, as lines of the group's equivalent."""
+        reduction, sent = self.network.reduction, len(self._by_injection) - len(self.network.boundary)
+        if sent == len(self.gates):
+            return []
+        ends = sp.csc_matrix(self._angle_rows[sent:])
+        self._by_injection = np.vstack([self._by_injection, reduction.rows_by_injection(ends)])
+        return [
+            pb.Flowgate(
+                region=self._scope.region,
+                branch=gate.branch,
+                row_fine=row,
+                flow_min_w=gate.flow_min_w,
+                flow_max_w=gate.flow_max_w,
+            )
+            for gate, row in zip(
+                self.gates[sent:], to_fine(reduction.rows_by_boundary_angle(ends)).tolist(), strict=True
+            )
+        ]
+
+
+def _first_equal_column(matrix: IntArray) -> IntArray:
+    first: dict[bytes, int] = {}
+    return np.array([first.setdefault(one.tobytes(), place) for place, one in enumerate(matrix.T)], dtype=np.int64)

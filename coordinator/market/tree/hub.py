@@ -1,0 +1,202 @@
+"""The work of every group: it keeps its members' submissions and flowgates, and divides a result among them."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import NamedTuple
+
+import numpy as np
+import scipy.sparse as sp
+
+from coordinator.market.certificate import largest
+from coordinator.market.coupling.public import (
+    LAPLACIAN_LIMIT_FINE,
+    TIE,
+    WATCH_MARGIN,
+    ActiveFlowgate,
+    objection_margin,
+)
+from coordinator.market.coupling.published import Published
+from coordinator.market.coupling.wire import expect, expect_scope, integers, only, parse
+from coordinator.market.fixed_point import ANGLE_BITS, PRICE_BITS, from_fixed
+from coordinator.market.flowgate_program import ROOM_W
+from coordinator.market.offers import MarketRules
+from coordinator.market.tree.layout import GroupNetwork
+from coordinator.market.tree.messages import ACCEPT, Result, Submission
+from coordinator.market.tree.proof import Exchange, Shared
+from protos.gridaccord.v1 import coupling_pb2 as pb
+from protos.gridaccord.v1 import tree_pb2
+from topology.arrays import FloatArray, IntArray
+from topology.dc import UNLIMITED_W
+
+
+class Pool(NamedTuple):
+    """The submissions of all members side by side.
+
+    The rows are the injections at the members' boundary buses, and then the flows on the group's flowgates at angles of
+    zero. `factors` has the shape (rows, sites). The last three arrays have an entry for each component of the group.
+    """
+
+    factors: sp.csc_matrix
+    fixed_w: FloatArray
+    step_site: IntArray
+    link_site: IntArray
+    price_micro_per_mwh: IntArray
+    width_w: IntArray
+    component: IntArray
+    base_w: IntArray
+    unpublished_more_w: IntArray
+    unpublished_less_w: IntArray
+
+
+class GroupHub:
+    """The hub of a group. Its flowgates are those of its members and its own inner tie-lines, in order of arrival.
+
+    After a round, `shared` and `shadow_price` have the group's part of the result.
+    """
+
+    shared: Shared
+    shadow_price: IntArray
+
+    def __init__(self, network: GroupNetwork, rules: MarketRules, asset: str) -> None:
+        self.network, self.name, self._rules = network, network.outline.name, rules
+        topology_id, places = network.public.topology_id, range(len(network.members))
+        self._scopes = [pb.Scope(carrier="electricity", asset=asset, topology_id=topology_id, region=k) for k in places]
+        self.gates: list[ActiveFlowgate] = []
+        self._branches: set[str] = set()
+        self._gates_of: list[list[int]] = [[] for _ in places]
+        self._tie_gates: dict[int, int] = {}
+        self._angle_rows = sp.csr_matrix((0, network.size))
+        """How the flow on each flowgate changes with the angle at each of the members' boundary buses."""
+
+    def start(self, interval: pb.Interval, commitments: Sequence[bytes]) -> None:
+        """Store the members' commitments at gate closure. Raises ProtocolError."""
+        self._interval, self._round, self._commitments = interval, 0, []
+        self._submissions: dict[int, Submission] = {}
+        for member, (data, scope) in enumerate(zip(commitments, self._scopes, strict=True)):
+            message = parse(pb.OfferCommitment, data, member)
+            expect_scope(message.scope, scope, member)
+            self._commitments.append(only(message.intervals, member))
+            expect(self._commitments[-1].interval == interval, member, "it sent a message for another interval")
+
+    def collect(self, submissions: Sequence[bytes]) -> None:
+        """Store the first submission of each member. Raises ProtocolError."""
+        for member, data in enumerate(submissions):
+            self._store(member, data)
+        self._pool()
+
+    def count_votes(self, votes: Sequence[bytes]) -> bool:
+        """Return True if all members accept the last result and no inner tie-line is overloaded.
+
+        Otherwise prepare the next round. Raises ProtocolError.
+        """
+        objecting = [member for member, vote in enumerate(votes) if vote != ACCEPT]
+        if not objecting and not (self._balanced and self._loaded_ties(0)):
+            return True
+        for member in objecting:
+            self._store(member, votes[member])
+        if self._balanced:
+            self._add_ties(objection_margin(self._round))
+        self._pool()
+        return False
+
+    def close(self) -> None:
+        """End an agreed interval. Its nearly full tie-lines become flowgates."""
+        self._add_ties(WATCH_MARGIN)
+
+    def _store(self, member: int, data: bytes) -> None:
+        message = parse(tree_pb2.MemberSubmission, data, member)
+        expect_scope(message.scope, self._scopes[member], member)
+        is_current = message.steps.interval == self._interval and message.steps.round == self._round
+        expect(is_current, member, "the submission is for another interval or round")
+        new, commitment = [self._flowgate(member, gate) for gate in message.flowgates], self._commitments[member]
+        names = {gate.branch for gate in new} - self._branches
+        expect(len(names) == len(new), member, "it publishes a flowgate that is already active")
+        is_group, gates = self.network.members[member].is_group, self._gates_of[member]
+        kept = Published(member, commitment.offers_root, commitment.offers_size, is_merged=is_group)
+        self._submissions[member] = Submission.read(message, kept, self.network, len(gates) + len(new), self._rules)
+        gates += range(len(self.gates), len(self.gates) + len(new))
+        self.gates += new
+        self._branches |= names
+
+    def _flowgate(self, member: int, message: pb.Flowgate) -> ActiveFlowgate:
+        expect(message.region == member, member, f"publishes flowgate {message.branch[:60]} of another member")
+        outline, row = self.network.members[member], integers(message.row_fine)
+        if not outline.is_group:
+            return self.network.public.region_flowgate(message)
+        is_valid = len(row) == len(outline.boundary) and largest(row) < LAPLACIAN_LIMIT_FINE
+        is_valid = is_valid and -UNLIMITED_W <= message.flow_min_w <= message.flow_max_w <= UNLIMITED_W
+        expect(is_valid, member, f"flowgate {message.branch[:60]}: its row or its limits are invalid")
+        return ActiveFlowgate(member, message.branch, -1, np.zeros(0), message.flow_min_w, message.flow_max_w, 0, row)
+
+    def _loaded_ties(self, margin: float) -> list[int]:
+        return self.network.public.loaded_ties(self.shared.angle, {*self._tie_gates}, self._rules.tolerance_w, margin)
+
+    def _add_ties(self, margin: float) -> None:
+        for tie in self._loaded_ties(margin):
+            self._tie_gates[tie] = len(self.gates)
+            self.gates.append(self.network.public.tie_flowgate(tie))
+
+    def _pool(self) -> None:
+        network, public = self.network, self.network.public
+        if new := self.gates[self._angle_rows.shape[0] :]:
+            added = sp.csr_matrix(np.array([public.angle_row(gate)[: network.size] for gate in new]))
+            self._angle_rows = sp.csr_matrix(sp.vstack([self._angle_rows, added]))
+        fixed_w = np.append(network.shift_injection_w, np.zeros(len(self.gates)))
+        ties, gates = integers(self._tie_gates), integers(self._tie_gates.values())
+        fixed_w[network.size + gates] = public.interconnection.tie_shift_flow_w[ties]
+        totals = np.zeros((3, public.component_count), dtype=np.int64)
+        parts, sites = [], 0
+        for member in range(len(network.members)):
+            one, buses, components = self._submissions[member], network.buses_of(member), network.member_components
+            kept, (height, width) = one.published, one.factors.shape
+            rows = np.append(np.arange(buses.start, buses.stop), network.size + integers(self._gates_of[member]))
+            fixed_w[rows] += one.fixed_w
+            np.add.at(
+                totals.T, components[member], np.c_[kept.base_w, kept.unpublished_more_w, kept.unpublished_less_w]
+            )
+            matrix = one.factors.T.ravel(), np.tile(rows, width), np.full(width, height)
+            steps = kept.prices, kept.widths, components[member][kept.components]
+            parts.append((*matrix, sites + one.step_site, sites + one.link_site, *steps))
+            sites += width
+        values, row, heights, step_site, link_site, price, width_w, component = map(
+            np.concatenate, zip(*parts, strict=True)
+        )
+        factors = sp.csc_matrix((values, row, np.append(0, np.cumsum(heights))), (len(fixed_w), sites))
+        more_w, less_w = np.minimum(totals[1:], ROOM_W)
+        self._pooled = Pool(
+            factors, fixed_w, step_site, link_site, price, width_w, component, totals[0], more_w, less_w
+        )
+
+    def _divide(self, result: Result, *, balanced: bool) -> list[bytes]:
+        """Return the result of each member. `result.accepted_w` has an entry for each step of the pool."""
+        network, pool, buses = self.network, self._pooled, len(self.network.boundary)
+        self._round, self._balanced, self.shadow_price = self._round + 1, balanced, result.shadow_price
+        site_w = np.zeros(pool.factors.shape[1], dtype=np.int64)
+        np.add.at(site_w, pool.step_site, result.accepted_w)
+        np.add.at(site_w, pool.link_site, integers(end.sign for end in network.public.link_ends) * result.link_w)
+        injection_w = (pool.factors @ site_w + pool.fixed_w)[: network.size]
+        source = np.asarray(self._angle_rows.T @ from_fixed(result.shadow_price, PRICE_BITS))
+        angle = np.append(network.interior.values(result.angle[:buses], injection_w, ANGLE_BITS), result.angle[buses:])
+        price = np.append(network.interior.values(result.price[:buses], source, PRICE_BITS), result.price[buses:])
+        by_gate = np.stack([result.shadow_price, result.violation_w])
+        by_tie = np.zeros((2, len(network.ties)), dtype=np.int64)
+        by_tie[:, network.outer_ties] = result.tie_shadow_price, result.tie_violation_w
+        by_tie[:, [*self._tie_gates]] = by_gate[:, [*self._tie_gates.values()]]
+        self.shared = Shared(angle, price, by_tie[0], by_tie[1], result.link_w)
+        counts = np.cumsum([self._submissions[member].published.count for member in range(len(network.members))])
+        self._results = []
+        for member, accepted_w in enumerate(np.split(result.accepted_w, counts[:-1])):
+            seen, ties, gates = network.member_buses[member], network.member_ties[member], self._gates_of[member]
+            link_w = result.link_w[network.member_link_ends[member]]
+            own = Result._make((angle[seen], price[seen], *by_tie[:, ties], accepted_w, *by_gate[:, gates], link_w))
+            self._results.append(own.encode(self._scopes[member], self._interval, self._round, balanced=balanced))
+        return self._results
+
+    def _exchanges(self, certificates: Sequence[bytes]) -> list[Exchange]:
+        return [Exchange(*pair) for pair in zip(self._results, certificates, strict=True)]
+
+    def own_gates(self) -> list[tuple[ActiveFlowgate, int]]:
+        """Return the flowgates of the last round that are tie-lines or lines of regions, with their shadow prices."""
+        pairs, members = zip(self.gates, self.shadow_price.tolist(), strict=False), self.network.members
+        return [(gate, price) for gate, price in pairs if gate.owner == TIE or not members[gate.owner].is_group]

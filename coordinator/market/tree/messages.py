@@ -1,0 +1,170 @@
+"""Submissions, results and certificates as arrays, and the checks of their form. `tree.proto` explains the fields."""
+
+from __future__ import annotations
+
+import hashlib
+import re
+from dataclasses import dataclass
+from typing import NamedTuple
+
+import numpy as np
+
+from coordinator.market.certificate import largest
+from coordinator.market.coupling.published import POWER_LIMIT_W, Published
+from coordinator.market.coupling.region import ANGLE_LIMIT
+from coordinator.market.coupling.wire import HUB, expect, from_fine, integers, parse
+from coordinator.market.fixed_point import FACTOR_BITS, PRICE_BEYOND_RANGE, PRICE_BITS, PRICE_LIMIT, from_fixed
+from coordinator.market.offers import MarketRules
+from coordinator.market.tree.layout import GroupNetwork
+from protos.gridaccord.v1 import coupling_pb2 as pb
+from protos.gridaccord.v1 import tree_pb2
+from topology.arrays import BoolArray, FloatArray, IntArray
+
+ACCEPT = b""
+"""The vote of a member that has no objection."""
+FACTOR_TYPE = "<i8"
+_FACTOR_LIMIT = 1 << (FACTOR_BITS + 10)
+_FACTOR_TOLERANCE = 1e-6
+_DECIMAL = re.compile(r"-?[0-9]{1,60}")
+
+
+def digest(message: bytes) -> bytes:
+    return hashlib.sha256(message).digest()
+
+
+@dataclass(frozen=True, slots=True)
+class Submission:
+    """A member's submission. `factors` has the shape (rows, sites), and `fixed_w` has a value for each row.
+
+    `step_site` and `link_site` give the site of each published step and of each link end.
+    """
+
+    published: Published
+    factors: FloatArray
+    fixed_w: FloatArray
+    step_site: IntArray
+    link_site: IntArray
+
+    @staticmethod
+    def read(
+        message: tree_pb2.MemberSubmission, kept: Published, network: GroupNetwork, gates: int, rules: MarketRules
+    ) -> Submission:
+        """Check a submission against the commitment in `kept`, and against its own sums. Raises ProtocolError."""
+        member = kept.region
+        component, parts = network.own_components[member], len(network.member_components[member])
+        rows, steps = len(component) + gates, message.steps
+        expect(not steps.converted_step and not steps.factors, member, "a tree takes no converters or factor blocks")
+        kept.take(steps, rows, parts)
+        in_range = largest(kept.prices) <= rules.value_of_lost_load_micro_per_mwh
+        in_range = in_range and bool(((kept.widths > 0) & (kept.widths < POWER_LIMIT_W)).all())
+        expect(in_range, member, "a price or a width is out of range")
+        ends = [network.public.link_ends[end].bus for end in network.member_link_ends[member]]
+        sites, site = np.unique(np.append(kept.buses, integers(ends)), return_inverse=True)
+        expect(len(message.factors) == 8 * rows * len(sites), member, "it needs one factor for each row and site")
+        fixed = np.frombuffer(message.factors, FACTOR_TYPE).reshape(rows, len(sites))
+        expect(largest(fixed) < _FACTOR_LIMIT, member, "a factor is out of range")
+        found = Submission(
+            kept, from_fixed(fixed, FACTOR_BITS), from_fine(kept.loading_fine), site[: kept.count], site[kept.count :]
+        )
+        found._check_sums(np.arange(parts)[:, None] == component, rules.tolerance_w)
+        return found
+
+    def _check_sums(self, in_component: BoolArray, tolerance_w: int) -> None:
+        """Check that all power reaches the boundary buses of its own component."""
+        kept, buses = self.published, in_component.shape[1]
+        share = (in_component @ self.factors[:buses])[:, self.step_site]
+        share[kept.components, np.arange(kept.count)] -= 1
+        is_whole = np.abs(share).max(initial=0) < _FACTOR_TOLERANCE
+        expect(is_whole, kept.region, "the factors of a step on its boundary buses do not sum to one")
+        miss_w = np.abs(in_component @ self.fixed_w[:buses] - kept.base_w).max()
+        expect(
+            miss_w <= tolerance_w, kept.region, f"its boundary injections miss its fixed injection by {miss_w:.0f} W"
+        )
+
+
+class Result(NamedTuple):
+    """The arrays of a `MemberResult`."""
+
+    angle: IntArray
+    price: IntArray
+    tie_shadow_price: IntArray
+    tie_violation_w: IntArray
+    accepted_w: IntArray
+    shadow_price: IntArray
+    violation_w: IntArray
+    link_w: IntArray
+
+    @staticmethod
+    def read(message: tree_pb2.MemberResult, buses: int, ties: int, link_ends: int, rules: MarketRules) -> Result:
+        """Return the result of a member with so many boundary buses, tie-lines and link ends. Raises ProtocolError."""
+        found = Result(*(integers(getattr(message, name)) for name in Result._fields))
+        is_whole = len(found.angle) == len(found.price) == buses + ties and len(found.link_w) == link_ends
+        is_whole = is_whole and len(found.tie_shadow_price) == len(found.tie_violation_w) == ties
+        expect(is_whole, HUB, "the result does not cover every boundary bus, tie-line and link")
+        expect(largest(found.angle) < ANGLE_LIMIT, HUB, "an angle is out of range")
+        expect(largest(found.price) < PRICE_LIMIT, HUB, PRICE_BEYOND_RANGE)
+        dearest = largest(np.append(found.tie_shadow_price, found.shadow_price))
+        is_allowed = dearest <= rules.line_violation_micro_per_mwh << PRICE_BITS
+        expect(is_allowed, HUB, "a shadow price exceeds the line violation price")
+        power_w = np.concatenate([found.tie_violation_w, found.violation_w, found.link_w])
+        expect(largest(power_w) < POWER_LIMIT_W, HUB, "a violation or the flow of a link is out of range")
+        return found
+
+    def check_answers(self, width_w: IntArray, gates: int) -> None:
+        """Raise ProtocolError unless the result fits a submission with these steps and so many flowgates."""
+        is_whole = len(self.accepted_w) == len(width_w) and len(self.shadow_price) == len(self.violation_w) == gates
+        expect(is_whole, HUB, "the result does not cover every published step and flowgate")
+        expect(bool((self.accepted_w <= width_w).all()), HUB, "it accepts more of a step than was offered")
+
+    def encode(self, scope: pb.Scope, interval: pb.Interval, number: int, *, balanced: bool) -> bytes:
+        """Return the message for the round with this number."""
+        arrays = {name: values.tolist() for name, values in zip(self._fields, self, strict=True)}
+        message = tree_pb2.MemberResult(scope=scope, interval=interval, round=number, balanced=balanced, **arrays)
+        return message.SerializeToString(deterministic=True)
+
+
+class Certified(NamedTuple):
+    """The content of a `MemberCertificate`."""
+
+    result_digest: bytes
+    objective_exact: int
+    gap_exact: int
+    highest_price_micro_per_mwh: int
+    export_w: IntArray
+    link_end_price: IntArray
+    members_root: bytes = b""
+
+    @staticmethod
+    def read(data: bytes, member: int, components: int, link_ends: int) -> Certified:
+        """Return the certificate of a member with so many components and link ends. Raises ProtocolError."""
+        message = parse(tree_pb2.MemberCertificate, data, member)
+        for name, text in (("gap", message.gap_exact), ("objective", message.objective_exact)):
+            expect(bool(_DECIMAL.fullmatch(text)), member, f"its {name} is {text[:80]!r}, not a number")
+        expect(not message.gap_exact.startswith("-"), member, "its gap is negative; publish zero instead")
+        export_w, price = integers(message.export_w), integers(message.link_end_price)
+        is_whole = len(export_w) == components and len(price) == link_ends
+        expect(is_whole, member, "its certificate does not cover every component and link")
+        in_range = largest(export_w) < POWER_LIMIT_W and largest(price) < PRICE_LIMIT
+        expect(in_range, member, "an export or a price in its certificate is out of range")
+        sums = int(message.objective_exact), int(message.gap_exact), message.highest_price_micro_per_mwh
+        return Certified(message.result_digest, *sums, export_w, price, message.members_root)
+
+    def encode(self) -> bytes:
+        return tree_pb2.MemberCertificate(
+            result_digest=self.result_digest,
+            objective_exact=str(self.objective_exact),
+            gap_exact=str(max(0, self.gap_exact)),
+            highest_price_micro_per_mwh=self.highest_price_micro_per_mwh,
+            export_w=self.export_w.tolist(),
+            link_end_price=self.link_end_price.tolist(),
+            members_root=self.members_root,
+        ).SerializeToString(deterministic=True)
+
+
+def parsed_result(data: bytes, scope: pb.Scope, interval: pb.Interval, number: int) -> tree_pb2.MemberResult:
+    """Parse the result for this member, interval and round. Raises ProtocolError for any other."""
+    message = parse(tree_pb2.MemberResult, data, HUB)
+    expect(message.scope == scope, HUB, "the result is for another member, market or topology")
+    expect(message.interval == interval, HUB, "the result is for another interval")
+    expect(message.round == number, HUB, f"the result is for round {message.round}, not {number}")
+    return message

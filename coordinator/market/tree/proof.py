@@ -1,0 +1,147 @@
+"""Composes the certificates of a group's members, and verifies the proof of a whole tree. All of it is in integers.
+
+A region certifies its own part, given the angles and prices at both ends of its tie-lines. These parts add up to a
+proof for the whole grid if both ends of every tie-line have used the same numbers. Each group checks this for its own
+members. The proof does not depend on any submission, so a wrong submission can spoil a result, but cannot prove it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from typing import NamedTuple
+
+import numpy as np
+
+from coordinator.ledger.formats.merkle import MerkleTree, leaf_hash
+from coordinator.market.certificate import gap_micro_per_h
+from coordinator.market.coupling.agreement import Agreement
+from coordinator.market.coupling.wire import HUB, expect, integers, parse
+from coordinator.market.errors import CertificateError, ProtocolError
+from coordinator.market.fixed_point import dot, exact_sum
+from coordinator.market.offers import MarketRules, Objective
+from coordinator.market.tree.layout import GroupNetwork
+from coordinator.market.tree.messages import Certified, Result, digest
+from protos.gridaccord.v1 import tree_pb2
+from topology.arrays import IntArray
+
+
+class Exchange(NamedTuple):
+    """The last result that a member has received, and its certificate."""
+
+    result: bytes
+    certificate: bytes
+
+
+@dataclass(frozen=True, slots=True)
+class Shared:
+    """The numbers that members share: for each bus, tie-line and link end of their group's network."""
+
+    angle: IntArray
+    price: IntArray
+    tie_shadow_price: IntArray
+    tie_violation_w: IntArray
+    link_w: IntArray
+
+
+def composed(network: GroupNetwork, result: bytes | None, members: Sequence[Exchange], rules: MarketRules) -> Certified:
+    """Return a group's certificate for the `result` that it has received. The top group has received none.
+
+    Raises ProtocolError and CertificateError.
+    """
+    return _composed(network, result, members, rules)[0]
+
+
+def _composed(
+    network: GroupNetwork, result: bytes | None, members: Sequence[Exchange], rules: MarketRules
+) -> tuple[Certified, Shared]:
+    shared, parts = _shared(network, result, [one.result for one in members], rules), []
+    export_w = np.zeros(network.public.component_count, dtype=np.int64)
+    for member, one in enumerate(members):
+        components = network.member_components[member]
+        part = Certified.read(one.certificate, member, len(components), len(network.member_link_ends[member]))
+        expect(part.result_digest == digest(one.result), member, "its certificate is for another result")
+        np.add.at(export_w, components, part.export_w)
+        parts.append(part)
+    shadow, violation_w = shared.tie_shadow_price.copy(), shared.tie_violation_w.copy()
+    shadow[network.outer_ties] = violation_w[network.outer_ties] = 0
+    certified = Certified(
+        b"" if result is None else digest(result),
+        sum(part.objective_exact for part in parts) + exact_sum(violation_w) * rules.line_violation_micro_per_mwh,
+        sum(part.gap_exact for part in parts) + network.public.tie_gap(shared.angle, shadow, violation_w, rules),
+        max(part.highest_price_micro_per_mwh for part in parts),
+        export_w,
+        np.concatenate([part.link_end_price for part in parts]),
+        MerkleTree([leaf_hash(one.certificate) for one in members]).root,
+    )
+    return certified, shared
+
+
+def _shared(network: GroupNetwork, own: bytes | None, members: Sequence[bytes], rules: MarketRules) -> Shared:
+    """Collect the shared numbers from a group's and its members' results. Raises CertificateError if they differ."""
+    views = [*zip(members, network.member_buses, network.member_ties, network.member_link_ends, strict=True)]
+    if own is not None:
+        views.append((own, network.outer_buses, network.outer_ties, np.arange(len(network.public.link_ends))))
+    results = [
+        Result.read(parse(tree_pb2.MemberResult, data, HUB), len(buses) - len(ties), len(ties), len(ends), rules)
+        for data, buses, ties, ends in views
+    ]
+    buses, ties, ends = (np.concatenate(places) for places in list(zip(*views, strict=True))[1:])
+    found = {}
+    for name, places in zip(Shared.__slots__, (buses, buses, ties, ties, ends), strict=True):
+        stated = np.concatenate([getattr(result, name) for result in results])
+        found[name] = stated[np.unique(places, return_index=True)[1]]
+        if not np.array_equal(found[name][places], stated):
+            raise CertificateError("tree", network.outline.name, f"the results of its members differ in `{name}`")
+    return Shared(**found)
+
+
+def agreement(top: GroupNetwork, members: Sequence[Exchange], rules: MarketRules) -> Agreement:
+    """Check the balances, the links and the gap of the whole grid. Raises ProtocolError and CertificateError."""
+    (whole, shared), lines, ends = (
+        _composed(top, None, members, rules),
+        top.public.interconnection,
+        top.public.link_ends,
+    )
+    for component in np.flatnonzero(whole.export_w):
+        element, surplus_w = (
+            f"component of bus {lines.boundary_ids[top.boundary[component]]}",
+            whole.export_w[component],
+        )
+        raise CertificateError("balance", element, f"injections sum to {surplus_w} W, not 0")
+    link, sign = integers(end.link for end in ends), integers(end.sign for end in ends)
+    link_w, value = np.zeros((2, len(lines.link_ids)), dtype=np.int64)
+    link_w[link] = shared.link_w
+    np.add.at(value, link, sign * whole.link_end_price)
+    is_wrong = (link_w < lines.link_min_w) | (link_w > lines.link_max_w)
+    is_wrong[link[link_w[link] != shared.link_w]] = True
+    for wrong in np.flatnonzero(is_wrong):
+        raise CertificateError("range", f"link {lines.link_ids[wrong]}", "its ends differ, or are beyond its limits")
+    link_gap = dot(value, np.where(value > 0, lines.link_max_w, lines.link_min_w) - link_w)
+    objective, gap = Objective(whole.objective_exact), gap_micro_per_h(whole.gap_exact + link_gap)
+    allowed = rules.gap_tolerance_micro_per_h(objective.micro_per_h, whole.highest_price_micro_per_mwh)
+    if gap > allowed:
+        problem = f"the sum of gaps is {gap} micro-units per hour, but only {allowed} are allowed"
+        raise CertificateError("gap", top.outline.name, problem)
+    return Agreement(objective, gap, 0)
+
+
+def verify_tree(groups: Sequence[GroupNetwork], proof: Mapping[str, Exchange], rules: MarketRules) -> Agreement:
+    """Verify an interval from public data, trusting only the regions' own certificates. The last group is the top.
+
+    `proof` has the exchange of each region and group by name. Raises CertificateError.
+    """
+    for network in groups:
+        name = network.outline.name
+        try:
+            members = [proof[member.name] for member in network.members]
+            if network is groups[-1]:
+                return agreement(network, members, rules)
+            is_sum = composed(network, proof[name].result, members, rules).encode() == proof[name].certificate
+        except KeyError as error:
+            raise CertificateError("tree", name, f"the proof lacks {error}") from None
+        except ProtocolError as error:
+            raise CertificateError("tree", name, str(error)) from None
+        if not is_sum:
+            raise CertificateError("tree", name, "its certificate does not follow from those of its members")
+    raise CertificateError("tree", "proof", "there is no group")

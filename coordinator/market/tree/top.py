@@ -1,0 +1,141 @@
+"""The group of all regions, which clears the market.
+
+Its program has the angles of its members' boundary buses as columns, and a balance row for each of these buses. The
+steps and flowgates of a member then touch only the member's own buses, so the program is sparse.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Sequence
+
+import numpy as np
+import scipy.sparse as sp
+
+from coordinator.market.component_balance import ComponentBalance
+from coordinator.market.coupling.agreement import Agreement
+from coordinator.market.coupling.rounding import rounded_with_links
+from coordinator.market.coupling.wire import integers
+from coordinator.market.errors import CertificateError
+from coordinator.market.fixed_point import to_fixed_price
+from coordinator.market.flowgate_program import BUS_ROW, POWER_UNIT_W, FlowgateProgram, Optimum, solve_flowgates
+from coordinator.market.offers import MarketRules
+from coordinator.market.tree.hub import GroupHub
+from coordinator.market.tree.layout import GroupNetwork
+from coordinator.market.tree.messages import Result
+from coordinator.market.tree.proof import agreement
+from protos.gridaccord.v1 import coupling_pb2 as pb
+from topology.arrays import FloatArray, IntArray
+
+FEW_STEPS = 400
+"""The solver begins with at least this many steps."""
+_STEPS_PER_ROW = 4
+
+
+class TopGroup(GroupHub):
+    """The hub at the top of a tree. Its boundary buses are the reference buses, one in each component."""
+
+    def __init__(self, network: GroupNetwork, rules: MarketRules, asset: str) -> None:
+        super().__init__(network, rules, asset)
+        self._free = np.delete(np.arange(network.size), network.boundary)
+        self._last: Optimum | None = None
+
+    def begin(self, interval: pb.Interval, commitments: Sequence[bytes], beacon: bytes) -> None:
+        """Start an interval. `beacon` seeds the price rule, as in `Hub.start`. Raises ProtocolError."""
+        self.start(interval, commitments)
+        self._seed = hashlib.sha256(beacon + interval.SerializeToString(deterministic=True)).digest()
+
+    def clear(self) -> list[bytes]:
+        """Clear the published steps within the known limits, and return each member's result. Raises SolverError."""
+        pool, public, buses = self._pooled, self.network.public, len(self._free)
+        lines, steps, (quantity_w, optimum) = public.interconnection, len(pool.width_w), self._solved()
+        imbalance_w, zero = np.rint(optimum.imbalance_w).astype(np.int64), np.zeros_like(pool.base_w)
+        link_w = np.rint(optimum.quantity_w[steps + buses :]).astype(np.int64)
+        links = np.clip(link_w, lines.link_min_w, lines.link_max_w), lines.link_min_w, lines.link_max_w
+        accepted_w, link_w = rounded_with_links(
+            public, quantity_w, pool.width_w, pool.component, links, imbalance_w - pool.base_w, zero
+        )
+        result = Result(
+            angle=zero,
+            price=to_fixed_price(optimum.energy_price),
+            tie_shadow_price=zero[:0],
+            tie_violation_w=zero[:0],
+            accepted_w=accepted_w,
+            shadow_price=to_fixed_price(optimum.shadow_price[buses:]),
+            violation_w=np.rint(np.abs(optimum.violation_w[buses:])).astype(np.int64),
+            link_w=link_w[integers(end.link for end in public.link_ends)],
+        )
+        return self._divide(result, balanced=not imbalance_w.any())
+
+    def _solved(self) -> tuple[FloatArray, Optimum]:
+        """Return the accepted power of each step, and the optimum.
+
+        The solver begins with the steps nearest to the last prices, and with the limits that were binding then.
+        """
+        pool, buses, steps = self._pooled, len(self._free), len(self._pooled.width_w)
+        likely, margin = np.arange(buses + len(self.gates)) < buses, self._margin()
+        if self._last is not None:
+            likely[np.flatnonzero(self._last.shadow_price)] = True
+        nearest = np.argsort(np.abs(margin), kind="stable")[: max(FEW_STEPS, _STEPS_PER_ROW * int(likely.sum()))]
+        assumed_w = np.where(margin < 0, pool.width_w, 0)
+        program = self._program(assumed_w)
+        first = np.append(np.sort(nearest), np.arange(steps, program.balance.columns))
+        self._last = solve_flowgates(program, self._seed, likely, first)
+        return assumed_w + self._last.quantity_w[:steps], self._last
+
+    def _margin(self) -> FloatArray:
+        """Return the price of each published step, less its LMP in the last optimum. The first guess is the median."""
+        pool, last, price = self._pooled, self._last, self._pooled.price_micro_per_mwh.astype(np.float64)
+        if last is None:
+            return price - np.median(price) if price.size else price
+        by_row = np.zeros(pool.factors.shape[0])
+        by_row[self._rows[: len(last.shadow_price)]] = last.shadow_price
+        return np.asarray(price - last.energy_price[pool.component] - (by_row @ pool.factors)[pool.step_site])
+
+    @property
+    def _rows(self) -> IntArray:
+        """The rows of the pool that the program has. The balance of a component replaces that of its reference bus."""
+        return np.append(self._free, self.network.size + np.arange(len(self.gates)))
+
+    def _program(self, assumed_w: IntArray) -> FlowgateProgram:
+        """Return the program whose columns are each step's change from `assumed_w`, the angles and the links."""
+        network, pool, free, gates = self.network, self._pooled, self._free, self.gates
+        lines, ends, components = network.public.interconnection, network.public.link_ends, len(pool.base_w)
+        link, sign, links = integers(end.link for end in ends), integers(end.sign for end in ends), len(lines.link_ids)
+        link_ends, sites = np.zeros((2, links), dtype=np.int64), pool.factors.shape[1]
+        link_ends[(sign + 1) // 2, link] = [end.component for end in ends]
+        by_link = pool.factors @ sp.csc_matrix((sign, (pool.link_site, link)), (sites, links))
+        by_angle = sp.vstack([-network.laplacian, self._angle_rows], format="csc")[:, free] / POWER_UNIT_W
+        columns = sp.hstack([pool.factors[:, pool.step_site], by_angle, by_link], format="csc")
+        zero, in_no_balance = np.zeros(len(free)), np.full(len(free), components)
+        return FlowgateProgram(
+            price_micro_per_mwh=np.concatenate([pool.price_micro_per_mwh, zero, np.zeros(links)]),
+            lower_w=np.concatenate([-assumed_w, zero - np.inf, lines.link_min_w]),
+            upper_w=np.concatenate([pool.width_w - assumed_w, zero + np.inf, lines.link_max_w]),
+            balance=ComponentBalance.of(components, np.append(pool.component, in_no_balance), *link_ends),
+            factors=sp.csr_matrix(columns)[self._rows],
+            base_w=(pool.base_w + np.bincount(pool.component, assumed_w, components)).astype(np.float64),
+            gate_base_w=(pool.fixed_w + pool.factors @ np.bincount(pool.step_site, assumed_w, sites))[self._rows],
+            gate_min_w=np.append(zero, [gate.flow_min_w for gate in gates]),
+            gate_max_w=np.append(zero, [gate.flow_max_w for gate in gates]),
+            row_names=[
+                *(f"balance/{component}" for component in range(components)),
+                *(f"{BUS_ROW}{bus}" for bus in free),
+                *(gate.name for gate in gates),
+            ],
+            line_violation_micro_per_mwh=self._rules.line_violation_micro_per_mwh,
+            unpublished_more_w=pool.unpublished_more_w,
+            unpublished_less_w=pool.unpublished_less_w,
+        )
+
+    def tally(self, votes: Sequence[bytes]) -> bool:
+        """Return True if the last result is final. Raises ProtocolError and CertificateError."""
+        is_final = self.count_votes(votes)
+        if is_final and not self._balanced:
+            problem = "no offer can make supply meet demand; check the minimum flows of controllable links"
+            raise CertificateError("balance", "interconnection", problem)
+        return is_final
+
+    def agree(self, certificates: Sequence[bytes]) -> Agreement:
+        """Check the members' certificates of the final result. Raises ProtocolError and CertificateError."""
+        return agreement(self.network, self._exchanges(certificates), self._rules)
