@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Protocol
 
+from actors.cluster.machines.load import load_of
+from actors.cluster.machines.processes import Division
 from actors.cluster.region_gateway import RegionGateway
 from actors.fleet.plan import FleetPlan
 from coordinator.node.setup.home import Home
@@ -20,6 +22,7 @@ class Part:
     holds the saved state of each fleet. In a new run, each snapshot is empty.
 
     With `isolates_fleet`, the first fleet shares its process with no other, so that `kill_fleet` harms only this one.
+    `hub_home` is the folder of the organization's process with the hub, if that is not `home`.
     """
 
     region: str
@@ -28,6 +31,18 @@ class Part:
     snapshots: tuple[bytes, ...]
     meter_keys: Mapping[str, bytes]
     isolates_fleet: bool = False
+    hub_home: Path | None = None
+
+    @property
+    def load(self) -> int:
+        """The estimated work of the region's fleets."""
+        return sum(map(load_of, self.fleets))
+
+    def within(self, division: Division) -> Part:
+        """Return this part with the folders of the processes that its gateway calls."""
+        owner = next(name for name, home in division.homes.items() if home == self.home.absolute())
+        home = division.home(owner, division.number_of(self.region))
+        return replace(self, home=home, hub_home=division.home(owner, 0))
 
     @property
     def genesis(self) -> bytes:
@@ -41,8 +56,11 @@ class Backend(Protocol):
     async def start(self, homes: Mapping[str, Path], parts: Sequence[Part]) -> Mapping[str, RegionGateway]:
         """Start everything, and return the gateways by region. `homes` maps each organization to its folder."""
 
+    def first_regions(self) -> list[str]:
+        """Return one region of each process among which an organization has divided its regions."""
+
     async def kill_validators(self, organization: str) -> None:
-        """Kill the process with an organization's validators. The backend starts it again."""
+        """Kill the processes with an organization's validators. The backend starts them again."""
 
     async def turn_byzantine(self, organization: str) -> None:
         """Make an organization's validators sign contradicting votes (equivocate) from now on, on every chain."""

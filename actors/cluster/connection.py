@@ -59,7 +59,7 @@ def connect(address: str | None, own_cpus: int | None = None) -> None:
     if chosen == OWN_CLUSTER:
         # Workers search the working directory first. A user's file named `topology.py` could shadow our package,
         # so start the cluster outside the user's folder.
-        with chdir(sys.prefix), confined_to_machine():
+        with chdir(sys.prefix), confined_to_machine(), _without_monitors():
             # If Ray finds a TPU, it asks the cloud's metadata service about it.
             _start(chosen, num_cpus=own_cpus, resources={"TPU": 0})
         return
@@ -88,6 +88,16 @@ def confined_to_machine() -> Iterator[None]:
         finally:
             del os.environ[_SEVERAL_MACHINES]
             os.environ.update({} if before is None else {_SEVERAL_MACHINES: before})
+
+
+@contextmanager
+def _without_monitors() -> Iterator[None]:
+    """Keep a new cluster from starting two Python processes that it does not need.
+
+    One would add machines, and the other would forward the output of workers. Ray has no public setting for this.
+    """
+    with patch("ray._private.node.Node.start_monitor"), patch("ray._private.node.Node.start_log_monitor"):
+        yield
 
 
 def _start(address: str, **options: Any) -> None:

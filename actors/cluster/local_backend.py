@@ -12,8 +12,10 @@ from pathlib import Path
 from actors.cluster.backend import Part
 from actors.cluster.fleet_handle import LocalFleet
 from actors.cluster.machines.homes import check_quorum, elsewhere
+from actors.cluster.machines.processes import Division, ProcessId, reunite
 from actors.cluster.node_thread import NodeThread
 from actors.cluster.region_gateway import RegionGateway
+from actors.cluster.settings import Cluster
 from actors.fleet.fleet import Fleet
 from coordinator.ledger.machine.genesis import decode_genesis
 from coordinator.node.setup.errors import ConfigurationError
@@ -24,24 +26,39 @@ _NEEDS_RAY = "this fault needs separate processes; run the scenario on Ray"
 class LocalBackend:
     """A `Backend` for this process. Each node has its own thread."""
 
-    def __init__(self, logs: Path) -> None:
+    def __init__(self, logs: Path, cluster: Cluster | None = None) -> None:
+        """Each organization has one node, unless `cluster.processes` asks for more."""
         self._logs = logs
-        self._nodes: dict[str, NodeThread] = {}
+        self._cluster = cluster or Cluster()
+        self._division = Division({}, ())
+        self._nodes: dict[ProcessId, NodeThread] = {}
         self._gateways: list[RegionGateway] = []
         self._failures: list[BaseException] = []
 
     async def start(self, homes: Mapping[str, Path], parts: Sequence[Part]) -> Mapping[str, RegionGateway]:
         """Start the nodes, and create the gateways and fleets. Return the gateways by region."""
-        here = {name: home for name, home in homes.items() if not elsewhere(home)}
+        here = [name for name, home in homes.items() if not elsewhere(home)]
         check_quorum(homes, here)
-        for name, home in here.items():
-            self._nodes[name] = NodeThread(home, self._logs / f"{name}.log", self._failures.append)
+        homes, loads = {name: home.absolute() for name, home in homes.items()}, {one.region: one.load for one in parts}
+        self._division = division = Division.of(homes, loads, 1, self._cluster.processes)
+        division.write(self._cluster, {})
+        for name, number in division.processes:
+            if name in here:
+                log = self._logs / f"{name}.log"
+                self._nodes[name, number] = NodeThread(division.home(name, number), log, self._failures.append)
         found: dict[str, RegionGateway] = {}
-        for part in parts:
-            gateway = RegionGateway(part.home, part.region, _fleets(part), dict(part.meter_keys))
+        for part in (one.within(division) for one in parts):
+            gateway = RegionGateway(part.home, part.region, _fleets(part), dict(part.meter_keys), part.hub_home)
             self._gateways.append(gateway)
             found[part.region] = gateway
         return found
+
+    def first_regions(self) -> list[str]:
+        """Return one region of each node among which an organization has divided its regions."""
+        return [regions[0] for regions in self._division.groups if regions]
+
+    def _nodes_of(self, organization: str) -> list[NodeThread]:
+        return [node for (name, _), node in self._nodes.items() if name == organization]
 
     async def kill_validators(self, organization: str) -> None:
         """Raise ConfigurationError, because only Ray can do this."""
@@ -49,13 +66,14 @@ class LocalBackend:
 
     async def turn_byzantine(self, organization: str) -> None:
         """Make an organization's validators sign contradicting votes (equivocate) from now on, on every chain."""
-        if organization in self._nodes:
-            self._nodes[organization].equivocate()
+        for node in self._nodes_of(organization):
+            node.equivocate()
 
     async def collude(self, region: str, factor: float) -> None:
         """Make all validators of a region cheat from now on: with `factor` 0.8, they bill 80% of consumption."""
-        for node in self._nodes.values():
-            node.collude(region, factor)
+        for (_, number), node in self._nodes.items():
+            if region in self._division.groups[number]:
+                node.collude(region, factor)
 
     async def kill_fleet(self, region: str) -> None:
         """Raise ConfigurationError, because only Ray can do this."""
@@ -63,14 +81,15 @@ class LocalBackend:
 
     async def impair(self, organization: str, delays_s: Mapping[str, float]) -> None:
         """Delay the messages of an organization's node to other organizations. An infinite delay cuts the link."""
-        if organization in self._nodes:
-            self._nodes[organization].impair(delays_s)
+        for node in self._nodes_of(organization):
+            node.impair(delays_s)
 
     async def stop(self) -> None:
         """Stop the gateways, then the nodes. If a node has failed during the run, raise its error."""
         for gateway in self._gateways:
             await gateway.close()
         await asyncio.gather(*(asyncio.to_thread(node.stop) for node in self._nodes.values()))
+        reunite(self._division.homes)
         if self._failures:
             raise self._failures[0]
 

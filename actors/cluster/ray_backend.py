@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-from collections import defaultdict
-from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from collections import Counter, defaultdict
+from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
@@ -18,10 +18,11 @@ from ray.util.scheduling_strategies import PlacementGroupSchedulingStrategy
 from actors.cluster.backend import Part
 from actors.cluster.connection import alive_nodes, connect, is_own_cluster, take_back_signals
 from actors.cluster.device_fleet import DeviceFleets
-from actors.cluster.machines.homes import check_quorum, elsewhere, set_hosts
-from actors.cluster.machines.load import FleetId, fleet_groups, gateway_groups, load_of
+from actors.cluster.machines.homes import check_quorum, elsewhere, process_homes, set_hosts
+from actors.cluster.machines.load import FleetId, chain_loads, fleet_groups, gateway_groups, load_of
 from actors.cluster.machines.machine import LOG, Machine, MachineLost
-from actors.cluster.machines.placement import choose_hosts
+from actors.cluster.machines.placement import choose_hosts, place_processes, share_machines
+from actors.cluster.machines.processes import Division, ProcessId, reunite
 from actors.cluster.machines.sharing import Tenant
 from actors.cluster.region_actor import RegionActors
 from actors.cluster.region_gateway import RegionGateway, RegionInterval
@@ -39,6 +40,7 @@ _VALIDATOR_CPUS, _FLEET_CPUS = 0.3, 0.1
 
 Gateways reserve none, because they must run beside the folder of the run, even on a machine without CPUs for Ray.
 """
+_SLACK_CPUS = 0.001
 _OWN_CLUSTER_SHARE = 0.01
 """A cluster that the run has started has no other jobs, so each process reserves only this share of its CPUs."""
 Bundle = dict[str, float]
@@ -72,7 +74,7 @@ class RayBackend:
     def __init__(self, cluster: Cluster, logs: Path) -> None:
         self._cluster = cluster
         self._logs = logs
-        self._validators: dict[str, Any] = {}
+        self._validators: dict[ProcessId, Any] = {}
         self._fleets: dict[FleetId, Tenant] = {}
         self._gateways: dict[str, Tenant] = {}
         self._shared: list[Any] = []
@@ -80,60 +82,92 @@ class RayBackend:
         self._share = _OWN_CLUSTER_SHARE if is_own_cluster(cluster.address) else 1.0
         self._groups: list[PlacementGroup] = []
         self._cpus = 0.0
-        self._homes: Mapping[str, Path] = {}
-        self._machines: dict[str, Machine] = {}
+        self._division = Division({}, ())
+        self._machines: dict[ProcessId, Machine] = {}
 
     async def start(self, homes: Mapping[str, Path], parts: Sequence[Part]) -> Mapping[str, RegionGateway]:
         """Start all processes in parallel. Raises ServiceError if the cluster has no room for them."""
-        self._homes = {name: home.absolute() for name, home in homes.items()}
         await asyncio.to_thread(connect, self._cluster.address)
         take_back_signals()
-        own, cpus = _own_address(), _cpus()
-        room = {host: int(count / _VALIDATOR_CPUS) for host, count in cpus.items()}
-        loads = {(part.region, number): load_of(plan) for part in parts for number, plan in enumerate(part.fleets)}
-        fleets = fleet_groups(loads, sum(cpus.values()), [(part.region, 0) for part in parts if part.isolates_fleet])
-        self._cpus = len(homes) * _VALIDATOR_CPUS + len(fleets) * _FLEET_CPUS
-        hosts = choose_hosts(self._cluster, homes, room, own)
-        check_quorum(homes, [name for name, host in hosts.items() if host in room])
-        self._machines = {name: Machine(host) for name, host in hosts.items()}
-        if {*hosts.values()} != {own}:
-            for home in homes.values():
-                set_hosts(home, hosts)
-        await _all(self._start_nodes(Machine(host), host == own) for host in room.keys() & hosts.values())
-        check_quorum(homes, self._validators)
-        gateways = gateway_groups({part.region: sum(map(load_of, part.fleets)) for part in parts}, cpus[own])
-        await self._start_regions(gateways, fleets, Machine(own), cpus[own])
+        own, cpus, loads = _own_address(), _cpus(), {part.region: part.load for part in parts}
+        self._place({name: home.absolute() for name, home in homes.items()}, loads, cpus, own)
+        of_fleets = {(part.region, number): load_of(plan) for part in parts for number, plan in enumerate(part.fleets)}
+        isolated = [(part.region, 0) for part in parts if part.isolates_fleet]
+        fleets = fleet_groups(of_fleets, sum(cpus.values()), isolated)
+        self._cpus = len(self._machines) * _VALIDATOR_CPUS + len(fleets) * _FLEET_CPUS
+        hosts = cpus.keys() & {machine.host for machine in self._machines.values()}
+        await _all(self._start_nodes(Machine(host), host == own) for host in hosts)
+        self._check_quorum(self._validators)
+        await self._start_regions(gateway_groups(loads, cpus[own]), fleets, Machine(own), cpus[own])
         # Wait for all fleets. A late fleet would delay its region's offers, and the hub would then exclude the region
         # from the first interval.
         await asyncio.gather(*(actor.__ray_ready__.remote() for actor in self._shared))
-        for name, actor in self._validators.items():
+        for process, actor in self._validators.items():
             with suppress(MachineLost):
-                await self._machines[name].wait(actor.__ray_ready__.remote())
+                await self._machines[process].wait(actor.__ray_ready__.remote())
         return {part.region: cast("RegionGateway", self._region(part)) for part in parts}
+
+    def _place(self, homes: Mapping[str, Path], loads: Mapping[str, int], cpus: Mapping[str, float], own: str) -> None:
+        """Divide the chains among processes, choose their machines, and write their addresses into their folders."""
+        cluster, room = self._cluster, {host: int(count / _VALIDATOR_CPUS) for host, count in cpus.items()}
+        first_homes = {name: next(iter(process_homes(home)), home) for name, home in homes.items()}
+        first_hosts = choose_hosts(cluster, first_homes, room, own)
+        shares = share_machines(cluster, first_hosts, cpus)
+        fewest = min(filter(None, (sum(share.values()) for share in shares.values())), default=0)
+        self._division = division = Division.of(homes, loads, fewest, cluster.processes)
+        of_processes, hosts = chain_loads(loads, division.groups), dict[ProcessId, str]()
+        for name, share in shares.items():
+            places = enumerate(map(elsewhere, process_homes(homes[name])))
+            chosen = place_processes(share, of_processes, {number: place.host for number, place in places if place})
+            hosts |= {(name, number): host for number, host in enumerate(chosen)}
+        self._machines = {process: Machine(host) for process, host in hosts.items()}
+        self._check_quorum([process for process, host in hosts.items() if host in cpus])
+        is_spread = {*hosts.values()} != {own}
+        for home in homes.values() if is_spread else ():
+            set_hosts(home, first_hosts)
+        division.write(cluster, hosts if is_spread else {})
+
+    def _check_quorum(self, usable: Collection[ProcessId]) -> None:
+        """Raise ServiceError if a chain has too few validators. A process is of no use without the one with the hub."""
+        homes = self._division.homes
+        for number in range(len(self._division.groups)):
+            check_quorum(homes, [name for name in homes if (name, number) in usable and (name, 0) in usable])
 
     async def _start_nodes(self, machine: Machine, is_own: bool) -> None:
         """Start the nodes that belong on a machine. If it is lost, the run continues without them."""
-        names = [name for name, one in self._machines.items() if one.host == machine.host]
-        bundles = [{"CPU": _VALIDATOR_CPUS * self._share, **machine.pin}] * len(names)
+        processes = [process for process, one in self._machines.items() if one.host == machine.host]
+        counts, cpus = Counter(name for name, _ in processes), _VALIDATOR_CPUS * self._share
+        # An organization's processes share a bundle, so that `spread` puts them on the same Ray node. Ray rounds each
+        # amount, so the bundle has a little more than their sum.
+        bundles = [{"CPU": cpus * count + _SLACK_CPUS * (count - 1), **machine.pin} for count in counts.values()]
         with suppress(MachineLost):
             group = await machine.wait(self._reserve(bundles, "STRICT_SPREAD" if self._cluster.spread else "SPREAD"))
-            for number, name in enumerate(names):
-                home, log = self._homes[name], self._log(name)
+            for name, number in processes:
+                home, log = self._division.home(name, number), self._log(name)
                 if not is_own or elsewhere(home):
                     home = await machine.lend(home, Path(self._cluster.folder))
                     log = home / LOG
-                options = _in(group, number) | {"name": f"validators-{name}"}
-                self._validators[name] = ray.remote(ValidatorHost).options(**options).remote(str(home), str(log))
+                title = f"validators-{name}/{number}" if number else f"validators-{name}"
+                options = _in(group, [*counts].index(name)) | {"num_cpus": cpus, "name": title}
+                self._validators[name, number] = (
+                    ray.remote(ValidatorHost).options(**options).remote(str(home), str(log))
+                )
 
     def _log(self, organization: str) -> Path:
         return (self._logs / f"{organization}.log").absolute()
 
-    async def _tell(self, organization: str, method: str, *arguments: object) -> None:
-        """Call a method of an organization's process, and wait if it is restarting. Skip it if its machine is lost."""
-        if organization in self._validators:
-            call = getattr(self._validators[organization], method).options(max_task_retries=_RETRIES)
+    def _processes_of(self, organization: str) -> list[ProcessId]:
+        return [process for process in self._validators if process[0] == organization]
+
+    async def _tell(self, processes: Iterable[ProcessId], method: str, *arguments: object) -> None:
+        """Call a method of these processes, and wait if one is restarting. Skip one whose machine is lost."""
+
+        async def tell(process: ProcessId) -> None:
+            call = getattr(self._validators[process], method).options(max_task_retries=_RETRIES)
             with suppress(MachineLost):
-                await self._machines[organization].wait(call.remote(*arguments))
+                await self._machines[process].wait(call.remote(*arguments))
+
+        await _all(map(tell, processes))
 
     async def _reserve(self, bundles: Sequence[Bundle], strategy: str) -> PlacementGroup:
         """Reserve one bundle of resources for each actor. Raises ServiceError if the cluster has too few resources."""
@@ -141,7 +175,7 @@ class RayBackend:
         self._groups.append(group)
         if await asyncio.to_thread(group.wait, _PLACE_S):
             return group
-        nodes, count = len(alive_nodes()), len(self._homes)
+        nodes, count = len(alive_nodes()), len(self._division.homes)
         if strategy == "STRICT_SPREAD" and nodes < count:
             raise ServiceError(
                 f"cluster: {count} organizations need a Ray node each, but the cluster has only {nodes}; add nodes, or"
@@ -174,24 +208,29 @@ class RayBackend:
 
     def _region(self, part: Part) -> RemoteRegion:
         fleets = [self._fleets[part.region, number] for number in range(len(part.fleets))]
-        return RemoteRegion(self._gateways[part.region], replace(part, home=part.home.absolute()), fleets)
+        return RemoteRegion(self._gateways[part.region], part.within(self._division), fleets)
 
     def places(self) -> dict[str, str]:
-        """Return the id of the Ray node on which each organization's process runs."""
-        return {name: ray.get(actor.place.remote()) for name, actor in self._validators.items()}
+        """Return the id of the Ray node on which each organization's first process runs."""
+        return {name: ray.get(actor.place.remote()) for (name, number), actor in self._validators.items() if not number}
+
+    def first_regions(self) -> list[str]:
+        """Return one region of each process among which an organization has divided its regions."""
+        return [regions[0] for regions in self._division.groups if regions]
 
     async def kill_validators(self, organization: str) -> None:
-        """Kill the process with an organization's validators. Ray restarts it."""
-        if organization in self._validators:
-            ray.kill(self._validators[organization], no_restart=False)
+        """Kill the processes with an organization's validators. Ray restarts them."""
+        for process in self._processes_of(organization):
+            ray.kill(self._validators[process], no_restart=False)
 
     async def turn_byzantine(self, organization: str) -> None:
         """Make an organization's validators sign contradicting votes (equivocate) until their process restarts."""
-        await self._tell(organization, "equivocate")
+        await self._tell(self._processes_of(organization), "equivocate")
 
     async def collude(self, region: str, factor: float) -> None:
         """Make all validators of a region cheat by billing too little consumption, until their processes restart."""
-        await asyncio.gather(*(self._tell(name, "collude", region, factor) for name in self._validators))
+        processes = [process for process in self._validators if region in self._division.groups[process[1]]]
+        await self._tell(processes, "collude", region, factor)
 
     async def kill_fleet(self, region: str) -> None:
         """Kill the process of a region's first fleet. Ray restarts it."""
@@ -199,7 +238,7 @@ class RayBackend:
 
     async def impair(self, organization: str, delays_s: Mapping[str, float]) -> None:
         """Delay the messages of an organization's node to other organizations. An infinite delay cuts the link."""
-        await self._tell(organization, "impair", delays_s)
+        await self._tell(self._processes_of(organization), "impair", delays_s)
 
     async def stop(self) -> None:
         """Stop the gateways and the nodes, and collect the ledgers. Stop the Ray cluster if this run has started it."""
@@ -208,6 +247,7 @@ class RayBackend:
         try:
             await asyncio.gather(*(_quietly(gateway.call.remote("close")) for gateway in self._gateways.values()))
             await _all(map(self._stop_node, self._validators))
+            reunite(self._division.homes)
             for actor in self._shared:
                 ray.kill(actor)
             for group in self._groups:
@@ -215,12 +255,12 @@ class RayBackend:
         finally:
             await asyncio.to_thread(ray.shutdown)
 
-    async def _stop_node(self, name: str) -> None:
-        actor, machine = self._validators[name], self._machines[name]
+    async def _stop_node(self, process: ProcessId) -> None:
+        actor, machine = self._validators[process], self._machines[process]
         with suppress(MachineLost):
             await machine.wait(_quietly(actor.stop.remote()))
             ray.kill(actor)
-            await machine.collect(self._homes[name], self._log(name))
+            await machine.collect(self._division.home(*process), self._log(process[0]))
 
 
 async def _all(work: Iterable[Awaitable[None]]) -> None:

@@ -27,9 +27,15 @@ class Cluster(Strict):
     Without this key, the run spreads the organizations over the machines of the cluster.
     """
     port: Annotated[int, Field(ge=1, le=65_000)] | None = None
-    """Port of the first organization's node. Each further organization uses the next higher port.
+    """Port of the first organization's node. Each further organization uses the next higher port, and so
+    do the further `processes`.
 
     Without this key, the run chooses random ports from 20000 to 31999 that are free on this machine.
+    """
+    processes: Annotated[int, Field(ge=1, le=256)] | None = None
+    """Number of processes among which each organization divides its chains; at most one for each chain.
+
+    Without this key, the run chooses the number by the load and by the CPUs of the cluster.
     """
     spread: bool = False
     """Run each organization's validators on a different Ray node (Ray's `STRICT_SPREAD` placement)."""

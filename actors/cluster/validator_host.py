@@ -21,7 +21,7 @@ _CHECK_S = 1.0
 
 
 class ValidatorHost:
-    """Runs an organization's validator for every chain. If this process fails, each chain loses only one validator."""
+    """Runs an organization's validators of some or all chains. If this process fails, each loses only one validator."""
 
     def __init__(self, home: str, log: str) -> None:
         threading.Thread(target=_end_with_parent, args=(os.getppid(),), daemon=True).start()

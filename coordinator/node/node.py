@@ -18,11 +18,13 @@ import grpc
 from grpc_health.v1 import health, health_pb2, health_pb2_grpc
 from grpc_reflection.v1alpha import reflection
 
+from coordinator.escrow.ledger.registration import is_hub
 from coordinator.ledger.errors import GenesisError, StoreError
 from coordinator.ledger.machine.genesis import Genesis
 from coordinator.ledger.storage.keys import load_key
 from coordinator.node.api.alerts import Alert, AlertReporter, Kind, alerts, certificate_alerts, meter_alerts
 from coordinator.node.api.batch_intake import BatchIntake
+from coordinator.node.api.own_nodes import OwnNodeService
 from coordinator.node.api.queries import Queries
 from coordinator.node.api.server import LEDGER_SERVICE, PEER_SERVICE, LedgerService, handlers
 from coordinator.node.between.following import FollowedChain, connecting
@@ -36,7 +38,7 @@ from coordinator.node.network.keepalive import KEEPALIVE
 from coordinator.node.network.transport import Transport
 from coordinator.node.parties.service import PartyService
 from coordinator.node.setup.errors import ConfigurationError, PeerRefused, ServiceError
-from coordinator.node.setup.home import Home
+from coordinator.node.setup.home import Home, PeerSettings
 from coordinator.node.setup.identity import read_identity
 from coordinator.node.setup.log import Log
 from coordinator.node.setup.members import validator_of
@@ -154,7 +156,12 @@ class Node:
         return frozenset(validator_of(link.peer.organization) for link in links if link.session is None)
 
     def _followed_chains(self, home: Home) -> dict[bytes, FollowedChain]:
-        found = {}
+        found, settings, own_node = {}, self._settings, None
+        if address := settings.follows_own_node:
+            key = self._signer.public_key.hex()
+            own_node = PeerSettings(
+                name=settings.name, organization=settings.organization, public_key=key, address=address
+            )
         for chain in self._settings.follows:
             genesis = _genesis(home, chain.name)
             found[genesis.chain_id] = FollowedChain(
@@ -162,9 +169,11 @@ class Node:
                 chain.pace,
                 home.chain_folder(chain.name),
                 self._settings.peers,
-                connecting(genesis.chain_id, self._trust),
+                connecting(genesis.chain_id, self._trust, with_results=not self._settings.executes_followed),
                 ChainMetrics(self._metrics, chain.name),
                 self._log,
+                self._settings.executes_followed,
+                own_node,
             )
         return found
 
@@ -238,7 +247,13 @@ class Node:
             self._gate.authenticate,
         )
         parties = PartyService(self._signer.public_key, self._hosts, self._readers, ledger)
-        server.add_generic_rpc_handlers((*handlers(ledger, self._transport), parties.handler()))
+        me, hubs = (
+            validator_of(self._settings.organization),
+            [one for one in self._hosts.values() if is_hub(one.genesis)],
+        )
+        on_hubs = {hub.genesis.chain_id: OwnTransactions(hub, self._signer, me) for hub in hubs}
+        own_nodes = OwnNodeService(self._signer.public_key, on_hubs, self._gate.authenticate)
+        server.add_generic_rpc_handlers((*handlers(ledger, self._transport), parties.handler(), own_nodes.handler()))
         health_pb2_grpc.add_HealthServicer_to_server(self._health, server)
         names = (LEDGER_SERVICE, PEER_SERVICE, health.SERVICE_NAME, reflection.SERVICE_NAME)
         reflection.enable_server_reflection(names, server)

@@ -141,7 +141,7 @@ def _backend(scenario: Scenario, folder: RunFolder, in_process: bool) -> Backend
     if in_process:
         from actors.cluster.local_backend import LocalBackend
 
-        return LocalBackend(folder.logs)
+        return LocalBackend(folder.logs, scenario.cluster)
     from actors.cluster.ray_backend import RayBackend
 
     return RayBackend(scenario.cluster, folder.logs)

@@ -335,11 +335,12 @@ class Scenario(Strict):
     def identity(self) -> dict[str, JsonValue]:
         """The settings that identify the scenario. Each file appears as a hash of its content, not as a path.
 
-        `cluster.address` and `cluster.spread` are left out.
+        `cluster.address`, `cluster.processes` and `cluster.spread` are left out.
         """
         settings = counted_settings(self)
         cluster = counted_settings(self.cluster)
-        settings["cluster"] = {key: value for key, value in cluster.items() if key not in ("address", "spread")}
+        left_out = ("address", "processes", "spread")
+        settings["cluster"] = {key: value for key, value in cluster.items() if key not in left_out}
         files = {path.name: path for path in case_files(self.case)}
         files |= commitment_files(self.case) if self.commitment else {}
         settings["case"] = {name: _file_hash(path) for name, path in files.items()}

@@ -5,5 +5,7 @@ homes      records which machine has a node's folder, and sets the nodes' addres
 machine    another machine of the cluster, to which a run lends folders
 load       estimates the work of fleets and regions, and divides it among processes
 sharing    calls one of several objects that share a Ray actor
-placement  chooses a machine for each organization
+ports      finds free ports
+processes  divides an organization's chains among several processes
+placement  chooses a machine for each organization and each of its processes
 """

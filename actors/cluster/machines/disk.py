@@ -19,8 +19,9 @@ def create_folder(folder: Path) -> Path:
 
 
 def file_sizes(folder: Path) -> dict[Path, int]:
-    """Return the size in bytes of each file under a folder, by relative path."""
-    return {path.relative_to(folder): path.stat().st_size for path in folder.rglob("*") if path.is_file()}
+    """Return the size in bytes of each file under a folder, by relative path. Links to folders are followed."""
+    paths = (Path(parent, name) for parent, _, names in os.walk(folder, followlinks=True) for name in names)
+    return {path.relative_to(folder): path.stat().st_size for path in paths if path.is_file()}
 
 
 def read_part(file: Path, offset: int) -> tuple[bytes, int]:

@@ -19,6 +19,8 @@ from coordinator.node.setup.members import write_settings
 from gridaccord_base.stamps import Format
 
 _FILE, _FORMAT = "elsewhere.json", Format("elsewhere")
+PROCESSES = "processes"
+"""The subfolder with a folder for each process, while an organization has several."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,10 +34,18 @@ class Place:
         return f"{self.host}:{self.folder}"
 
 
+def process_homes(home: Path) -> list[Path]:
+    """Return the folders of an organization's processes in their order, or none if it has only one process."""
+    return sorted((home / PROCESSES).glob("[0-9]*"), key=lambda folder: (len(folder.name), folder.name))
+
+
 def elsewhere(home: Path) -> Place | None:
-    """Return the place of a node's current files, or None if `home` has them. Raises FormatError."""
+    """Return the place of a node's current files, or None if `home` has them. Raises FormatError.
+
+    For an organization with several processes, return the first place that has some of its files.
+    """
     if not (home / _FILE).exists():
-        return None
+        return next(filter(None, map(elsewhere, process_homes(home))), None)
     found = _FORMAT.read_json(home / _FILE)
     return Place(str(found["host"]), Path(str(found["folder"])))
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 from collections import Counter
-from collections.abc import Collection, Hashable, Mapping
+from collections.abc import Collection, Hashable, Mapping, Sequence
 from typing import TypeVar
 
 from actors.fleet.plan import FleetPlan
@@ -16,6 +16,10 @@ _RESOURCE_METERS = 20
 _FLEET_PROCESS_METERS = 10_000
 """A further process for fleets is only worth its start and its memory above this load."""
 _CPUS_PER_GATEWAY_PROCESS, _REGIONS_PER_GATEWAY_PROCESS = 4, 4
+_CHAIN_METERS, _HUB_METERS_PER_REGION = 2_000, 1_500
+"""The load of a region's chain without any device, and the load that each region puts on the hub."""
+_VALIDATOR_PROCESS_METERS = 10_000
+"""An organization gets a further process only if each has at least this load."""
 _Item = TypeVar("_Item", bound=Hashable)
 
 
@@ -50,3 +54,21 @@ def fleet_groups(loads: Mapping[FleetId, int], cpus: float, alone: Collection[Fl
     useful = min(math.ceil(sum(shared.values()) / _FLEET_PROCESS_METERS), int(cpus))
     wanted = max(Counter(region for region, _ in shared).values(), default=0)
     return [*balanced(shared, max(useful, wanted)), *([fleet] for fleet in loads if fleet in alone)]
+
+
+def chain_loads(loads: Mapping[str, int], groups: Sequence[Sequence[str]]) -> list[int]:
+    """Return the load of each process of an organization, given its regions. The first one also has the hub."""
+    found = [sum(_CHAIN_METERS + loads[region] for region in regions) for regions in groups]
+    return [found[0] + _HUB_METERS_PER_REGION * len(loads), *found[1:]]
+
+
+def chain_groups(loads: Mapping[str, int], cpus: float, forced: int | None = None) -> list[list[str]]:
+    """Return the regions of each process of an organization that has these CPUs. The first one also has the hub.
+
+    `loads` has the load of each region's fleets. `forced` sets the number of processes.
+    """
+    chains: dict[str | None, int] = {region: _CHAIN_METERS + load for region, load in loads.items()}
+    chains[None] = _HUB_METERS_PER_REGION * len(loads)
+    count = forced or max(1, min(int(cpus), sum(chains.values()) // _VALIDATOR_PROCESS_METERS))
+    groups = sorted(balanced(chains, count), key=lambda group: None not in group)
+    return [[region for region in group if region is not None] for group in groups]

@@ -2,8 +2,10 @@
 
 alerts        conditions that an operator must act on
 batch_intake  receives meter readings from gateways
+recent_results  the results of the latest blocks, for followers
 queries       answers queries about a chain
 submitting    queues the transactions of a call, and waits for their outcomes
 server        the methods of the API
+own_nodes     submits transactions for the organization's other nodes
 proving       lets a client verify a node's replies against a genesis document that it trusts
 """

@@ -14,6 +14,7 @@ from coordinator.ledger.errors import InvalidReadings, InvalidTransaction
 from coordinator.ledger.machine.registry import participant_of
 from coordinator.node.api.batch_intake import BatchIntake
 from coordinator.node.api.queries import NotFound, Queries
+from coordinator.node.api.recent_results import RecentResults
 from coordinator.node.api.submitting import TRANSACTIONS_PER_CALL, reply_of, submit_all
 from coordinator.node.between.escrow_reader import EscrowReader
 from coordinator.node.between.following import FollowedChain
@@ -57,6 +58,9 @@ class LedgerService:
         self._alerts = alerts
         self._identify = identify
         self._readers_of = {chain.name: chain.readers for chain in settings.chains}
+        self._recent = {chain_id: RecentResults() for chain_id, host in hosts.items() if is_hub(host.genesis)}
+        for chain_id, recent in self._recent.items():
+            hosts[chain_id].followers.append(recent.add)
 
     async def _host(self, chain_id: bytes, context: Any) -> ChainHost:
         """Return the chain's host, or abort the call with UNAVAILABLE if this node does not validate the chain.
@@ -220,11 +224,13 @@ class LedgerService:
         host = await self._host(request.chain_id, context)
         await self._private(request.chain_id, context)
         height = max(1, request.from_height)
+        recent = self._recent.get(request.chain_id) if request.with_results else None
         while True:
             coming = host.new_block
-            while height <= host.writer.store.state.header.height:
+            while height <= host.durable_state.header.height:
                 await self._private(request.chain_id, context)
-                await context.write(await self._read(request.chain_id, context, "block", height, b""))
+                reply = None if recent is None else recent.reply(height)
+                await context.write(reply or await self._read(request.chain_id, context, "block", height, b""))
                 height += 1
             await coming.wait()
 

@@ -1,8 +1,9 @@
 """The ledger of a followed chain. Starting at genesis, it checks that each block is final before storing it.
 
 A certificate must be signed by the validators listed in the chain's own state. The certificate proves that its block
-and all ancestors are final. The node then executes every block itself, so it does not have to trust a peer's copy of
-the state. It never votes on this chain, so it keeps no record of votes.
+and all ancestors are final. If a block comes with its results, the node checks them against the roots in the block's
+header. Otherwise the node executes the block. The ledger is the same either way, and no peer has to be trusted. The
+node never votes on this chain, so it keeps no record of votes.
 """
 
 from __future__ import annotations
@@ -17,13 +18,17 @@ from coordinator.consensus.errors import InvalidCertificate, SafetyViolation
 from coordinator.consensus.signing import VoteKind
 from coordinator.ledger.errors import InvalidBlock
 from coordinator.ledger.formats.block import Block
+from coordinator.ledger.formats.history import leaves_root
+from coordinator.ledger.formats.receipt import Receipt
+from coordinator.ledger.formats.state_tree import KEY_MAX, VALUE_MAX
 from coordinator.ledger.machine.genesis import Genesis
 from coordinator.ledger.machine.state import Applied, LedgerState, Machine
 from coordinator.ledger.storage.store import Finalized, Store
-from coordinator.node.setup.errors import ConfigurationError
+from coordinator.node.setup.errors import ConfigurationError, PeerRefused
+from protos.gridaccord.v1 import service_pb2 as pb
 
-Claim = tuple[Block, Certificate | None]
-"""An unverified block from a peer, and its certificate (None if a later block's certificate makes it final)."""
+Claim = tuple[Block, Certificate | None] | tuple[Block, Certificate | None, pb.BlockResults]
+"""An unverified block from a peer, its certificate (None if a later block's makes it final), and maybe its results."""
 _T = TypeVar("_T")
 
 
@@ -40,27 +45,56 @@ def check_finality(machine: Machine, state: LedgerState, block: Block, certifica
 
 
 def finalized_run(machine: Machine, state: LedgerState, run: Sequence[Claim]) -> list[Finalized]:
-    """Verify and execute consecutive blocks. The last block must have a certificate.
+    """Verify consecutive blocks, and execute those without results. The last block must have a certificate.
 
-    Raises InvalidCertificate, or SafetyViolation if a final block is not valid. A SafetyViolation means that too many
-    validators are faulty, or that this node runs a different software version than they do.
+    Raises InvalidCertificate, PeerRefused if results are false or incomplete, or SafetyViolation if a final block is
+    not valid. A SafetyViolation means that too many validators are faulty, or that this node runs a different software
+    version than they do.
     """
     found: list[Finalized] = []
-    waiting: list[Block] = []
-    for block, certificate in run:
-        waiting.append(block)
+    waiting: list[Claim] = []
+    for claim in run:
+        waiting.append(claim)
+        block, certificate = claim[:2]
         if certificate is not None:
             check_finality(machine, state, block, certificate)
             for one in waiting:
                 applied = _applied(machine, state, one)
-                found.append(Finalized(one, applied, certificate if one is block else None))
+                found.append(Finalized(one[0], applied, one[1]))
                 state = applied.state
             waiting = []
     assert not waiting, "the last block of a run has a certificate"
     return found
 
 
-def _applied(machine: Machine, state: LedgerState, block: Block) -> Applied:
+def proven(state: LedgerState, block: Block, results: pb.BlockResults) -> Applied:
+    """Return the results of the final block that follows `state`. Raises PeerRefused unless they match its header.
+
+    Each root covers all receipts or all entries, so a missing one is noticed like a false one.
+    """
+    header, tree = block.header, state.tree
+    receipts, keys, values = tuple(results.receipts), tuple(results.keys), tuple(results.values)
+    if not receipts or leaves_root(receipts) != header.receipts_root:
+        raise PeerRefused(f"its receipts of block {header.height} do not match the header")
+    touched = (*keys, *results.deleted_keys)
+    are_too_long = any(len(key) > KEY_MAX for key in touched) or any(len(value) > VALUE_MAX for value in values)
+    if are_too_long or len(keys) != len(values):
+        raise PeerRefused(f"its changes of the state in block {header.height} are malformed")
+    for key, value in zip(keys, values, strict=True):
+        tree = tree.set(key, value)
+    for key in results.deleted_keys:
+        tree = tree.delete(key)
+    if tree.root != header.state_root:
+        raise PeerRefused(f"its changes of the state in block {header.height} do not match the header")
+    after = LedgerState(header, tree, state.history.append(header.digest))
+    return Applied(after, tuple(map(Receipt.decode, receipts)), touched)
+
+
+def _applied(machine: Machine, state: LedgerState, claim: Claim) -> Applied:
+    block = claim[0]
+    # Execution refuses a block with another version or history, and says why.
+    if len(claim) == 3 and block.header.version in machine.versions and block.header.history_root == state.history.root:
+        return proven(state, block, claim[2])
     try:
         return machine.apply(state, block)
     except InvalidBlock as error:

@@ -4,6 +4,8 @@ A chain tolerates f faulty validators. The node therefore reads from f + 1 valid
 honest. The node takes each block from whichever validator is fastest, but trusts no validator: `followed_ledger`
 verifies each block from genesis on. If a validator lies, sends nothing or lags, the node reads from another one
 instead. The node uses only calls that are open to every client, and neither sends nor receives votes.
+
+If another node of the organization validates the chain with the same key, that node is the only source.
 """
 
 from __future__ import annotations
@@ -13,6 +15,7 @@ import random
 import time
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Sequence
 from contextlib import AbstractAsyncContextManager, aclosing, asynccontextmanager
+from dataclasses import replace
 from pathlib import Path
 from typing import Protocol
 
@@ -23,6 +26,7 @@ from coordinator.consensus.errors import DecodeError, InvalidCertificate, Safety
 from coordinator.consensus.signing import Ed25519Scheme
 from coordinator.consensus.validators import max_faulty
 from coordinator.ledger.formats.block import PAYLOAD_MAX, Block, decode_block
+from coordinator.ledger.formats.receipt import Receipt
 from coordinator.ledger.machine.genesis import Genesis, machine_of
 from coordinator.ledger.machine.registry import CURRENT, NEXT, committee
 from coordinator.ledger.machine.state import LedgerState
@@ -37,11 +41,11 @@ from coordinator.node.setup.identity import server_name
 from coordinator.node.setup.log import Log
 from coordinator.node.setup.metrics import ChainMetrics
 from coordinator.node.setup.modules import MODULES
-from coordinator.node.transactions.outcomes import Outcomes
+from coordinator.node.transactions.outcomes import Outcome, Outcomes
 from coordinator.node.transactions.signatures import RememberedSignatures
 from protos.gridaccord.v1 import service_pb2 as pb
 
-_LOOK_S, _SUBMIT_S = 1.0, 5.0
+_LOOK_S, _SUBMIT_S, _FINAL_S = 1.0, 5.0, 60.0
 _FIRST_PAUSE_S, _LAST_PAUSE_S = 1.0, 60.0
 _LAG_BLOCKS = 256
 _AHEAD_BLOCKS = 16
@@ -67,28 +71,38 @@ class Source(Protocol):
 Connect = Callable[[PeerSettings], AbstractAsyncContextManager[Source]]
 
 
-def connecting(chain_id: bytes, trust: Trust) -> Connect:
-    """Return a function that connects to a peer and checks its identity. Each call uses the current certificates."""
+def connecting(chain_id: bytes, trust: Trust, with_results: bool = True) -> Connect:
+    """Return a function that connects to a peer and checks its identity. Each call uses the current certificates.
+
+    Without `with_results`, the node asks for bare blocks, and therefore executes them.
+    """
 
     @asynccontextmanager
     async def connect(peer: PeerSettings) -> AsyncIterator[Source]:
         name = server_name(bytes.fromhex(peer.public_key))
         async with Client(peer.address, trust.credentials, name) as client:
-            yield _Remote(client, chain_id)
+            yield _Remote(client, chain_id, with_results)
 
     return connect
 
 
 class _Remote:
-    def __init__(self, client: Client, chain_id: bytes) -> None:
+    def __init__(self, client: Client, chain_id: bytes, with_results: bool) -> None:
         self._client = client
         self._chain_id = chain_id
+        self._with_results = with_results
 
     def blocks(self, from_height: int) -> AsyncGenerator[pb.BlockReply, None]:
-        return self._client.stream(pb.StreamRequest(chain_id=self._chain_id, from_height=from_height))
+        request = pb.StreamRequest(chain_id=self._chain_id, from_height=from_height, with_results=self._with_results)
+        return self._client.stream(request)
 
     async def submit(self, transaction: bytes) -> None:
         await self._client.call("Submit", pb.SubmitRequest(chain_id=self._chain_id, transaction=transaction), _SUBMIT_S)
+
+    async def submit_unsigned(self, kind: str, content: bytes) -> Receipt:
+        request = pb.NodeRequest(chain_id=self._chain_id, kind=kind, content=content)
+        reply: pb.NodeReply = await self._client.call("SubmitForNode", request, _FINAL_S)
+        return replace(Receipt.decode(reply.receipt), detail=reply.detail)
 
 
 class _Withholds(ServiceError):
@@ -137,8 +151,16 @@ class FollowedChain:
         connect: Connect,
         metrics: ChainMetrics,
         log: Log,
+        executes: bool = False,
+        own_node: PeerSettings | None = None,
     ) -> None:
-        """`peers` are all known nodes. Blocks are read from those that validate the chain."""
+        """`peers` are all known nodes. Blocks are read from those that validate the chain.
+
+        With `executes`, the node executes every block, even if a source sends its results. `own_node` has this
+        node's key and validates the chain. It replaces all other sources.
+        """
+        self.has_own_node = own_node is not None
+        self._executes = executes
         self.genesis = genesis
         self.pace = pace
         self.metrics = metrics
@@ -153,14 +175,14 @@ class FollowedChain:
         self.final_at = time.monotonic()
         self.fault = ""
         """The reason why the chain is no longer followed; empty while it is followed."""
-        self._peers = {bytes.fromhex(peer.public_key): _Peer(peer) for peer in peers}
+        self._peers = {bytes.fromhex(peer.public_key): _Peer(peer) for peer in ([own_node] if own_node else peers)}
         self._digests: FIFOCache[int, bytes] = FIFOCache(_LAG_BLOCKS)
         self._taking = asyncio.Lock()
         self._changed = asyncio.Event()
 
     def add_peers(self, peers: Sequence[PeerSettings]) -> None:
         """Add the nodes that have joined the consortium, and update the addresses of known nodes."""
-        for peer in peers:
+        for peer in () if self.has_own_node else peers:
             self._peers.setdefault(bytes.fromhex(peer.public_key), _Peer(peer)).settings = peer
 
     async def open(self) -> None:
@@ -251,9 +273,11 @@ class FollowedChain:
         except ServiceError as error:
             self._log.info("source left", peer=peer.name, reason=str(error))
         finally:
-            peer.rest(lied=lied)
+            # No other source can replace the own node, so it is tried again every `_LOOK_S` seconds.
+            if lied or not self.has_own_node:
+                peer.rest(lied=lied)
+                self._changed.set()
             peer.is_active, peer.source, peer.run = False, None, []
-            self._changed.set()
 
     async def _read(self, peer: _Peer, source: Source) -> None:
         """Read and store a source's blocks until it fails. Blocks that arrive while the disk is busy form one batch.
@@ -304,24 +328,26 @@ class FollowedChain:
             if isinstance(reply, Exception):
                 raise reply
             certificate = decode_certificate(reply.certificate) if reply.certificate else None
-            self._add(peer, decode_block(reply.block), certificate)
+            block, has_results = decode_block(reply.block), reply.HasField("results") and not self._executes
+            self._add(peer, (block, certificate, reply.results) if has_results else (block, certificate))
         certified = max((number for number, claim in enumerate(peer.run, 1) if claim[1] is not None), default=0)
         if certified:
             found = await asyncio.wrap_future(self.ledger.submit(self.ledger.take, peer.run[:certified]))
             del peer.run[:certified]
             peer.helped()
             self._finalized(found)
-        if len(peer.run) > _RUN_BLOCKS or sum(len(block.payload) for block, _ in peer.run) > _RUN_BYTES:
+        if len(peer.run) > _RUN_BLOCKS or sum(map(_size_bytes, peer.run)) > _RUN_BYTES:
             raise PeerRefused(f"it sent {len(peer.run)} blocks, but no certificate that proves them final")
 
-    def _add(self, peer: _Peer, block: Block, certificate: Certificate | None) -> None:
+    def _add(self, peer: _Peer, claim: Claim) -> None:
         """Append a new block to `peer.run`. If the ledger already has a block at this height, compare the two."""
+        block, certificate = claim[:2]
         tip, header = self.durable_state.header, block.header
         before = peer.run[-1][0].header if peer.run else tip
         if header.height > tip.height:
             if header.height != before.height + 1 or header.parent_digest != before.digest:
                 raise self._contradiction(block, certificate, f"does not follow the block of height {before.height}")
-            peer.run.append((block, certificate))
+            peer.run.append(claim)
             return
         known = self._digests.get(header.height)
         if known is None:
@@ -371,3 +397,20 @@ class FollowedChain:
         if None not in answers:
             reason = str(answers[0]) if answers else "none of its validators can be reached"
             raise CallFailed(f"chain {self.genesis.name}: {reason}")
+
+    async def submit_unsigned(self, kind: str, content: bytes) -> Outcome:
+        """Let the own node sign and submit a transaction. Return once it is final and on this node's disk.
+
+        Raises CallFailed.
+        """
+        (own,) = self._peers.values()
+        while not isinstance(own.source, _Remote):
+            await self.new_block.wait()
+        receipt = await own.source.submit_unsigned(kind, content)
+        while self.durable_state.header.height < receipt.height:
+            await self.new_block.wait()
+        return Outcome(receipt.height, receipt)
+
+
+def _size_bytes(claim: Claim) -> int:
+    return len(claim[0].payload) + (claim[2].ByteSize() if len(claim) == 3 else 0)

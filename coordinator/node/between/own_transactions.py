@@ -113,7 +113,10 @@ class OwnTransactions(Transactions):
 
 
 class ForwardedTransactions(Transactions):
-    """The node's transactions on a chain that it only follows. They are submitted one at a time."""
+    """The node's transactions on a chain that it only follows. They are submitted one at a time.
+
+    If another node with the same key validates the chain, that node signs them, and several can be under way.
+    """
 
     def __init__(self, chain: FollowedChain, signer: Signer, participant: str) -> None:
         super().__init__(chain, participant)
@@ -129,6 +132,8 @@ class ForwardedTransactions(Transactions):
         `before_again` also runs before the first attempt, because earlier transactions may have made this one
         redundant.
         """
+        if self._followed.has_own_node:
+            return await self._followed.submit_unsigned(kind, content)
         async with self._turn:
             if before_again is not None:
                 await before_again()

@@ -145,6 +145,8 @@ _KINDS = {
     Kind.VERDICT: "escrow_receipt",
     Kind.APPLIED: "escrow_receipt",
 }
+PROOF_KINDS = tuple(dict.fromkeys(_KINDS.values()))
+"""The kinds of transactions that a relay submits."""
 
 
 def _has_changed(before: LedgerState, after: LedgerState, escrow: Module) -> bool:

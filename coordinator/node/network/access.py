@@ -26,6 +26,7 @@ _ALL = tuple(Role)
 _ALLOWED: tuple[tuple[str, tuple[Role, ...]], ...] = (
     (CONNECT, (Role.VALIDATOR,)),
     (SUBMIT_READINGS, (Role.GATEWAY,)),
+    (LEDGER + "SubmitForNode", (Role.VALIDATOR,)),
     (SUBMIT, (Role.VALIDATOR, Role.COORDINATOR, Role.GATEWAY)),
     (LEDGER, _ALL),
     ("/grpc.health.v1.Health/", _ALL),
@@ -37,7 +38,7 @@ _CALLS_PER_S, _CALLS_BURST = 5_000.0, 10_000.0
 _CONCURRENT_CALLS = 2_048
 _UNARY_DEADLINE_S = 10.0
 _DEADLINES_S = {SUBMIT: 60.0, LEDGER + "SubmitOwn": 60.0, SUBMIT_READINGS: 300.0}
-_DEADLINES_S[LEDGER + "SubmitMany"] = _DEADLINES_S[SUBMIT]
+_DEADLINES_S[LEDGER + "SubmitMany"] = _DEADLINES_S[LEDGER + "SubmitForNode"] = _DEADLINES_S[SUBMIT]
 _IDENTITIES_MAX = 1_024
 _LINES_PER_S, _LINES_BURST = 10.0, 200.0
 

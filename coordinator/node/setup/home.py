@@ -20,11 +20,22 @@ import stat
 from codecs import BOM_UTF16_BE, BOM_UTF16_LE
 from collections.abc import Sequence
 from contextlib import closing
+from functools import lru_cache
 from pathlib import Path
 from typing import Annotated, Self, TypeVar
 
 import yaml
-from pydantic import AfterValidator, BaseModel, BeforeValidator, ConfigDict, Field, ValidationError, model_validator
+from pydantic import (
+    AfterValidator,
+    BaseModel,
+    BeforeValidator,
+    ConfigDict,
+    Field,
+    SerializerFunctionWrapHandler,
+    ValidationError,
+    model_serializer,
+    model_validator,
+)
 
 from coordinator.consensus.config import Config
 from coordinator.consensus.errors import DecodeError
@@ -47,6 +58,7 @@ _STALLED_DELAYS = 30
 _VALUES_MAX = 1_000_000
 _DEPTH_MAX = 64
 _CHAIN_NAME_MAX = 41
+_LATER_KEYS = ("executes_followed", "follows_own_node")
 _Settings = TypeVar("_Settings", bound=BaseModel)
 
 
@@ -135,10 +147,23 @@ class NodeSettings(Strict):
     peers: tuple[PeerSettings, ...] = ()
     parties: str = ""
     """HOST:PORT at which households read their own bills and contracts without a certificate, or empty for none."""
+    executes_followed: bool = False
+    """Execute every block of the followed chains, instead of checking its results against its header. This takes more
+    CPU time, but also notices a block that a quorum has finalized against the rules."""
+    follows_own_node: str = ""
+    """HOST:PORT of a node with the same consensus key that validates the followed chains, or empty for none. This node
+    then reads those chains only from there, and lets that node sign its transactions for them. A run sets this key."""
+
+    @model_serializer(mode="wrap")
+    def _without_unused_keys(self, dump: SerializerFunctionWrapHandler) -> dict[str, object]:
+        """Leave out the keys that earlier releases refuse, unless they are in use."""
+        return {key: value for key, value in dump(self).items() if value or key not in _LATER_KEYS}
 
     @model_validator(mode="after")
     def _check_chains(self) -> Self:
         both = {chain.name for chain in self.chains} & {chain.name for chain in self.follows}
+        if self.follows_own_node and not is_address(self.follows_own_node):
+            raise ValueError("follows_own_node is not a host with a port; write it like node.example.org:7101")
         if both:
             raise ValueError(f"chain {min(both)} is listed under both chains and follows; remove one")
         return self
@@ -238,13 +263,20 @@ def _values(node: yaml.Node, known: dict[int, int]) -> int:
     return known[id(node)]
 
 
+@lru_cache(16)
+def _composed(text: str) -> yaml.Node | None:
+    """Return the YAML nodes of a text. The gateways of many regions read the same long `node.yaml`."""
+    document: yaml.Node | None = yaml.compose(text, _Loader)
+    return document
+
+
 def read_settings(path: Path, kind: type[_Settings]) -> _Settings:
     """Read and check a YAML file. Raises ConfigurationError with the name of the faulty setting."""
     try:
         data = path.read_bytes()
         # Windows PowerShell saves text as UTF-16.
         text = data.decode("utf-16" if data.startswith((BOM_UTF16_LE, BOM_UTF16_BE)) else "utf-8")
-        document = yaml.compose(text, _Loader)
+        document = _composed(text) if kind is NodeSettings else yaml.compose(text, _Loader)
         if document is not None and _values(document, {}) > _VALUES_MAX:
             raise ConfigurationError(f"{path}: has over {_VALUES_MAX:,} values; use fewer aliases (*name)")
         content = None if document is None else _Loader("").construct_document(document)

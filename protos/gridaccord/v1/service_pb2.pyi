@@ -6,6 +6,24 @@ from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
+class NodeRequest(_message.Message):
+    __slots__ = ("chain_id", "kind", "content")
+    CHAIN_ID_FIELD_NUMBER: _ClassVar[int]
+    KIND_FIELD_NUMBER: _ClassVar[int]
+    CONTENT_FIELD_NUMBER: _ClassVar[int]
+    chain_id: bytes
+    kind: str
+    content: bytes
+    def __init__(self, chain_id: _Optional[bytes] = ..., kind: _Optional[str] = ..., content: _Optional[bytes] = ...) -> None: ...
+
+class NodeReply(_message.Message):
+    __slots__ = ("receipt", "detail")
+    RECEIPT_FIELD_NUMBER: _ClassVar[int]
+    DETAIL_FIELD_NUMBER: _ClassVar[int]
+    receipt: bytes
+    detail: str
+    def __init__(self, receipt: _Optional[bytes] = ..., detail: _Optional[str] = ...) -> None: ...
+
 class PartyRequest(_message.Message):
     __slots__ = ("chain_id", "signed")
     CHAIN_ID_FIELD_NUMBER: _ClassVar[int]
@@ -287,12 +305,26 @@ class BlockRequest(_message.Message):
     def __init__(self, chain_id: _Optional[bytes] = ..., height: _Optional[int] = ..., digest: _Optional[bytes] = ...) -> None: ...
 
 class BlockReply(_message.Message):
-    __slots__ = ("block", "certificate")
+    __slots__ = ("block", "certificate", "results")
     BLOCK_FIELD_NUMBER: _ClassVar[int]
     CERTIFICATE_FIELD_NUMBER: _ClassVar[int]
+    RESULTS_FIELD_NUMBER: _ClassVar[int]
     block: bytes
     certificate: bytes
-    def __init__(self, block: _Optional[bytes] = ..., certificate: _Optional[bytes] = ...) -> None: ...
+    results: BlockResults
+    def __init__(self, block: _Optional[bytes] = ..., certificate: _Optional[bytes] = ..., results: _Optional[_Union[BlockResults, _Mapping]] = ...) -> None: ...
+
+class BlockResults(_message.Message):
+    __slots__ = ("receipts", "keys", "values", "deleted_keys")
+    RECEIPTS_FIELD_NUMBER: _ClassVar[int]
+    KEYS_FIELD_NUMBER: _ClassVar[int]
+    VALUES_FIELD_NUMBER: _ClassVar[int]
+    DELETED_KEYS_FIELD_NUMBER: _ClassVar[int]
+    receipts: _containers.RepeatedScalarFieldContainer[bytes]
+    keys: _containers.RepeatedScalarFieldContainer[bytes]
+    values: _containers.RepeatedScalarFieldContainer[bytes]
+    deleted_keys: _containers.RepeatedScalarFieldContainer[bytes]
+    def __init__(self, receipts: _Optional[_Iterable[bytes]] = ..., keys: _Optional[_Iterable[bytes]] = ..., values: _Optional[_Iterable[bytes]] = ..., deleted_keys: _Optional[_Iterable[bytes]] = ...) -> None: ...
 
 class TransactionRequest(_message.Message):
     __slots__ = ("chain_id", "digest")
@@ -441,9 +473,11 @@ class SettlementParticipant(_message.Message):
     def __init__(self, region: _Optional[str] = ..., verdict: _Optional[str] = ..., applied: _Optional[bool] = ...) -> None: ...
 
 class StreamRequest(_message.Message):
-    __slots__ = ("chain_id", "from_height")
+    __slots__ = ("chain_id", "from_height", "with_results")
     CHAIN_ID_FIELD_NUMBER: _ClassVar[int]
     FROM_HEIGHT_FIELD_NUMBER: _ClassVar[int]
+    WITH_RESULTS_FIELD_NUMBER: _ClassVar[int]
     chain_id: bytes
     from_height: int
-    def __init__(self, chain_id: _Optional[bytes] = ..., from_height: _Optional[int] = ...) -> None: ...
+    with_results: bool
+    def __init__(self, chain_id: _Optional[bytes] = ..., from_height: _Optional[int] = ..., with_results: _Optional[bool] = ...) -> None: ...

@@ -18,12 +18,16 @@ import pytest
 from coordinator.consensus.core.round import NO_VALUE
 from coordinator.consensus.messages import Vote, encode
 from coordinator.consensus.signing import VoteKind, vote_bytes
+from coordinator.ledger.formats.receipt import Receipt
 from coordinator.ledger.machine.registry import CURRENT, committee, participant_of
 from coordinator.ledger.storage.keys import load_key
+from coordinator.node.network.client import Client
 from coordinator.node.node import Node
 from coordinator.node.setup.errors import CallFailed
 from coordinator.node.setup.home import Home
 from coordinator.node.setup.log import Log
+from protos.gridaccord.v1 import service_pb2 as pb
+from tests.coordinator.node.between.test_following_results import executed_heights
 from tests.coordinator.node.consortium_harness import HUB, ORGANIZATIONS, OWNED, REGIONS, Consortium
 from tests.coordinator.node.small_market import small_hours, write_grid
 from tests.coordinator.node.test_intervals import CREDIT, Market
@@ -107,18 +111,26 @@ def test_money_moves_between_regions_whose_only_validator_follows_the_hub(consor
     consortium.audit_all()
 
 
-def test_an_interval_is_settled_in_regions_that_only_follow_the_hub(tmp_path: Path) -> None:
+def test_an_interval_is_settled_in_regions_that_only_follow_the_hub(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     intervals = {**write_grid(tmp_path), "stepper": "alpha", "collateral": 10**10, "step_s": 60}
     names, hours = small_hours(tmp_path, 1, 1)
     consortium = new_consortium(tmp_path, limit=10**12, credit=CREDIT, intervals=intervals)
     market = Market(consortium, hours, names, at=FOLLOWER)
 
     async def scenario() -> None:
-        async with nodes_of(consortium, consortium.organizations):
+        async with nodes_of(consortium, consortium.organizations) as nodes:
+            (hub,) = nodes.running[FOLLOWER]._followed.values()
+            for _ in range(3):
+                await hub.new_block.wait()
+            executed = executed_heights(hub, monkeypatch)
             interval = await market.open_hour()
             await market.ended(interval)
             await market.scheduled(interval)
             await consortium.rest([FOLLOWER])
+            # A source that the follower has just switched to lacks the results of the blocks before.
+            assert len(executed) < hub.durable_state.header.height / 4
 
     asyncio.run(scenario())
     optimum = market.hours[0][2]
@@ -154,5 +166,31 @@ def test_a_node_without_a_seat_on_the_hub_cannot_vote(consortium: Consortium) ->
                 return found is not None and found.height > before.height + 5
 
             await consortium.until("the hub goes on", goes_on)
+
+    asyncio.run(scenario())
+
+
+def test_a_node_signs_only_proofs_and_only_for_its_own_key(tmp_path: Path) -> None:
+    consortium = Consortium(
+        tmp_path, organizations=("alpha", FOLLOWER), seats=dict.fromkeys((HUB, *REGIONS), ("alpha",))
+    )
+
+    async def submit(caller: str, holder: str, chain: str, kind: str) -> str:
+        request = pb.NodeRequest(chain_id=consortium.genesis[chain].chain_id, kind=kind, content=b"no proof")
+        address, credentials = Home(consortium.home("alpha")).settings.listen, Home(consortium.home(caller)).credentials
+        async with Client(address, credentials(holder)) as client:
+            return Receipt.decode((await client.call("SubmitForNode", request)).receipt).code
+
+    async def scenario() -> None:
+        async with nodes_of(consortium, ["alpha"]):
+            assert await submit("alpha", "node", HUB, "escrow_receipt") == "malformed"
+            for refused in (
+                (FOLLOWER, "node", HUB, "escrow_receipt"),
+                ("alpha", "gateway", HUB, "escrow_receipt"),
+                ("alpha", "node", HUB, "signal"),
+                ("alpha", "node", "north", "escrow_event"),
+            ):
+                with pytest.raises(CallFailed, match="permission_denied"):
+                    await submit(*refused)
 
     asyncio.run(scenario())

@@ -1,0 +1,133 @@
+"""Divides an organization's chains among several processes, each of which is a node with a folder of its own.
+
+All organizations divide their chains alike, and the processes with the same number are each other's peers. Process 0
+validates the hub. The others follow the hub from there, and hand it their transactions for the hub.
+
+The folder of a process is `processes/NUMBER` in the organization's folder. It has links to the keys and to the folders
+of its chains, so the ledgers stay where they are. It is removed when the run stops, unless another machine has its
+files.
+"""
+
+from __future__ import annotations
+
+import shutil
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+from actors.cluster.machines.disk import remove_folder
+from actors.cluster.machines.homes import PROCESSES, elsewhere, process_homes
+from actors.cluster.machines.load import chain_groups
+from actors.cluster.machines.ports import free_ports
+from actors.cluster.settings import Cluster
+from coordinator.node.setup.errors import ConfigurationError
+from coordinator.node.setup.home import Home, NodeSettings, is_address
+from coordinator.node.setup.members import write_settings
+
+ProcessId = tuple[str, int]
+"""An organization, and the number of one of its processes."""
+_OF_VALIDATORS = ("consensus.*", "sign.*", "batches.*", "index.*", "escrow.*", "*-shm")
+"""The files of a chain that a follower does not need, or makes itself."""
+
+
+@dataclass(frozen=True, slots=True)
+class Division:
+    """The organizations' folders, and the regions of each process. Process 0 also has the hub."""
+
+    homes: Mapping[str, Path]
+    groups: Sequence[Sequence[str]]
+
+    @classmethod
+    def of(cls, homes: Mapping[str, Path], loads: Mapping[str, int], cpus: float, forced: int | None) -> Division:
+        """Divide regions by their loads, for organizations with these CPUs each. `forced` sets the number of processes.
+
+        While other machines have files of an interrupted run, the division of that run stays.
+        """
+        lent = next((home for home in homes.values() if elsewhere(home)), None)
+        if lent is None:
+            reunite(homes)
+            return cls(homes, chain_groups(loads, cpus, forced))
+        chains = [Home(folder).settings.chains for folder in process_homes(lent)]
+        return cls(homes, [[one.name for one in own if one.name in loads] for own in chains] or [[*loads]])
+
+    @property
+    def processes(self) -> list[ProcessId]:
+        """The processes of all organizations."""
+        return [(name, number) for name in self.homes for number in range(len(self.groups))]
+
+    def number_of(self, region: str) -> int:
+        """Return the number of the processes that validate a region."""
+        return next(number for number, regions in enumerate(self.groups) if region in regions)
+
+    def home(self, organization: str, number: int) -> Path:
+        """Return the folder from which a process runs."""
+        whole = self.homes[organization]
+        return whole if len(self.groups) == 1 else whole / PROCESSES / str(number)
+
+    def write(self, cluster: Cluster, hosts: Mapping[ProcessId, str]) -> None:
+        """Write the folders of all processes. A process that is not in `hosts` has the host of its organization.
+
+        Raises ConfigurationError.
+        """
+        if len(self.groups) == 1:
+            return
+        whole = {name: Home(home).settings for name, home in self.homes.items()}
+        ports = self._ports(cluster, [int(settings.listen.rpartition(":")[2]) for settings in whole.values()])
+        addresses = {
+            process: f"{hosts.get(process) or whole[process[0]].listen.rpartition(':')[0]}:{port}"
+            for process, port in ports.items()
+        }
+        if not all(map(is_address, addresses.values())):
+            raise ConfigurationError(f"cluster.port: the run needs {len(addresses)} ports from there; give a lower one")
+        for name, number in self.processes:
+            settings, folder = self._settings(whole[name], number, addresses), self.home(name, number)
+            if not (folder / "node.yaml").exists():
+                _link_files(self.homes[name], folder, settings)
+            write_settings(folder / "node.yaml", settings)
+
+    def _ports(self, cluster: Cluster, first: Sequence[int]) -> dict[ProcessId, int]:
+        """Return the port of each process. Process 0 keeps the port of its organization."""
+        count = len(first) * len(self.groups)
+        if cluster.port is None:
+            further = [port for port in free_ports(count, cluster.host) if port not in first]
+        else:
+            further = list(range(cluster.port + len(first), cluster.port + count))
+        return dict(zip(sorted(self.processes, key=lambda process: process[1]), (*first, *further), strict=False))
+
+    def _settings(self, whole: NodeSettings, number: int, addresses: Mapping[ProcessId, str]) -> NodeSettings:
+        regions = {region for group in self.groups for region in group}
+        hubs = tuple(chain for chain in whole.chains if chain.name not in regions)
+        own = tuple(chain for chain in whole.chains if chain.name in self.groups[number])
+        peers = tuple(one.model_copy(update={"address": addresses[one.organization, number]}) for one in whole.peers)
+        changes: dict[str, object] = {"listen": addresses[whole.organization, number], "peers": peers}
+        if number == 0:
+            return whole.model_copy(update=changes | {"chains": (*hubs, *own)})
+        return whole.model_copy(
+            update=changes | {"chains": own, "follows": hubs, "follows_own_node": addresses[whole.organization, 0]}
+        )
+
+
+def _link_files(whole: Path, folder: Path, settings: NodeSettings) -> None:
+    """Create the folder of a process. A follower starts from a copy of the hub's ledger, if there is one."""
+    remove_folder(folder)
+    (folder / "chains").mkdir(parents=True, mode=0o700)
+    for name in ("keys", "tls"):
+        (folder / name).symlink_to(Path("../..", name))
+    validated, followed = ({chain.name for chain in chains} for chains in (settings.chains, settings.follows))
+    for source in (whole / "chains").iterdir():
+        target = folder / "chains" / source.name
+        if source.name in validated:
+            target.symlink_to(Path("../../../chains", source.name))
+        elif source.name in followed:
+            shutil.copytree(source, target, ignore=shutil.ignore_patterns(*_OF_VALIDATORS))
+        elif not followed:
+            # The validators of the hub register every region.
+            target.mkdir()
+            shutil.copy(source / "genesis.json", target)
+
+
+def reunite(homes: Mapping[str, Path]) -> None:
+    """Remove the folders of all processes, unless another machine still has the files of one."""
+    if not any(map(elsewhere, homes.values())):
+        for home in homes.values():
+            remove_folder(home / PROCESSES)
