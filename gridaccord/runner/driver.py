@@ -238,7 +238,8 @@ class Driver:
         """Wait until the hub has ended the last interval. Raises ServiceError if it does not."""
         try:
             async with asyncio.timeout(_HUB_S + self._run.scenario.market.step_s):
-                await next(iter(self._regions.values())).settled(self._run.intervals[-1])
+                watching = (self._regions[name] for name in self._backend.first_regions())
+                await asyncio.gather(*(region.settled(self._run.intervals[-1]) for region in watching))
         except TimeoutError:
             remedy = f"see {self._run.folder.logs}, and continue with --resume"
             raise ServiceError(f"the hub has not ended the last interval; {remedy}") from None
