@@ -188,6 +188,7 @@ class Billing:
         self._counted_ties = {at: found for at, found in self._counted_ties.items() if at in self._recent}
         for interval in list(takewhile(lambda one: one not in self._recent and books.is_settled(one), self._periods)):
             del self._periods[interval]
+            self._held.discard(interval)
         self._again_ms = 0
 
     def _find(self, books: RegionIntervals, time_ms: int) -> DueBill | None:

@@ -76,7 +76,7 @@ _VIEWS = {
 }
 """Queries can use `readings` and `reading_columns` in every format."""
 _CORRUPT = (sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB)
-_CACHE_KIB = 2_048
+_CACHE_KIB = 1_024
 """The page cache of one connection. A node has five connections per ledger, and the operating system caches too."""
 REMEDY = "move the ledger away and start the node; it will fetch all blocks again"
 MIGRATE = (

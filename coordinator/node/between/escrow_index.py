@@ -49,6 +49,7 @@ class EscrowIndex:
         for statement in (
             "PRAGMA journal_mode = WAL",
             "PRAGMA synchronous = OFF",
+            "PRAGMA cache_size = 16",
             "CREATE TABLE IF NOT EXISTS events (kind INTEGER, sid BLOB, height INTEGER, place INTEGER, number INTEGER,"
             " PRIMARY KEY (kind, sid)) WITHOUT ROWID",
             "CREATE TABLE IF NOT EXISTS done (one INTEGER PRIMARY KEY CHECK (one = 1), height INTEGER)",

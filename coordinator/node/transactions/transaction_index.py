@@ -26,6 +26,7 @@ class TransactionIndex:
         for statement in (
             "PRAGMA journal_mode = WAL",
             "PRAGMA synchronous = OFF",
+            "PRAGMA cache_size = 16",
             "CREATE TABLE IF NOT EXISTS places (digest BLOB PRIMARY KEY, height INTEGER, place INTEGER) WITHOUT ROWID",
             "CREATE TABLE IF NOT EXISTS done (one INTEGER PRIMARY KEY CHECK (one = 1), height INTEGER)",
         ):
