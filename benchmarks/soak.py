@@ -1,10 +1,13 @@
 """Run a market for three simulated days while its operators maintain their nodes. Nothing may be lost or doubled.
 
-    python -m benchmarks.soak [--intervals 864] [--folder DIR]
+    python -m benchmarks.soak [--memory-only] [--intervals 864] [--window 360] [--folder DIR]
 
 Four organizations clear three regions every five minutes. Households deliver their readings once a day, and one node
 after another is killed. Meanwhile the operators renew certificates and submit payments twice. A fifth organization
 joins, replaces its keys and leaves. Finally all nodes upgrade the protocol. With fewer intervals, the days are shorter.
+
+The correction window is a day and a quarter instead of 45 days. After it, the memory of a node must be flat.
+`--memory-only` checks only this, in a few minutes: nobody is killed, and the operators only shorten the window.
 """
 
 from __future__ import annotations
@@ -21,8 +24,10 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager
 from dataclasses import asdict, dataclass
-from itertools import pairwise
+from datetime import UTC, datetime, timedelta
+from itertools import pairwise, product
 from pathlib import Path
+from statistics import fmean, linear_regression
 from typing import Annotated, Any
 
 import pyarrow.parquet as pq
@@ -30,7 +35,8 @@ import typer
 import yaml
 
 from benchmarks.cases import Column, Criterion, JsonOption, RowFile, conclude, print_table, progress
-from benchmarks.process_clocks import Role, peak_mb, processes
+from benchmarks.process_clocks import Role, private_mb, processes
+from coordinator.interval.chain.region import RegionIntervals
 from coordinator.ledger.machine.accounts import balance
 from coordinator.ledger.machine.state import LedgerState
 from coordinator.ledger.storage.keys import load_key
@@ -47,15 +53,18 @@ _GRIDACCORD = Path(sys.executable).with_name("gridaccord")
 _GROWTH_LIMIT = 1.5
 _WITHIN_S = 120.0
 _MINUTES, _DAYS = 5, 3
-_SAMPLES, _PAYMENTS = 12, 3
+_SAMPLES, _PAYMENTS = 24, 3
+_QUICK_INTERVALS, _QUICK_WINDOW = 120, 12
+_FLAT_KB_PER_INTERVAL = 10.0
 
 
 @dataclass(frozen=True)
 class Sample:
-    """The size of a node after an interval. The memory is the peak of the largest node."""
+    """The size of a node after an interval. `memory_mb` has the private memory of each node's process."""
 
     interval: int
-    memory_mb: float
+    memory_mb: dict[int, float]
+    entries: int
     folder_mb: float
     blocks: int
     kb_per_block: float
@@ -73,21 +82,24 @@ def gridaccord(*arguments: str | Path) -> str:
         time.sleep(1.0)
 
 
-def scenario_of(intervals: int, case: Path) -> dict[str, Any]:
+def scenario_of(intervals: int, case: Path, window: int, *, has_kills: bool) -> dict[str, Any]:
     """Return the scenario. All nodes are killed on the first day. Then alpha keeps running, so that leaks add up."""
     day = intervals // _DAYS
-    victims = enumerate([*MEMBERS, *MEMBERS[1:], *MEMBERS[1:]], start=1)
+    victims = enumerate([*MEMBERS, *MEMBERS[1:], *MEMBERS[1:]] if has_kills else (), start=1)
     kills = [{"kind": "kill_validators", "interval": turn * day // 4, "validators": name} for turn, name in victims]
     # Readings arrive at noon, because a run ends with its last bill and does not wait for corrections of older ones.
-    noons = pairwise([0, *range(day // 2, intervals, day)])
+    every = min(day, window * 4 // 5)
+    noons = pairwise([0, *range(every // 2, intervals - every // 2 + 1, every)])
     late = [{"kind": "late_readings", "interval": at, "intervals": end - at - 1, "share": 1} for at, end in noons]
+    # The market must not lie in the past: the clock decides whether a reading is older than the window.
+    start = datetime.now(UTC).replace(minute=0, second=0, microsecond=0) + timedelta(hours=2)
     factors = [round(0.8 - 0.3 * math.cos(2 * math.pi * at / day), 3) for at in range(intervals)]
     # All nodes share one machine. Long timeouts keep a busy machine from excluding a region.
     pace = {"delay_ms": 500, "heartbeat_ms": 1000}
     return {
         "name": "soak",
         "case": str(case),
-        "load_profile": {"start": "2024-03-01T00:00:00+01:00", "factors": factors, "minutes": _MINUTES},
+        "load_profile": {"start": start.isoformat(), "factors": factors, "minutes": _MINUTES},
         "regions": "3",
         "seed": 1,
         "devices": {"meters": 30},
@@ -106,6 +118,7 @@ class Soak:
     run: Path
     release: Path
     intervals: int
+    window: int
     market: subprocess.Popen[bytes]
 
     def home(self, name: str) -> Path:
@@ -127,16 +140,22 @@ class Soak:
         events = self.run / "events.jsonl"
         self.wait_until(lambda: events.exists() and events.read_bytes().count(b'"interval_ended"') >= number)
 
-    def maintain(self) -> None:
+    def maintain(self, *, memory_only: bool) -> None:
         """Do the work of the operators, step by step. Raises RuntimeError if a step fails."""
         self.wait_for_interval(1)
-        for step in (self.install_release, self.change_members, self.renew, self.pay_twice, self.upgrade):
+        others = (self.install_release, self.change_members, self.renew, self.pay_twice, self.upgrade)
+        for step in (self.shorten_window, *(() if memory_only else others)):
             try:
                 step()
             except RuntimeError as error:
                 progress(f"{step.__name__}: {error}")
                 raise
             progress(f"{step.__name__}: done")
+
+    def shorten_window(self) -> None:
+        limit = json.dumps({"name": "late_limit_s", "value": self.window * _MINUTES * 60})
+        for chain, name in product(CHAINS[1:], MEMBERS[:3]):
+            gridaccord("signal", self.home(name), "limit", limit, "--chain", chain)
 
     def install_release(self) -> None:
         """Install a release that also supports protocol version 3. Each node uses it after its next restart."""
@@ -193,10 +212,13 @@ class Soak:
     def sample(self, interval: int) -> Sample:
         """Wait for an interval, and return the size of alpha's node."""
         self.wait_for_interval(interval)
-        blocks = sum(chain["height"] for chain in _chains(self.home("alpha")))
+        states = [self.state(chain) for chain in CHAINS]
+        blocks = sum(state.header.height for state in states)
         folder_mb = sum(file.stat().st_size for file in self.home("alpha").rglob("*") if file.is_file()) / 1e6
         nodes = [process for process, role in processes(self.market.pid).items() if role is Role.VALIDATORS]
-        return Sample(interval, max(map(peak_mb, nodes)), folder_mb, blocks, 1000 * folder_mb / blocks)
+        entries = sum(1 for state in states for _ in state.tree.items())
+        memory_mb = {node: private_mb(node) for node in nodes}
+        return Sample(interval, memory_mb, entries, folder_mb, blocks, 1000 * folder_mb / blocks)
 
 
 def _chains(home: Path) -> list[dict[str, Any]]:
@@ -212,61 +234,88 @@ def _started(log: Path, *arguments: str | Path) -> Iterator[subprocess.Popen[byt
             process.terminate()
 
 
-def criteria(soak: Soak, failure: BaseException | None, samples: list[Sample]) -> list[Criterion]:
-    """Return whether nothing was lost or doubled, and whether the nodes grew only with their ledgers."""
+def memory_criteria(soak: Soak, samples: list[Sample]) -> list[Criterion]:
+    """Return whether memory is flat in the last third of the run, in the nodes that ran all that time."""
+    late = [one for one in samples if one.interval >= 2 * soak.intervals // 3]
+    nodes, intervals = set.intersection(*(set(one.memory_mb) for one in late)), [one.interval for one in late]
+    slopes_kb = [1000 * linear_regression(intervals, [one.memory_mb[node] for one in late]).slope for node in nodes]
+    growth_kb = fmean(slopes_kb) if slopes_kb else math.inf
+    detail = f"{growth_kb:.1f} kB an interval in {len(nodes)} nodes, from interval {intervals[0]} on"
+    kept = len(RegionIntervals.of(soak.state(REGION).view).scheduled())
+    return [
+        Criterion("the state has only the schedules of the window", kept <= soak.window + 2, f"{kept} intervals"),
+        Criterion("memory is flat after the window", growth_kb <= _FLAT_KB_PER_INTERVAL, detail),
+    ]
+
+
+def run_criteria(soak: Soak, failure: BaseException | None) -> list[Criterion]:
+    """Return whether the run is verified, and whether its late readings were billed."""
     # The process of the run still has the old release, which refuses the new blocks. The new release verifies them.
     code = subprocess.run([_GRIDACCORD, "report", soak.run], stdout=sys.stderr, check=False).returncode
-    received = balance(soak.state(REGION).view, "bravo", "EUR")
-    versions = {soak.state(chain).header.version for chain in CHAINS}
     bills = pq.read_table(soak.run / "tables" / "bills.parquet").sort_by("version").to_pylist()
     latest = {(bill["interval"], bill["resource"]): bill["substituted"] for bill in bills}
     corrected, left = len(bills) - len(latest), sum(latest.values())
-    middle, last = samples[len(samples) // 2 - 1], samples[-1]
-    growth = last.kb_per_block / middle.kb_per_block
-    memory_mb, folder_mb = last.memory_mb - middle.memory_mb, last.folder_mb - middle.folder_mb
     return [
         Criterion("the run is verified from its ledgers", code == 0, f"exit code {code}"),
         Criterion("all commands of the operators succeeded", failure is None, str(failure or "")),
-        Criterion("no payment is lost or doubled", received == _PAYMENTS, f"{received} of {_PAYMENTS}"),
         Criterion("late readings corrected all bills", corrected > 0 and not left, f"{corrected}, {left} left"),
+    ]
+
+
+def maintenance_criteria(soak: Soak, samples: list[Sample]) -> list[Criterion]:
+    """Return whether nothing was lost or doubled, and whether the files grew only with their ledgers."""
+    received = balance(soak.state(REGION).view, "bravo", "EUR")
+    versions = {soak.state(chain).header.version for chain in CHAINS}
+    growth = samples[-1].kb_per_block / samples[len(samples) // 2 - 1].kb_per_block
+    return [
+        Criterion("no payment is lost or doubled", received == _PAYMENTS, f"{received} of {_PAYMENTS}"),
         Criterion("all chains use the new protocol", versions == {3}, f"versions {sorted(versions)}"),
         Criterion("files grow only with the number of blocks", growth <= _GROWTH_LIMIT, f"x {growth:.2f}"),
-        Criterion("memory grows less than the files", memory_mb <= folder_mb, f"{memory_mb:.0f}, {folder_mb:.0f} MB"),
     ]
 
 
 def main(
-    intervals: Annotated[int, typer.Option(min=48)] = _DAYS * 24 * 60 // _MINUTES,
+    intervals: Annotated[int | None, typer.Option(min=48, help="Default: three days.")] = None,
     folder: Annotated[Path | None, typer.Option(help="A new folder for the run. Default: a temporary one.")] = None,
     json_file: JsonOption = None,
+    window: Annotated[int | None, typer.Option(min=8, help="The correction window, in intervals.")] = None,
+    memory_only: Annotated[bool, typer.Option("--memory-only", help="Check only memory, in a few minutes.")] = False,
 ) -> None:
     """Run the market while the operators do their work, and check the result."""
+    intervals = intervals or (_QUICK_INTERVALS if memory_only else _DAYS * 24 * 60 // _MINUTES)
+    window = window or (_QUICK_WINDOW if memory_only else intervals // _DAYS * 5 // 4)
+    if window > intervals // 2:
+        raise typer.BadParameter(f"give at most {intervals // 2}, half of the intervals", param_hint="--window")
     base = (folder or Path(tempfile.mkdtemp(prefix="soak-"))).resolve()
     scenario, run, case, release = base / "soak.yaml", base / "run", base / "grid", base / "release"
     shutil.copytree(GRID, case, ignore=shutil.ignore_patterns("series.csv"))
-    scenario.write_text(yaml.safe_dump(scenario_of(intervals, case)), encoding="utf-8")
+    scenario.write_text(
+        yaml.safe_dump(scenario_of(intervals, case, window, has_kills=not memory_only)), encoding="utf-8"
+    )
     for package in ("actors", "coordinator", "gridaccord", "gridaccord_base", "protos", "topology"):
         shutil.copytree(ROOT / package, release / package)
     os.environ["PYTHONPATH"] = str(release)
     rows, samples = RowFile(("interval",), json_file, None), list[Sample]()
     with ThreadPoolExecutor(1) as operators, _started(base / "run.log", "run", scenario, "-o", run) as market:
-        soak = Soak(run, release, intervals, market)
-        work = operators.submit(soak.maintain)
+        soak = Soak(run, release, intervals, window, market)
+        work = operators.submit(soak.maintain, memory_only=memory_only)
         for number in range(1, _SAMPLES + 1):
-            samples.append(soak.sample(number * (intervals - 12) // _SAMPLES))
-            rows.add(asdict(samples[-1]))
+            samples.append(soak.sample(number * (intervals - 4) // _SAMPLES))
+            rows.add(asdict(samples[-1]) | {"memory_mb": max(samples[-1].memory_mb.values())})
             progress(f"interval {samples[-1].interval} of {intervals}")
         soak.wait_for_interval(intervals)
         market.wait()
     columns = (
         Column("interval", "interval", ",.0f"),
-        Column("memory MB", "memory_mb", ",.0f"),
+        Column("memory MB", "memory_mb", ",.1f"),
+        Column("entries", "entries", ",.0f"),
         Column("folder MB", "folder_mb", ",.1f"),
         Column("blocks", "blocks", ",.0f"),
         Column("kB/block", "kb_per_block", ",.1f"),
     )
     print_table("Soak: the size of a node", columns, rows.rows)
-    conclude(criteria(soak, work.exception(), samples))
+    criteria = run_criteria(soak, work.exception()) + memory_criteria(soak, samples)
+    conclude(criteria if memory_only else criteria + maintenance_criteria(soak, samples))
 
 
 if __name__ == "__main__":
