@@ -19,6 +19,7 @@ from typing import Any, Self
 
 import yaml
 
+from actors.cluster.machines.ports import free_ports
 from benchmarks.delay import Route, delayed
 from benchmarks.processes import SERVE, Forked, gridaccord
 from coordinator.ledger.formats.transaction import SignedTransaction, Transaction, sign_transaction
@@ -26,7 +27,6 @@ from coordinator.ledger.storage.keys import load_key
 from coordinator.node.network.client import Client
 from coordinator.node.setup.errors import CallFailed
 from coordinator.node.setup.home import Home
-from gridaccord.runner.ports import free_ports
 from protos.gridaccord.v1 import ledger_pb2, service_pb2
 
 ORGANIZATIONS = ("alpha", "beta", "gamma", "delta")

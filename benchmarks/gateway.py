@@ -28,13 +28,13 @@ from typing import Annotated, Any
 
 import typer
 
+from actors.cluster.machines.ports import free_ports
 from benchmarks.cases import Column, Criterion, Row, conclude, print_table, progress, values
 from benchmarks.process_clocks import clocks, peak_mb
 from benchmarks.processes import ROOT, environment
 from benchmarks.skipping_clock import SkippingClock
 from coordinator.ledger.storage.keys import create_key
 from coordinator.node.setup.consortium import Consortium, create_consortium
-from gridaccord.runner.ports import free_ports
 
 MINUTE_S, _HALF_S, _POLL_S, _PATIENCE_S = 60, 30, 0.1, 120
 _IDLE_S = 1.2

@@ -22,6 +22,7 @@ from typing import Annotated
 import numpy as np
 import typer
 
+from actors.cluster.machines.ports import free_ports
 from benchmarks.cases import Criterion, conclude, progress
 from benchmarks.process_clocks import clocks, peak_mb
 from benchmarks.processes import ROOT, SERVE, Forked, environment, gridaccord
@@ -36,7 +37,6 @@ from gridaccord.gateway.ledger import RegionLedger
 from gridaccord.gateway.meter_keys import state_folder
 from gridaccord.readings.own_meters import OwnMeters, time_text
 from gridaccord.results.run_ledgers import open_view
-from gridaccord.runner.ports import free_ports
 from topology.arrays import IntArray
 
 _QUARTER_S, _QUARTERS, _DAY_S = 900, 96, 86_400

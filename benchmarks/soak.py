@@ -34,6 +34,7 @@ import pyarrow.parquet as pq
 import typer
 import yaml
 
+from actors.cluster.machines.ports import free_ports
 from benchmarks.cases import Column, Criterion, JsonOption, RowFile, conclude, print_table, progress
 from benchmarks.process_clocks import Role, private_mb, processes
 from coordinator.interval.chain.region import RegionIntervals
@@ -41,7 +42,6 @@ from coordinator.ledger.machine.accounts import balance
 from coordinator.ledger.machine.state import LedgerState
 from coordinator.ledger.storage.keys import load_key
 from coordinator.ledger.storage.store import Store
-from gridaccord.runner.ports import free_ports
 
 ROOT = Path(__file__).parents[1]
 GRID = ROOT / "examples" / "five_buses" / "grid"

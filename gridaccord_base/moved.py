@@ -25,7 +25,7 @@ MODULES = {
     "actors.origin": "gridaccord.cli.accounts.origin",
     "actors.output": "gridaccord.study.output",
     "actors.pay": "gridaccord.cli.accounts.pay",
-    "actors.ports": "gridaccord.runner.ports",
+    "actors.ports": "actors.cluster.machines.ports",
     "actors.provable": "gridaccord.cli.proofs.provable",
     "actors.prove": "gridaccord.cli.proofs.prove",
     "actors.reading": "gridaccord.study.reading",

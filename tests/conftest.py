@@ -51,6 +51,7 @@ _SLOW = (
     "gridaccord/runner/test_overlap.py",
     "gridaccord/runner/test_processes.py",
     "gridaccord/backup/test_joining.py",
+    "coordinator/interval/test_bounded_state.py",
     "gridaccord/sweep/test_long_horizons.py",
     "coordinator/node/manifests",
     "coordinator/node/byzantine",

@@ -1,6 +1,5 @@
 """Run a scenario, interval after interval, and keep everything that is needed to resume the run later.
 
-ports          finds free ports
 locking        locks a results folder for one process
 events         the events of a run, one JSON object per line
 run_folder     the folder of a run

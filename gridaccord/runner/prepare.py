@@ -6,6 +6,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
 from actors.cluster.backend import Part
+from actors.cluster.machines.ports import free_ports
 from actors.fleet.devices import device_keys
 from actors.fleet.plan import PER_MILLE, FleetPlan, PlannedTie, shards
 from actors.fleet.strategies import check_strategies
@@ -13,7 +14,6 @@ from coordinator.node.setup.errors import ConfigurationError
 from gridaccord.runner.day_ahead import make_plans, plans_for_chains, store_plans, stored_plans
 from gridaccord.runner.driver import Run
 from gridaccord.runner.network import check_network_faults
-from gridaccord.runner.ports import free_ports
 from gridaccord.runner.run_folder import RUNNING, RunFolder
 from gridaccord.runner.run_market import store_market, stored_market
 from gridaccord.scenario.case_plan import case_intervals

@@ -23,8 +23,8 @@ from dataclasses import dataclass, replace
 from difflib import SequenceMatcher
 from pathlib import Path
 
+from actors.cluster.machines.ports import free_ports
 from benchmarks.processes import environment
-from gridaccord.runner.ports import free_ports
 from tests.gridaccord.gateway.mqtt_broker import mosquitto
 
 ROOT = Path(__file__).resolve().parents[2]

@@ -7,11 +7,11 @@ import threading
 import time
 from datetime import UTC, datetime
 
+from actors.cluster.machines.ports import free_ports
 from benchmarks.processes import ROOT, environment
 from coordinator.interval.chain.region import RegionIntervals
 from gridaccord.results.region_history import read_region_history
 from gridaccord.results.run_ledgers import chain_file, read_ledger
-from gridaccord.runner.ports import free_ports
 from tests.gridaccord.support import gridaccord
 
 MEMBERS = ("grid", "works", "office", "rival")

@@ -19,9 +19,9 @@ from pathlib import Path
 
 import yaml
 
+from actors.cluster.machines.ports import free_ports
 from coordinator.node.setup.certificates import renew, write_private
 from coordinator.node.setup.identity import certificate_pem, key_pem, make_authority
-from gridaccord.runner.ports import free_ports
 
 HERE = Path(__file__).parent
 RELEASES = FORMAT_2, FORMAT_3 = ("d7f4712", "70d8284")

@@ -1,11 +1,11 @@
 """The public API of a node over gRPC.
 
-alerts        conditions that an operator must act on
-batch_intake  receives meter readings from gateways
+alerts          conditions that an operator must act on
+batch_intake    receives meter readings from gateways
 recent_results  the results of the latest blocks, for followers
-queries       answers queries about a chain
-submitting    queues the transactions of a call, and waits for their outcomes
-server        the methods of the API
-own_nodes     submits transactions for the organization's other nodes
-proving       lets a client verify a node's replies against a genesis document that it trusts
+queries         answers queries about a chain
+submitting      queues the transactions of a call, and waits for their outcomes
+server          the methods of the API
+own_nodes       submits transactions for the organization's other nodes
+proving         lets a client verify a node's replies against a genesis document that it trusts
 """

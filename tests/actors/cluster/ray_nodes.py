@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from gridaccord.runner.ports import free_ports
+from actors.cluster.machines.ports import free_ports
 
 RAY = (sys.executable, str(Path(__file__).with_name("confined_ray.py")))
 WITHIN_S = 240.0

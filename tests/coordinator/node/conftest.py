@@ -8,8 +8,8 @@ from collections.abc import Iterator
 import pytest
 import yaml
 
+from actors.cluster.machines.ports import free_ports
 from benchmarks.cluster import ORGANIZATIONS, Cluster
-from gridaccord.runner.ports import free_ports
 
 PACE = {"delay_ms": 50, "heartbeat_ms": 100}
 

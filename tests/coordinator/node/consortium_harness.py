@@ -21,6 +21,7 @@ from typing import Any, Self
 
 import yaml
 
+from actors.cluster.machines.ports import free_ports
 from benchmarks.processes import SERVE, Forked, gridaccord
 from coordinator.consensus.header import decode_header
 from coordinator.consensus.signing import Ed25519Scheme
@@ -41,7 +42,6 @@ from coordinator.node.network.client import Client
 from coordinator.node.setup.errors import CallFailed
 from coordinator.node.setup.home import EQUIVALENTS, GRID, INTERCONNECTION, SECRET, Home
 from coordinator.node.setup.modules import MODULES
-from gridaccord.runner.ports import free_ports
 from protos.gridaccord.v1 import service_pb2 as pb
 
 ROOT = Path(__file__).resolve().parents[3]

@@ -10,13 +10,13 @@ from pathlib import Path
 
 import pytest
 
+from actors.cluster.machines.ports import free_ports
 from coordinator.ledger.machine import registry
 from coordinator.ledger.storage.keys import create_key, load_key
 from coordinator.node.network.client import Client
 from coordinator.node.setup.errors import CallFailed
 from coordinator.node.setup.home import Home
 from coordinator.node.setup.members import MEMBER, NEXT_KEY, finish_rotation
-from gridaccord.runner.ports import free_ports
 from protos.gridaccord.v1 import service_pb2 as pb
 from tests.coordinator.node.consortium_harness import HUB, Consortium
 from tests.coordinator.node.small_market import write_grid

@@ -7,10 +7,10 @@ from contextlib import closing
 
 import pytest
 
+from actors.cluster.machines.ports import free_ports
 from coordinator.ledger.formats.column import Column, sign_column
 from coordinator.ledger.formats.meter_batch import MeterBatch
 from coordinator.node.setup.errors import CallFailed
-from gridaccord.runner.ports import free_ports
 from protos.gridaccord.v1 import service_pb2 as pb
 from tests.coordinator.node.consortium_harness import HUB, ORGANIZATIONS, REGIONS
 from tests.coordinator.node.readings.test_readings import meter

@@ -13,11 +13,11 @@ from pathlib import Path
 import pytest
 from pymodbus.client import ModbusTcpClient
 
+from actors.cluster.machines.ports import free_ports
 from gridaccord.gateway.adapters.adapter import DeviceError
 from gridaccord.gateway.adapters.csv_file import CsvSettings
 from gridaccord.gateway.adapters.mqtt import MqttSettings, MqttTopic
 from gridaccord.gateway.adapters.sunspec import SunSpecSettings
-from gridaccord.runner.ports import free_ports
 from tests.gridaccord.gateway.mqtt_broker import broker, publish
 
 ROOT = Path(__file__).resolve().parents[3]

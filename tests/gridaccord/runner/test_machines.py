@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from gridaccord.runner.ports import free_ports
+from actors.cluster.machines.ports import free_ports
 from tests.actors.cluster.ray_nodes import descendants, ray_nodes, title, wait
 from tests.gridaccord.runner.support import WITHIN_S, events, of_kind, scenario_file, start_run
 

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from coordinator.ledger.formats.column import Column
-from coordinator.ledger.machine.readings import ReadingRules, check_times
+from coordinator.ledger.machine.readings import READING_LIMITS, ReadingRules, check_times
 from coordinator.node.setup.errors import ConfigurationError
 from gridaccord.runner.prepare import prepare
 from gridaccord.runner.run_folder import RunFolder
@@ -61,7 +61,9 @@ def test_chains_accept_readings_of_a_case_that_is_years_away(tmp_path: Path, yea
     path = case(tmp_path / "case", datetime(year, 5, 1, tzinfo=UTC), minutes=60, count=1)
     run = prepare(Scenario(name="far", case=path, devices=Devices(meters=4)), RunFolder(tmp_path / "run"), resume=False)
     genesis = json.loads((run.folder.home("alpha") / "chains" / "north" / "genesis.json").read_bytes())
-    rules = ReadingRules(**{name: int(value) for name, value in genesis["parameters"].items() if name != "salt"})
+    rules = ReadingRules(
+        **{name: int(value) for name, value in genesis["parameters"].items() if name in READING_LIMITS}
+    )
     interval = run.intervals[0]
     check_times(Column("m", interval.start_s, interval.duration_s, 0, (0,), (0,)), rules, int(time.time()))
 

@@ -17,7 +17,7 @@ from typing import Any, Self
 
 import yaml
 
-from gridaccord.runner.ports import free_ports
+from actors.cluster.machines.ports import free_ports
 from tests.coordinator.node.consortium_harness import ORGANIZATIONS, Consortium
 
 _PART_BYTES = 65_536

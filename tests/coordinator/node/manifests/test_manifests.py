@@ -13,9 +13,9 @@ from pathlib import Path
 
 import pytest
 
+from actors.cluster.machines.ports import free_ports
 from coordinator.escrow.protocol.types import Outcome, SettlementId
 from coordinator.ledger.formats.records import Account
-from gridaccord.runner.ports import free_ports
 from tests.coordinator.node.consortium_harness import ASSET, HUB, LIMIT, ORGANIZATIONS, OWNED, REGIONS, Consortium
 from tests.coordinator.node.manifests import bills
 from tests.coordinator.node.manifests import command as manifests

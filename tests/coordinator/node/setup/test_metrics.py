@@ -10,8 +10,8 @@ from collections.abc import Iterator
 import pytest
 from prometheus_client import CollectorRegistry
 
+from actors.cluster.machines.ports import free_ports
 from coordinator.node.setup.metrics import PageCaller, metrics_page
-from gridaccord.runner.ports import free_ports
 
 
 @pytest.fixture

@@ -6,7 +6,7 @@ import socket
 
 import pytest
 
-from gridaccord.runner.ports import free_ports
+from actors.cluster.machines.ports import free_ports
 
 _GIVEN_FROM = 32_768
 """First port that Linux assigns to processes that ask for any port."""
@@ -24,7 +24,7 @@ def test_ports_are_free_different_and_never_assigned_by_the_system() -> None:
 
 def test_a_port_that_is_in_use_is_not_free(monkeypatch: pytest.MonkeyPatch) -> None:
     (first,) = free_ports(1)
-    monkeypatch.setattr("gridaccord.runner.ports._PORTS", range(first, first + 1))
+    monkeypatch.setattr("actors.cluster.machines.ports._PORTS", range(first, first + 1))
     with socket.socket() as one:
         one.bind(("127.0.0.1", first))
         with pytest.raises(OSError, match=f"fewer than 1 ports are free from {first} to {first}"):
