@@ -98,7 +98,9 @@ class Driver:
             set_hosts(home, {name: run.scenario.cluster.host_of(name) for name in self._homes})
         self._regions = await self._backend.start(self._homes, run.parts)
         absent = await asyncio.gather(*(region.ready() for region in self._regions.values()))
-        self._overlaps = all(await asyncio.gather(*(region.can_overlap() for region in self._regions.values())))
+        # A resumed run announces changes of the grid again, which must happen before their gate has closed.
+        is_steady = not (run.outages or run.grid_changes)
+        self._overlaps = is_steady and all(await asyncio.gather(*(one.can_overlap() for one in self._regions.values())))
         self._events.add("chains_ready", seconds=round(time.monotonic() - started, 3))
         for name in sorted({name for names in absent for name in names}):
             self._events.add("validators_absent", organization=name, log=str(run.folder.logs / f"{name}.log"))
