@@ -33,6 +33,7 @@ MODULES = {
     "actors.results": "gridaccord.results",
     "actors.run": "gridaccord.cli.run",
     "actors.runner": "gridaccord.runner",
+    "actors.runner.ports": "actors.cluster.machines.ports",
     "actors.scenario": "gridaccord.scenario",
     "actors.serve": "gridaccord.cli.consortium.serve",
     "actors.simulate": "gridaccord.cli.simulate",
