@@ -55,7 +55,7 @@ class LocalBackend:
 
     def first_regions(self) -> list[str]:
         """Return one region of each node among which an organization has divided its regions."""
-        return [regions[0] for regions in self._division.groups if regions]
+        return self._division.first_regions
 
     def _nodes_of(self, organization: str) -> list[NodeThread]:
         return [node for (name, _), node in self._nodes.items() if name == organization]

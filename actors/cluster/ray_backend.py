@@ -216,7 +216,7 @@ class RayBackend:
 
     def first_regions(self) -> list[str]:
         """Return one region of each process among which an organization has divided its regions."""
-        return [regions[0] for regions in self._division.groups if regions]
+        return self._division.first_regions
 
     async def kill_validators(self, organization: str) -> None:
         """Kill the processes with an organization's validators. Ray restarts them."""

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Awaitable, Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from dataclasses import asdict, dataclass
 
 from actors.cluster.backend import Backend, Part
@@ -116,13 +117,9 @@ class Driver:
         await self._announce_grid_changes(number)
         active = {name: region for name, region in self._regions.items() if name not in silent}
         steps = {name: region.trade if self._overlaps else region.run_interval for name, region in active.items()}
-        work = [asyncio.ensure_future(step(interval, heights[name])) for name, step in steps.items()]
-        try:
+        with _started(step(interval, heights[name]) for name, step in steps.items()) as work:
             await self._inject(faults_at(run.scenario.faults, number))
             done = list(await asyncio.gather(*work))
-        finally:
-            for task in work:
-                task.cancel()
         for name in silent:
             done.append(await self._regions[name].run_interval(interval, heights[name]))
         await self._end_previous()
@@ -143,12 +140,8 @@ class Driver:
             region = self._regions[one.region]
             return one.after(await region.deliver(one.undelivered, one.height)) if one.undelivered else one
 
-        work = [asyncio.ensure_future(delivered(one)) for one in traded]
-        try:
+        with _started(map(delivered, traded)) as work:
             done = await asyncio.gather(*work)
-        finally:
-            for task in work:
-                task.cancel()
         self._lacks_readings |= any(one.refused for one in done)
         reached, snapshots = {one.region: one.height for one in done}, {one.region: one.snapshots for one in done}
         self._run.folder.save_interval(number, reached, snapshots)
@@ -262,3 +255,14 @@ class Driver:
             else:
                 task.result()
         self._events.add("bills_made", seconds=round(time.monotonic() - started, 3))
+
+
+@contextmanager
+def _started(steps: Iterable[Awaitable[RegionInterval]]) -> Iterator[list[asyncio.Task[RegionInterval]]]:
+    """Start the regions' steps, and cancel those that still run when the block ends."""
+    work = [asyncio.ensure_future(step) for step in steps]
+    try:
+        yield work
+    finally:
+        for task in work:
+            task.cancel()

@@ -55,6 +55,11 @@ class Division:
         """The processes of all organizations."""
         return [(name, number) for name in self.homes for number in range(len(self.groups))]
 
+    @property
+    def first_regions(self) -> list[str]:
+        """One region of each group."""
+        return [regions[0] for regions in self.groups if regions]
+
     def number_of(self, region: str) -> int:
         """Return the number of the processes that validate a region."""
         return next(number for number, regions in enumerate(self.groups) if region in regions)

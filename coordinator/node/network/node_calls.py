@@ -22,7 +22,7 @@ from coordinator.ledger.formats.block import decode_block, decode_payload
 from coordinator.ledger.formats.meter_batch import MeterBatch
 from coordinator.ledger.formats.receipt import DONE, Receipt
 from coordinator.ledger.formats.state_tree import tree_of
-from coordinator.ledger.formats.transaction import Transaction, sign_transaction
+from coordinator.ledger.formats.transaction import SignedTransaction, Transaction, sign_transaction
 from coordinator.ledger.machine.genesis import Genesis
 from coordinator.ledger.machine.handlers import READINGS
 from coordinator.ledger.machine.view import View
@@ -142,16 +142,13 @@ class NodeCalls:
 
         async def attempt(client: Client) -> pb.SubmitReply:
             nonlocal signed
-            known: pb.ParticipantReply = await client.call(
-                "GetParticipant", pb.ParticipantRequest(chain_id=chain_id, participant=self.organization)
-            )
+            known = await self._participant(client)
             # Ask for the outcome only after reading the sequence number. In the opposite order, the transaction could
             # become final between the two calls. We would not notice, and would send a duplicate.
             if signed is not None and (done := await client.outcome(chain_id, signed.digest(chain_id))):
                 return done
             if signed is None or signed.transaction.sequence < known.next_sequence:
-                body = Transaction(self.organization, known.next_sequence, known.height + _VALID_BLOCKS, kind, content)
-                signed = sign_transaction(self._signer, chain_id, body)
+                signed = self._signed(known, 0, kind, content)
             request = pb.SubmitRequest(chain_id=chain_id, transaction=signed.encoded, wait=True)
             reply: pb.SubmitReply = await client.call("Submit", request, _PATIENCE_S)
             return reply
@@ -167,14 +164,8 @@ class NodeCalls:
         chain_id = self.genesis.chain_id
 
         async def attempt(client: Client) -> Sequence[pb.SubmitReply]:
-            known = await client.call(
-                "GetParticipant", pb.ParticipantRequest(chain_id=chain_id, participant=self.organization)
-            )
-            bodies = (
-                Transaction(self.organization, sequence, known.height + _VALID_BLOCKS, *request)
-                for sequence, request in enumerate(requests, known.next_sequence)
-            )
-            signed = [sign_transaction(self._signer, chain_id, body).encoded for body in bodies]
+            known = await self._participant(client)
+            signed = [self._signed(known, place, *request).encoded for place, request in enumerate(requests)]
             request = pb.SubmitManyRequest(chain_id=chain_id, transactions=signed, wait=True)
             reply: pb.SubmitManyReply = await client.call("SubmitMany", request, _PATIENCE_S)
             return reply.replies
@@ -190,14 +181,10 @@ class NodeCalls:
         chain_id = self.genesis.chain_id
 
         async def attempt(client: Client) -> pb.SubmitReply:
-            known = await client.call(
-                "GetParticipant", pb.ParticipantRequest(chain_id=chain_id, participant=self.organization)
-            )
+            known = await self._participant(client)
 
             def submit(place: int) -> Awaitable[pb.SubmitReply]:
-                until_height, is_last = known.height + _VALID_BLOCKS, place == len(requests) - 1
-                body = Transaction(self.organization, known.next_sequence + place, until_height, *requests[place])
-                encoded = sign_transaction(self._signer, chain_id, body).encoded
+                encoded, is_last = self._signed(known, place, *requests[place]).encoded, place == len(requests) - 1
                 return client.call(
                     "Submit", pb.SubmitRequest(chain_id=chain_id, transaction=encoded, wait=is_last), _PATIENCE_S
                 )
@@ -210,6 +197,16 @@ class NodeCalls:
         async with self._sending:
             return await self.again(attempt, _COLUMN_S * len(requests))
 
+    async def _participant(self, client: Client) -> pb.ParticipantReply:
+        request = pb.ParticipantRequest(chain_id=self.genesis.chain_id, participant=self.organization)
+        known: pb.ParticipantReply = await client.call("GetParticipant", request)
+        return known
+
+    def _signed(self, known: pb.ParticipantReply, place: int, kind: str, content: bytes) -> SignedTransaction:
+        """Sign the transaction that comes `place` numbers after the organization's next one."""
+        body = Transaction(self.organization, known.next_sequence + place, known.height + _VALID_BLOCKS, kind, content)
+        return sign_transaction(self._signer, self.genesis.chain_id, body)
+
     async def deliver(self, batch: MeterBatch, from_height: int | None = None) -> pb.SubmitReply:
         """Deliver readings, and return the outcome once they are final. Raises CallFailed.
 
@@ -221,8 +218,7 @@ class NodeCalls:
         async def attempt(client: Client) -> pb.SubmitReply:
             nonlocal since, attempts
             if since is None:
-                request = pb.ParticipantRequest(chain_id=chain_id, participant=self.organization)
-                since = (await client.call("GetParticipant", request)).height
+                since = (await self._participant(client)).height
             attempts += 1
             return await client.submit_readings(chain_id, batch)
 
