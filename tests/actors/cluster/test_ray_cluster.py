@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import os
+import time
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any
@@ -62,6 +63,9 @@ def test_a_node_of_the_cluster_is_lost_with_its_validators_and_the_run_goes_on(c
     ended: list[Mapping[str, Value]] = []
     lost: list[str] = []
 
+    def starts() -> int:
+        return (folder.logs / f"{lost[0]}.log").read_text(encoding="utf-8").count('"event": "opened"')
+
     def heard(kind: str, fields: Mapping[str, Value]) -> None:
         if kind != "interval_ended":
             return
@@ -73,13 +77,17 @@ def test_a_node_of_the_cluster_is_lost_with_its_validators_and_the_run_goes_on(c
             cluster.remove_node(
                 next(node for node in cluster.list_all_nodes() if node.node_id == place), allow_graceful=False
             )
+        if len(ended) == 3:
+            # On a busy machine, the last intervals can end before Ray has started the validators again.
+            deadline = time.monotonic() + 120
+            while starts() < 2 * (len(run.parts) + 1) and time.monotonic() < deadline:
+                time.sleep(0.2)
 
     with Events(folder.events, heard) as events:
         asyncio.run(Driver(run, backend, events).run())
     assert [fields["number"] for fields in ended] == [0, 1, 2]
     assert all(fields["alone"] == [] for fields in ended)
-    starts = (folder.logs / f"{lost[0]}.log").read_text(encoding="utf-8").count('"event": "opened"')
-    assert starts == 2 * len(open_run(folder.path).chains)
+    assert starts() == 2 * len(open_run(folder.path).chains)
 
 
 def test_a_cluster_that_is_too_small_is_refused(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
