@@ -135,7 +135,7 @@ def test_a_newcomer_gets_seats_from_different_members(running: Consortium, tmp_p
     assert not (home / "chains" / "west").exists()
     succeed("certify", running.folder, home / MEMBER, "-o", tmp_path / "tls.pem")
     succeed("install", home, tmp_path / "tls.pem")
-    running.start("epsilon", "1", "2", program=SCRIPT)
+    running.start("epsilon", "2", "3", program=SCRIPT)
 
     async def takes_part() -> bool:
         found = [await running.status("epsilon", chain) for chain in (HUB, *seats)]

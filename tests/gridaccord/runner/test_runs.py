@@ -233,7 +233,7 @@ def test_an_outage_of_another_regions_line_is_refused_before_anything_starts(tmp
     process = start_run(scenario_file(tmp_path, intervals=2, west=True, faults=faults), tmp_path / "run")
     assert process.wait(WITHIN_S) != 0
     problem = (tmp_path / "run").with_suffix(".err").read_text(encoding="utf-8")
-    assert "faults[0].line: region north has no tie-line 2; use 1" in " ".join(problem.split())
+    assert "faults[0].line: region north has no line 2; use 1" in " ".join(problem.split())
     assert not (tmp_path / "run").exists()
 
 
