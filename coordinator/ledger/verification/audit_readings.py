@@ -86,8 +86,8 @@ class BatchAuditor:
             if keys is None:
                 owner = vouching_owner(commitment, before.view, block.header.chain_id, self._scheme)
                 self._check_columns(batch, before, block.header, owner if owner and binds_signatures(batch) else None)
-            elif not binds_signatures(batch):
-                self._check_signers(batch, keys, block.header.chain_id)
+            else:
+                self._check_signers(batch, keys, block.header, commitment.gateway if binds_signatures(batch) else "")
             self.oldest_s[height] = block.header.time_ms // 1000 - reading_rules(before.view).late_limit_s
             verified += batch.size
             self._batches += 1
@@ -110,11 +110,17 @@ class BatchAuditor:
                 check_signature(columns[place], keys[place], header.chain_id, self._scheme)
             self._dispute(columns[place].column, header.height, owner)
 
-    def _check_signers(self, batch: MeterBatch, keys: Mapping[str, Sequence[bytes]], chain_id: bytes) -> None:
+    def _check_signers(
+        self, batch: MeterBatch, keys: Mapping[str, Sequence[bytes]], header: Header, gateway: str
+    ) -> None:
+        """Check each column against all keys of its device. With a `gateway`, a wrong one goes into `disputed`."""
         for signed in batch.columns:
             device = signed.column.device
-            if not any(signed.envelope.is_signed_by(key, chain_id, self._scheme) for key in keys.get(device, ())):
+            if any(signed.envelope.is_signed_by(key, header.chain_id, self._scheme) for key in keys.get(device, ())):
+                continue
+            if not gateway:
                 raise InvalidReadings(f"{device} has not signed its readings")
+            self._dispute(signed.column, header.height, gateway)
 
     def _dispute(self, column: Column, height: int, owner: str | None) -> None:
         self.readings_disputed += len(column.clocks_ms)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from coordinator.ledger.verification.audit import FORMAT_2_SCOPE
+from coordinator.ledger.verification.audit_signed import FORMAT_2_SCOPE
 from gridaccord.results.checks.audits import Audits
 from gridaccord.results.checks.verdict import ChainProof, Check
 from gridaccord.results.run_grid import RunLedgers

@@ -17,6 +17,7 @@ from coordinator.ledger.machine.block_readings import check_block_readings
 from coordinator.ledger.machine.gateway_batches import gateway_batch
 from coordinator.ledger.machine.readings import PendingReadings
 from coordinator.ledger.machine.registry import set_frozen
+from coordinator.ledger.storage.snapshot import write_snapshot
 from coordinator.ledger.verification.audit import AuditReport, audit
 from coordinator.node.readings.checks import BatchChecks
 from coordinator.node.readings.exchange import Wanted
@@ -93,6 +94,14 @@ def test_an_audit_names_the_gateway_that_vouched_for_a_forgery(node: Node) -> No
     report = node.audit()
     assert (report.finding, report.readings_disputed) == (None, 1)
     assert report.disputed[0].startswith(f"height 1: {OWN}, interval at {LAST_S} s: the gateway of {OWNER} vouched")
+
+
+def test_the_audit_of_a_snapshot_names_that_gateway_too(node: Node, tmp_path: Path) -> None:
+    node.commit(node.signed(node.column(OWN, signer=OWNER), node.column(FOREIGN)))
+    write_snapshot(node.store.path, tmp_path / "snapshot.sqlite")
+    report = audit(tmp_path / "snapshot.sqlite", node.chain.modules, Ed25519Scheme())
+    assert (report.finding, report.base_height, report.readings_disputed) == (None, 1, 1)
+    assert report.disputed == node.audit().disputed
 
 
 def test_a_changed_signature_in_the_ledger_is_not_blamed_on_the_gateway(node: Node) -> None:
