@@ -33,6 +33,7 @@ _ROOT = Path(__file__).resolve().parent.parent
 _CONNECTION = Path("actors/cluster/connection.py")
 _ERROR_CHARACTERS = 600
 _SAMPLES = 5
+_PRICE_STEP = 1e-12
 _WHOLE = "s to the report"
 _LOOPBACK = """
 import pathlib, sys, tempfile
@@ -111,8 +112,19 @@ def _run(tree: Path, scenario: Mapping[str, Any], folder: Path) -> Outcome:
     return Outcome(figures, results)
 
 
+def _are_equal(before: Sequence[tuple[Any, ...]], now: Sequence[tuple[Any, ...]], table: str) -> bool:
+    """Bills must be identical. A price may differ in the last digit of its fixed-point number."""
+    if table != "prices" or len(before) != len(now):
+        return before == now
+    return all(
+        old == new
+        or (old[:-1] == new[:-1] and None not in (old[-1], new[-1]) and abs(old[-1] - new[-1]) <= _PRICE_STEP)
+        for old, new in zip(before, now, strict=True)
+    )
+
+
 def _rows(name: str, before: Outcome, now: Outcome, aims: Mapping[str, float]) -> Iterator[Row]:
-    different = [table for table in _COMPARED if before.results[table] != now.results[table]]
+    different = [table for table in _COMPARED if not _are_equal(before.results[table], now.results[table], table)]
     for measured, value in now.figures.items():
         row = _row(name, measured, before.figures[measured], value, aims.get(measured))
         yield row | {"different": " and ".join(different)}

@@ -8,13 +8,14 @@ from __future__ import annotations
 
 import os
 import shlex
+import shutil
 import subprocess
 import sys
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from tempfile import TemporaryDirectory
+from tempfile import TemporaryDirectory, mkdtemp
 
 import yaml
 
@@ -26,6 +27,7 @@ WITHIN_S = 600.0
 _BIN = "/home/gridaccord/.venv/bin"
 _LIBRARIES = [path for path in sys.path if path.endswith("site-packages")]
 _PROGRAMS = {"ray": "ray.scripts.scripts", "gridaccord": "gridaccord.cli"}
+_LOGS = ("*/tmp/ray/session_2*/logs/*.*", "*/home/*/events.jsonl", "*/home/*/logs/*", "*/home/.local/**/node.log")
 _COUNT_NODES = """
 import ray, time
 ray.init("auto")
@@ -84,6 +86,16 @@ class HostCluster:
         commands = "; ".join(config["worker_start_ray_commands"])
         self.do("on", host, f"export RAY_HEAD_IP={config['provider']['head_ip']}; {commands}")
 
+    def keep_logs(self) -> Path:
+        """Copy the logs of Ray and of all runs to a new folder, and return it."""
+        kept = Path(mkdtemp(prefix="host-logs-"))
+        for pattern in _LOGS:
+            for file in self._folder.glob(pattern):
+                target = kept / file.relative_to(self._folder)
+                target.parent.mkdir(parents=True, exist_ok=True)
+                shutil.copyfile(file, target)
+        return kept
+
     def launch(self) -> None:
         """Create the hosts, and start Ray on them."""
         self.do("up", 1 + len(WORKERS), ROOT, sys.base_prefix, *_LIBRARIES)
@@ -118,11 +130,14 @@ class HostCluster:
 
 @contextmanager
 def host_cluster() -> Iterator[HostCluster]:
-    """Provide the cluster. At the end, remove the hosts with their processes and files."""
+    """Provide the cluster. At the end, remove the hosts with their processes and files. An error keeps their logs."""
     with TemporaryDirectory(prefix="hosts-", dir="/tmp") as folder:
         cluster = HostCluster(Path(folder) / "hosts")
         try:
             cluster.launch()
             yield cluster
+        except Exception as error:
+            error.add_note(f"the logs of the hosts are in {cluster.keep_logs()}")
+            raise
         finally:
             cluster.do("down")

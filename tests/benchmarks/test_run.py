@@ -311,3 +311,9 @@ def test_against_a_commit_other_bills_fail_and_a_low_ratio_misses_its_aim() -> N
         (True, True, "x 3.00, aim x 3"),
         (False, True, "x 2.00, aim x 3"),
     ]
+
+
+@pytest.mark.parametrize(("price", "is_equal"), [(20.0 + 2**-40, True), (20.0 + 2**-39, False), (None, False)])
+def test_against_a_commit_a_price_may_differ_in_its_last_digit(price: float | None, is_equal: bool) -> None:
+    before, now = (against.Outcome({"s": 1.0}, {"prices": [("a", one)], "bills": []}) for one in (20.0, price))
+    assert next(against.verdicts(list(against._rows("day", before, now, {})))).passed == is_equal
