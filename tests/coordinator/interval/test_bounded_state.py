@@ -6,8 +6,11 @@ import re
 from collections import Counter
 from contextlib import closing
 
+import pytest
+
 from coordinator.interval.statements.schedules import Bill, Metered
 from coordinator.interval.statements.topics import Interval, Step, Topic
+from coordinator.ledger.errors import GenesisError
 from tests.coordinator.interval.interval_support import HUB_NUMBERS, IntervalNet
 from tests.coordinator.interval.test_intervals import TIE_METERS, offer_all
 from tests.coordinator.ledger.support import codes
@@ -60,3 +63,11 @@ def test_billing_forgets_settled_intervals_even_with_held_readings(tmp_path, mon
             site.billing._held.add(site.billing.recent[0])
             sizes.append(sum(len(one) for one in vars(site.billing).values() if isinstance(one, dict | set)))
     assert sizes[-1] <= max(sizes[:10])
+
+
+def test_a_bill_waits_for_readings_for_at_most_two_gates(tmp_path):
+    write_grid(tmp_path)
+    _, ((_, offers, _),) = small_hours(tmp_path, 1, 1)
+    buses = [{name: bus for name, (bus, _) in region.items()} for region in offers]
+    with pytest.raises(GenesisError, match="gates_for_readings is '3'; write 1 or 2"):
+        IntervalNet(cut_grid(tmp_path), buses, OPENS_S, HUB_NUMBERS, parameters={"gates_for_readings": "3"})

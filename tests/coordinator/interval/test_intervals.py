@@ -11,7 +11,6 @@ from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.statements.decisions import TieSchedule
 from coordinator.interval.statements.schedules import Curve, Metered
 from coordinator.interval.statements.topics import Interval
-from coordinator.ledger.errors import GenesisError
 from coordinator.ledger.machine.invariants import check_books
 from coordinator.market.central import solve_central
 from coordinator.market.clearing import Problem
@@ -286,11 +285,3 @@ def test_energy_of_an_hour_without_any_offer_waits_for_the_next_price() -> None:
     offer_all(net, following)
     net.run(following[0])
     assert RegionIntervals.of(net.regions[0].state.view).period(following[0]).from_s == empty[0].start_s
-
-
-def test_genesis_refuses_a_wrong_number_of_gates_for_readings(tmp_path):
-    write_grid(tmp_path)
-    _, ((_, offers, _),) = small_hours(tmp_path, 1, 1)
-    buses = [{name: bus for name, (bus, _) in region.items()} for region in offers]
-    with pytest.raises(GenesisError, match="gates_for_readings is '3'; write 1 or 2"):
-        IntervalNet(cut_grid(tmp_path), buses, OPENS_S, HUB_NUMBERS, parameters={"gates_for_readings": "3"})
