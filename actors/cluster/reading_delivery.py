@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import time
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
@@ -59,8 +60,10 @@ class ReadingDelivery:
         """
         refused: list[RefusedReading] = []
         while columns:
+            # Checking the devices' signatures must not hold up the calls of other regions in this process.
+            batch = await asyncio.to_thread(self._maker.batch, columns, self._meter_key)
             try:
-                reply = await self._calls.deliver(self._maker.batch(columns, self._meter_key), from_height)
+                reply = await self._calls.deliver(batch, from_height)
             except CallFailed as error:
                 # Each attempt has fewer columns than the last one, so the loop ends.
                 blamed = self._intake.blamed(columns, error)

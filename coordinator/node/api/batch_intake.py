@@ -112,7 +112,7 @@ async def _collect(first: pb.ReadingsPart, rest: AsyncIterable[pb.ReadingsPart])
             async with asyncio.timeout(_PART_S):
                 part = await anext(following)
         except TimeoutError:
-            raise InvalidReadings(f"the next part of the batch did not arrive within {_PART_S:.0f} s") from None
+            raise Busy(f"the next part of the batch did not arrive within {_PART_S:.0f} s; send it again") from None
         except StopAsyncIteration:
             raise InvalidReadings(f"the upload ended after {size} of {first.size} bytes") from None
         if not part.data:

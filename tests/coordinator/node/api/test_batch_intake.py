@@ -12,6 +12,7 @@ import pytest
 
 from coordinator.ledger.errors import InvalidReadings
 from coordinator.ledger.formats.meter_batch import BATCH_MAX
+from coordinator.node.api import batch_intake
 from coordinator.node.api.batch_intake import BatchIntake
 from coordinator.node.setup.errors import Busy
 from coordinator.node.setup.identity import Identity, Role
@@ -24,14 +25,24 @@ def gateway(organization: str) -> Identity:
     return Identity(f"{organization}-gateway", organization, bytes(32), (Role.GATEWAY,), 1, NOW, NOW)
 
 
+async def never() -> AsyncIterator[pb.ReadingsPart]:
+    await asyncio.Event().wait()
+    yield pb.ReadingsPart()
+
+
+def test_a_stalled_upload_may_be_repeated(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(batch_intake, "_PART_S", 0.01)
+    queue: Any = SimpleNamespace(kept_bytes=0)
+    intake = BatchIntake("alpha", queue, queue)
+    for _ in range(2):
+        with pytest.raises(Busy, match="did not arrive within"):
+            asyncio.run(intake.submit(gateway("alpha"), pb.ReadingsPart(size=2, data=b"x"), never()))
+
+
 def test_slow_gateways_of_others_do_not_keep_out_the_own_one() -> None:
     """Regression: two gateways that announced long batches and sent them byte by byte blocked all others."""
     queue: Any = SimpleNamespace(kept_bytes=0)
     intake = BatchIntake("alpha", queue, queue)
-
-    async def never() -> AsyncIterator[pb.ReadingsPart]:
-        await asyncio.Event().wait()
-        yield pb.ReadingsPart()
 
     async def nothing() -> AsyncIterator[pb.ReadingsPart]:
         parts: tuple[pb.ReadingsPart, ...] = ()
