@@ -106,6 +106,8 @@ class HostCluster:
             profile.write("export RAY_AUTH_MODE=token RAY_ENABLE_WINDOWS_OR_OSX_CLUSTER=0\n")
             # Otherwise the head restarts a failed worker at times of its own choosing, even during the next run.
             profile.write("export AUTOSCALER_HEARTBEAT_TIMEOUT_S=86400\n")
+            # Ray deletes a finished job's sources after ten minutes. A worker must be able to return after that too.
+            profile.write("export RAY_RUNTIME_ENV_TEMPORARY_REFERENCE_EXPIRATION_S=15\n")
         text = (ROOT / "cluster.yaml").read_text(encoding="utf-8")
         for host in (HEAD, *WORKERS):
             text = text.replace(f"192.0.2.{9 + host}", f"10.213.0.{host}")

@@ -66,7 +66,9 @@ def connect(address: str | None, own_cpus: int | None = None) -> None:
     with TemporaryDirectory() as folder:
         sources = Path(folder) / "gridaccord.zip"
         sources.write_bytes(source_archive())
-        _start(chosen, runtime_env={"working_dir": str(sources)})
+        # A machine that joins later would otherwise try to fetch the sources of finished jobs. Ray has deleted those,
+        # and would remember the failure for all later jobs with the same sources.
+        _start(chosen, runtime_env={"working_dir": str(sources), "config": {"eager_install": False}})
 
 
 @contextmanager

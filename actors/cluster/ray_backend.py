@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import json
 from collections import Counter, defaultdict
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
@@ -140,7 +141,7 @@ class RayBackend:
         # An organization's processes share a bundle, so that `spread` puts them on the same Ray node. Ray rounds each
         # amount, so the bundle has a little more than their sum.
         bundles = [{"CPU": cpus * count + _SLACK_CPUS * (count - 1), **machine.pin} for count in counts.values()]
-        with suppress(MachineLost):
+        try:
             group = await machine.wait(self._reserve(bundles, "STRICT_SPREAD" if self._cluster.spread else "SPREAD"))
             for name, number in processes:
                 home, log = self._division.home(name, number), self._log(name)
@@ -152,6 +153,10 @@ class RayBackend:
                 self._validators[name, number] = (
                     ray.remote(ValidatorHost).options(**options).remote(str(home), str(log))
                 )
+        except MachineLost as error:
+            for name in {name for name, number in processes if (name, number) not in self._validators}:
+                with self._log(name).open("a", encoding="utf-8") as file:
+                    file.write(json.dumps({"level": "error", "event": "not started", "reason": str(error)}) + "\n")
 
     def _log(self, organization: str) -> Path:
         return (self._logs / f"{organization}.log").absolute()
