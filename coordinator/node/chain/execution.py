@@ -41,7 +41,7 @@ class Payloads:
         return found
 
     def drop(self, digest: bytes) -> None:
-        """Forget a payload that nothing uses any more."""
+        """Remove a payload from memory."""
         self._kept.pop(digest, None)
 
 
@@ -94,6 +94,8 @@ class Execution:
         block = Block(header, self.payloads.get(header.payload_digest))
         applied = self._applied.get(header.digest) or self.machine.apply(self.delivered, block)
         self.delivered = applied.state
+        if transactions_of(applied):
+            self.payloads.drop(header.payload_digest)  # No valid block can repeat it, and the disk still has it.
         height = header.height
         self._applied = {digest: one for digest, one in self._applied.items() if one.state.header.height > height}
         return block, applied
