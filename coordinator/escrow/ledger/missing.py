@@ -6,7 +6,7 @@ event disappears from the list once the receiving chain has finalized it.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Container, Iterable, Iterator
 from dataclasses import dataclass
 from enum import Enum
 
@@ -18,6 +18,8 @@ from coordinator.escrow.protocol.types import Outcome, SettlementId
 
 BOUNDARIES_MAX = 16
 """Maximum number of epoch boundaries listed per chain at a time. Each proves the next epoch's validators."""
+_Pair = tuple[HubRecord, RegionRecord | None]
+"""A settlement's records on the hub and in the region."""
 
 
 class Kind(Enum):
@@ -72,8 +74,10 @@ def missing(hub: HubLedger, region: RegionLedger) -> tuple[Item, ...]:
     entry = hub.region(name)
     if entry is None or entry.chain_id != region.context.block.chain_id:
         return tuple(to_region)
-    to_hub = () if entry.frozen else (*_boundaries(hub, region, to_hub=True, name=name), *_receipts(hub, region, name))
-    return (*to_region, *_decisions(hub, region, name), *to_hub)
+    unclosed = hub.index.unclosed_of(name)
+    unfinished = list(_unfinished(hub, region, unclosed))
+    to_hub = () if entry.frozen else (*_boundaries(hub, region, to_hub=True, name=name), *_receipts(unfinished, name))
+    return (*to_region, *_decisions(hub, region, unfinished, frozenset(unclosed)), *to_hub)
 
 
 def check_agreement(hub: HubLedger, region: RegionLedger) -> None:
@@ -102,33 +106,42 @@ def _boundaries(
         yield Item(name, to_hub, Kind.BOUNDARY, epoch=epoch)
 
 
-def _decisions(hub: HubLedger, region: RegionLedger, name: str) -> Iterator[Item]:
+def _unfinished(hub: HubLedger, region: RegionLedger, unclosed: Iterable[SettlementId]) -> Iterator[_Pair]:
+    """Yield the settlements that the region has not confirmed as applied. Most others only wait for their deadline."""
+    name = region.region
+    for sid in unclosed:
+        settled = hub.record(sid)
+        assert settled is not None, f"{sid} is listed as unclosed and has no record"
+        if settled.outcome is None or not settled.applied[settled.participants.index(name)]:
+            yield settled, region.record(sid)
+
+
+def _decisions(
+    hub: HubLedger, region: RegionLedger, unfinished: Iterable[_Pair], unclosed: Container[SettlementId]
+) -> Iterator[Item]:
     """Yield the hub's events that the region lacks: opened settlements, decisions, and the watermark (see `Item`).
 
     A region that voted YES needs the decision even after the hub has closed the settlement.
     """
-    unclosed = hub.index.unclosed_of(name)
-    for sid in unclosed:
-        settled, here = hub.record(sid), region.record(sid)
-        assert settled is not None, f"{sid} is listed as unclosed and has no record"
+    name = region.region
+    for settled, here in unfinished:
+        sid = settled.sid
         if settled.outcome is not None and not guards.is_applied(here):
             yield Item(name, False, Kind.DECIDED, sid)
         elif settled.outcome is None and not guards.is_known(here) and not guards.below(sid, region.watermark):
             yield Item(name, False, Kind.OPENED, sid)
     for sid in region.sids():
-        here = region.record(sid)
-        if sid not in unclosed and here is not None and here.state is RegionState.YES:
+        here = None if sid in unclosed else region.record(sid)
+        if here is not None and here.state is RegionState.YES:
             yield Item(name, False, Kind.DECIDED, sid)
     watermark = hub.watermark
     if watermark is not None and not guards.below(watermark, region.watermark):
         yield Item(name, False, Kind.CLOSED, watermark)
 
 
-def _receipts(hub: HubLedger, region: RegionLedger, name: str) -> Iterator[Item]:
+def _receipts(unfinished: Iterable[_Pair], name: str) -> Iterator[Item]:
     """Yield the region's votes on undecided settlements, and confirmations that the region applied a decision."""
-    for sid in hub.index.unclosed_of(name):
-        settled, here = hub.record(sid), region.record(sid)
-        assert settled is not None, f"{sid} is listed as unclosed and has no record"
+    for settled, here in unfinished:
         if here is not None and guards.same_opening(here.open_digest, settled.opening.digest):
             yield from _receipts_of(settled, here, name)
 
