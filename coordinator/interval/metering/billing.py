@@ -224,6 +224,10 @@ class Billing:
         own = {name: self._by_owner[key] for name, key in keys.items() if key in self._by_owner}
         self._held.discard(interval)
         if any(position.version == 0 for position in positions.values()):
+            # Readings come in many batches. Computing all rows after each would take quadratic time.
+            is_behind = any(self.counting.is_behind(name, interval.end_s) for name in reversed(devices(own)))
+            if is_behind and self._waits(interval, books, time_ms, lacks_readings=True):
+                return None
             lacks_readings, rows = self.rows(books.context.view, interval, period, own, positions)
             first = tuple(row for row in rows if positions[row.resource].version == 0)
             return None if self._waits(interval, books, time_ms, lacks_readings) else DueBill(interval, 1, first)

@@ -91,6 +91,10 @@ class Counting:
                 counted.spread.add(name)
         return counted
 
+    def is_behind(self, device: str, at_s: int) -> bool:
+        """Return True if a device is known to have no reading yet at this time. False may also mean unknown."""
+        return self.newest_s.get(device, at_s) < at_s and device not in self.logs
+
     def _add_spans(
         self, counted: Counted, name: str, marks: Sequence[Mark], seconds: range, reach_s: int, facts: MeterFacts
     ) -> None:

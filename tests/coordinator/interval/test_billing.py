@@ -77,6 +77,18 @@ def test_a_bill_waits_for_the_last_meter_until_the_next_gate_is_closed() -> None
     assert due.rows[0] == Metered("load", -3 * 3600 - 4 * MW, True, 4 * MW)
 
 
+def test_nothing_is_counted_while_a_meter_is_known_to_be_behind() -> None:
+    household, names = metered_household("h1", "h2", "h3"), [f"load.withdrawn.h{n}" for n in (1, 2, 3)]
+    assert household.due() is None
+    household.billing.counting.newest_s |= dict.fromkeys(names, FIRST.start_s)
+    reads = household.reads
+    for point in ("h1", "h2"):
+        household.read(**{point: 3600})
+        assert (household.due(), household.reads) == (None, reads)
+    household.read(h3=3600)
+    assert household.due().rows[0] == Metered("load", -3 * 3600)
+
+
 def test_late_readings_correct_the_bill_in_further_versions() -> None:
     household = metered_household("h1", "h2", "h3")
     household.read(h1=3600)
