@@ -7,7 +7,7 @@ after another is killed. Meanwhile the operators renew certificates and submit p
 joins, replaces its keys and leaves. Finally all nodes upgrade the protocol. With fewer intervals, the days are shorter.
 
 The correction window is a day and a quarter instead of 45 days. After it, the memory of a node must be flat.
-`--memory-only` checks only this, in a few minutes: nobody is killed, and the operators only shorten the window.
+`--memory-only` checks only this, in 240 intervals: nobody is killed, and the operators only shorten the window.
 """
 
 from __future__ import annotations
@@ -54,7 +54,7 @@ _GROWTH_LIMIT = 1.5
 _WITHIN_S = 120.0
 _MINUTES, _DAYS = 5, 3
 _SAMPLES, _PAYMENTS = 24, 3
-_QUICK_INTERVALS, _QUICK_WINDOW = 120, 12
+_QUICK_INTERVALS, _QUICK_WINDOW = 240, 12
 _FLAT_KB_PER_INTERVAL = 10.0
 
 
@@ -279,7 +279,7 @@ def main(
     folder: Annotated[Path | None, typer.Option(help="A new folder for the run. Default: a temporary one.")] = None,
     json_file: JsonOption = None,
     window: Annotated[int | None, typer.Option(min=8, help="The correction window, in intervals.")] = None,
-    memory_only: Annotated[bool, typer.Option("--memory-only", help="Check only memory, in a few minutes.")] = False,
+    memory_only: Annotated[bool, typer.Option("--memory-only", help="Check only memory, in a shorter run.")] = False,
 ) -> None:
     """Run the market while the operators do their work, and check the result."""
     intervals = intervals or (_QUICK_INTERVALS if memory_only else _DAYS * 24 * 60 // _MINUTES)
