@@ -100,11 +100,12 @@ def main(
             lost_s.append(_seconds_to(run, "run_ended") - whole_s)
             moment = f"{failure} host {host} after {after_s:.1f} s"
             print(f"{moment}: {lost_s[-1]:.1f} s lost, {len(wrong)} differences", flush=True)
-        if wrong or max(lost_s) >= RECOVERY_S:
+        has_failed = bool(wrong) or max(lost_s) >= RECOVERY_S
+        if has_failed:
             progress(f"the logs of the hosts are in {cluster.keep_logs()}")
     print(f"{count} failures: {len(wrong)} differences from the undisturbed run", *wrong[:20], sep="\n")
     print(f"seconds lost: median {statistics.median(lost_s):.1f}, at most {max(lost_s):.1f}")
-    raise typer.Exit(1 if wrong or max(lost_s) >= RECOVERY_S else 0)
+    raise typer.Exit(1 if has_failed else 0)
 
 
 if __name__ == "__main__":

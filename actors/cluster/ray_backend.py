@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import json
 from collections import Counter, defaultdict
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
@@ -31,6 +30,7 @@ from actors.cluster.restarts import Forgot, persistently
 from actors.cluster.settings import Cluster
 from actors.cluster.validator_host import ValidatorHost
 from coordinator.node.setup.errors import ServiceError
+from coordinator.node.setup.log import Log
 
 _STARTS = 1_000
 """Maximum number of restarts of an actor. If a node fails at every start, its log gives the reason."""
@@ -156,7 +156,7 @@ class RayBackend:
         except MachineLost as error:
             for name in {name for name, number in processes if (name, number) not in self._validators}:
                 with self._log(name).open("a", encoding="utf-8") as file:
-                    file.write(json.dumps({"level": "error", "event": "not started", "reason": str(error)}) + "\n")
+                    Log(file, node=name).error("not started", reason=str(error))
 
     def _log(self, organization: str) -> Path:
         return (self._logs / f"{organization}.log").absolute()

@@ -48,7 +48,7 @@ class AuditReport:
     readings_pruned: int = 0
     finding: Finding | None = None
     scope: str = ""
-    """What the audit checks, if that is less than everything."""
+    """Describes the checks of a partial audit. It is empty for a full one."""
     base_height: int = 0
     """The height at which the audit began. It is 0, unless the ledger begins with a snapshot."""
     readings_disputed: int = 0

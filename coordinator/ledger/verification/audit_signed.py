@@ -61,10 +61,8 @@ class SignedBlocks:
             raise Failure("boundaries", None, "epoch", f"the end of epoch {client.epoch} is missing")
         if self._verified_certificate(header, client) is None:
             raise Failure("certificates", height, "certificate", "no quorum has signed the snapshot")
-        state, history = (
-            LedgerState(header, self._file.tree(genesis, "snapshot_state", header), Frontier()),
-            initial.history,
-        )
+        state = LedgerState(header, self._file.tree(genesis, "snapshot_state", header), Frontier())
+        history = initial.history
         if first > 1:
             if self._file.block(first).header.time_ms >= window_start_ms(state):
                 raise Failure("blocks", first - 1, "height", "it is missing, but its readings can still change bills")
