@@ -327,18 +327,18 @@ class RegionGateway:
             await anext(blocks)
 
     async def settled(self, interval: Interval) -> None:
-        """Wait until the hub has ended an interval. Then give the payments between regions some time to arrive."""
-        while not any(chain.ended_until_s >= interval.end_s for chain in (await self._calls.status()).chains):
+        """Wait until the hubs have ended an interval. Then give the payments between regions some time to arrive."""
+        while min((hub.ended_until_s for hub in _hubs(await self._calls.status())), default=0) < interval.end_s:
             await asyncio.sleep(_LOOK_S)
-        deadline, transactions, busy_height = time.monotonic() + _REST_S, -1, 0
+        deadline, transactions, busy_heights = time.monotonic() + _REST_S, -1, dict[str, int]()
         while time.monotonic() < deadline:
-            chains = (await self._calls.status()).chains
-            hub = max(chains, key=lambda chain: chain.ended_until_s)
+            status = await self._calls.status()
+            chains, hubs = status.chains, _hubs(status)
             before, transactions = transactions, sum(chain.transactions for chain in chains)
-            is_undecided = any(one.count for one in hub.settlements if one.state == "open")
+            is_undecided = any(one.count for hub in hubs for one in hub.settlements if one.state == "open")
             if transactions != before or is_undecided or any(chain.in_doubt_total for chain in chains):
-                busy_height = hub.height
-            elif hub.height > busy_height:
+                busy_heights = {hub.name: hub.height for hub in hubs}
+            elif all(hub.height > busy_heights.get(hub.name, 0) for hub in hubs):
                 return
             await asyncio.sleep(_LOOK_S)
 
@@ -348,3 +348,7 @@ class RegionGateway:
         Raises IntervalRefused, CallFailed.
         """
         return await self._delivery.deliver(batches, from_height)
+
+
+def _hubs(status: pb.StatusReply) -> list[pb.ChainStatus]:
+    return [chain for chain in status.chains if chain.regions or chain.ended_until_s]

@@ -2,6 +2,7 @@
 
 This module executes the chain again from genesis and repeats the checks of a hub validator. It uses
 `coordinator.market.coupling` to verify every result, boundary state and agreement, and to compute the public outcomes.
+In a tree of groups, it reads the chain of every group too, and joins their intervals.
 """
 
 from __future__ import annotations
@@ -13,7 +14,7 @@ from enum import StrEnum
 import numpy as np
 
 from coordinator.escrow.ledger.chains import ESCROW_EVENT
-from coordinator.escrow.protocol.types import Decided, Kind, Leg, Opened, Outcome, SettlementId
+from coordinator.escrow.protocol.types import HUB, Decided, Kind, Leg, Opened, Outcome, SettlementId
 from coordinator.escrow.protocol.types import decode_event as decode_escrow_event
 from coordinator.format2.coupling import Couplings, nonce_topology
 from coordinator.interval.chain.exchange import TieRules
@@ -25,6 +26,8 @@ from coordinator.interval.chain.hub_totals import Unbilled, unbilled_in
 from coordinator.interval.party.changed_public import changed_public
 from coordinator.interval.party.hub_duty import HubDuty
 from coordinator.interval.party.transcript import Transcript
+from coordinator.interval.party.tree.audit import HubAgreement, joined, regions_in
+from coordinator.interval.party.tree.round import GroupKnowledge, Round
 from coordinator.interval.statements.decisions import Agreed, HubMessage, decode_hub_message
 from coordinator.interval.statements.grids import Summaries
 from coordinator.interval.statements.schedules import Metered, TieMeters
@@ -36,10 +39,13 @@ from coordinator.market.coupling.agreement import PublicOutcome
 from coordinator.market.coupling.excluded_region import ExcludedRegion
 from coordinator.market.coupling.public import PublicNetwork
 from coordinator.market.coupling.wire import from_fine
+from coordinator.market.errors import CertificateError, ProtocolError
+from coordinator.market.tree.public import PublicTree
 from coordinator.node.setup.interval_files import hub_knowledge
 from gridaccord.results.errors import RunError
 from gridaccord.results.ledger_blocks import LedgerBlock, read_blocks, replay
 from gridaccord.results.run_grid import RunLedgers
+from gridaccord.results.run_ledgers import ChainFile
 from topology.arrays import IntArray
 
 HUB_SENDER = "hub"
@@ -86,6 +92,8 @@ class EndedInterval:
     time_ms: int
     ties_out: tuple[str, ...]
     summaries: Summaries = ()
+    unwatched_ties: tuple[str, ...] = ()
+    """The tie-lines inside groups that were excluded. The coupling ignored their limits."""
 
     def public(self, first: PublicNetwork) -> PublicNetwork:
         """Return the interval's public network with all tie-lines, given that of genesis."""
@@ -156,6 +164,19 @@ class HubHistory:
     payments: dict[SettlementId, tuple[Leg, ...]] = field(default_factory=dict)
     """The committed payments between accounts. Each leg changes one account."""
     shipments: Shipments = field(default_factory=Shipments)
+    transfers: dict[Interval, dict[str, int]] = field(default_factory=dict)
+    """The amount that each of the hub's members receives by an agreement, in micro-units."""
+    parts: dict[str, HubHistory] = field(default_factory=dict)
+    """In a tree, the history of each hub's own chain, by name. Only these have nettings and payments."""
+
+    @property
+    def hubs(self) -> dict[str, HubHistory]:
+        """The history of each chain that settles payments. The top hub has the name `HUB`."""
+        return self.parts or {HUB: self}
+
+    def hub_of(self, region: str) -> HubHistory:
+        """Return the history of the chain that settles a region's payments."""
+        return next(one for one in self.hubs.values() if region in one.parameters.regions)
 
 
 def read_hub_history(run: RunLedgers) -> HubHistory:
@@ -163,6 +184,8 @@ def read_hub_history(run: RunLedgers) -> HubHistory:
 
     Raises InvalidBlock if a block is not valid, and RunError if an agreement does not follow from the messages.
     """
+    if run.tree is not None:
+        return _read_tree(run, run.tree)
     view = run.hub.view()
     record = HubHistory(HubIntervals.of(view).parameters, tie_rules=Exchanges.of(view).rules)
     if run.hub.is_format_2:
@@ -181,6 +204,66 @@ def read_hub_history(run: RunLedgers) -> HubHistory:
         record.ended[known:] = [
             replace(one, summaries=books.grids.summaries(one.interval.start_s)) for one in record.ended[known:]
         ]
+    return record
+
+
+def _read_tree(run: RunLedgers, tree: PublicTree) -> HubHistory:
+    """Return the history as if all regions had one hub. An interval is left out until its groups have decided too."""
+    agreements: dict[Interval, dict[str, HubAgreement]] = {}
+    parts = {chain.name: _read_part(chain, tree, agreements) for chain in (*run.groups, run.hub)}
+    top = parts.pop(run.hub.name)
+    record = HubHistory(replace(top.parameters, regions=run.public.interconnection.region_names))
+    record.parts = {HUB: top, **parts}
+    record.messages = sorted(
+        (one for part in record.parts.values() for one in part.messages), key=lambda one: one.time_ms
+    )
+    record.shipments.sent = [one for part in record.parts.values() for one in part.shipments.sent]
+    ended_in = {name: {one.interval for one in part.ended} for name, part in parts.items()}
+    for ended in top.ended:
+        interval, found = ended.interval, agreements.get(ended.interval, {})
+        if not ended.coupled:
+            excluded = regions_in(tree, (top.parameters.regions[place] for place in ended.excluded))
+            record.ended.append(replace(ended, excluded=excluded))
+            continue
+        taking_part = (
+            one for name in found for k, one in enumerate(tree.groups[name]) if k not in found[name].excluded
+        )
+        if any(name in parts and name not in found and interval not in ended_in[name] for name in taking_part):
+            continue
+        try:
+            whole = joined(tree, found, interval.duration_s)
+        except (ProtocolError, CertificateError) as error:
+            raise RunError(f"{interval}: the agreements of the groups do not fit together: {error}") from None
+        last = max(
+            (one for one in top.messages if one.topic.interval == interval and one.topic.step is Step.DECISION),
+            key=lambda one: one.height,
+        )
+        agreement = Agreement(last.topic, whole.agreed, whole.outcome, {}, last.time_ms)
+        record.ended.append(
+            replace(ended, excluded=whole.excluded, agreement=agreement, unwatched_ties=whole.unwatched_ties)
+        )
+    return record
+
+
+def _read_part(chain: ChainFile, tree: PublicTree, agreements: dict[Interval, dict[str, HubAgreement]]) -> HubHistory:
+    """Read the chain of one hub in a tree, and add its checked agreements."""
+    record, transcript = HubHistory(HubIntervals.of(chain.view()).parameters), Transcript()
+    reader = _HubReader(record, None, record.parameters.topology, HUB_SENDER if chain.name == tree.top else chain.name)
+    for entry, applied in replay(chain):
+        books = HubIntervals.of(applied.state.view)
+        for statement in transcript.add([(entry.block, applied.receipts)]):
+            agreed, running = transcript.hub_messages.get(statement.topic), books.running
+            if isinstance(agreed, Agreed) and running is not None:
+                try:
+                    checked = HubAgreement.checked(
+                        Round(GroupKnowledge(tree, chain.name), transcript, books, running), agreed
+                    )
+                except (ProtocolError, CertificateError) as error:
+                    place = f"{chain.name}, height {entry.header.height}"
+                    raise RunError(f"{place}: {statement.topic} does not follow from the chain: {error}") from None
+                agreements.setdefault(running.interval, {})[chain.name] = checked
+        record.shipments.follow(books)
+        reader.add_block(replace(entry, receipts=applied.receipts), books.chains(), books.ties_out)
     return record
 
 
@@ -204,7 +287,11 @@ def _statements(entry: LedgerBlock) -> Iterator[tuple[Statement, Receipt]]:
 class _HubReader:
     """Reads the hub's chain block by block, and keeps the state of the current interval."""
 
-    def __init__(self, record: HubHistory, duty: HubDuty | Couplings, topology: bytes) -> None:
+    def __init__(
+        self, record: HubHistory, duty: HubDuty | Couplings | None, topology: bytes, name: str = HUB_SENDER
+    ) -> None:
+        """Without a `duty`, the ended intervals get no agreement. `name` is the sender of the hub's own statements."""
+        self._name = name
         self.record = record
         self._duty = duty
         self._topology = topology
@@ -219,7 +306,7 @@ class _HubReader:
         self._names = dict(zip(chains, self.record.parameters.regions, strict=True))
         for statement, receipt in _statements(entry):
             if statement.chain_id == entry.header.chain_id:
-                self._add_message(entry, statement, HUB_SENDER)
+                self._add_message(entry, statement, self._name)
                 self._add_agreement(entry, statement.topic, decode_hub_message(statement.message))
             elif statement.topic.step is Step.SHIPMENTS:
                 sender = self._names[statement.chain_id]
@@ -250,6 +337,9 @@ class _HubReader:
 
     def _add_agreement(self, entry: LedgerBlock, topic: Topic, message: HubMessage) -> None:
         if not isinstance(message, Agreed):
+            return
+        self.record.transfers[topic.interval] = {one.name: one.amount for one in message.regions}
+        if self._duty is None:
             return
         outcome = self._duty.outcome
         if outcome is None:
@@ -289,7 +379,7 @@ class _HubReader:
         ended = Ended.decode(event.payload)
         interval, coupled, excluded = ended.interval, ended.coupled, ended.excluded
         agreement = self._agreement if coupled else None
-        if coupled and (agreement is None or agreement.topic.interval != interval):
+        if coupled and self._duty is not None and (agreement is None or agreement.topic.interval != interval):
             raise RunError(f"hub, height {entry.header.height}: {interval} is coupled, but has no agreed result")
         time_ms = entry.header.time_ms
         self.record.ended.append(EndedInterval(interval, coupled, excluded, agreement, time_ms, ties_out(interval)))

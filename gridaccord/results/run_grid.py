@@ -15,8 +15,9 @@ from coordinator.interval.party.own_grid import OwnGrid, Version, without_secret
 from coordinator.interval.statements.grids import Announced, GridChange, Planned, changes_at
 from coordinator.interval.statements.topics import Interval
 from coordinator.market.coupling.public import PublicNetwork
+from coordinator.market.tree.public import PublicTree
 from coordinator.node.setup.home import GRID
-from coordinator.node.setup.interval_files import read_public
+from coordinator.node.setup.interval_files import PublicFiles
 from gridaccord.results.ledger_blocks import read_blocks
 from gridaccord.results.run_ledgers import ChainFile, chains_folder, complete_chains, open_view
 from topology.region_files import check_same_cut, read_region
@@ -37,11 +38,13 @@ class RunLedgers:
     public: PublicNetwork
     grids: tuple[RegionGrid, ...]
     changes: tuple[tuple[OwnGrid, tuple[Planned, ...]], ...] = ()
+    groups: tuple[ChainFile, ...] = ()
+    tree: PublicTree | None = None
 
     @property
     def chains(self) -> tuple[ChainFile, ...]:
-        """The hub's chain, then those of the regions."""
-        return self.hub, *self.regions
+        """The hub's chain, then those of the groups, then those of the regions."""
+        return self.hub, *self.groups, *self.regions
 
     def version(self, number: int, interval: Interval) -> Version:
         """Return a region's grid in an interval, as its validators derive it. The run must have `changes`."""
@@ -57,14 +60,17 @@ def open_run(run: Path) -> RunLedgers:
     """Return the ledgers and the grid of a run. Raises RunError if no organization has every chain."""
     found = complete_chains(run)
     folder = chains_folder(run, found.organization)
-    parameters = HubIntervals.of(found.hub.view()).parameters
-    public = read_public(folder / found.hub.name, parameters.topology)
+    view, files = found.hub.view(), PublicFiles()
+    parameters, (public, tree) = HubIntervals.of(view).parameters, files.read(folder / found.hub.name, view)
+    for group in found.groups:
+        files.read(folder / group.name, group.view())
     grids = tuple(read_region(folder / chain.name / GRID) for chain in found.regions)
     for grid in grids:
         check_same_cut(grid, public.interconnection, str(folder / grid.name / GRID))
     planned, asset = [tuple(_planned(chain)) for chain in found.regions], parameters.asset
     changes = tuple((without_secret(grid, public, asset), own) for grid, own in zip(grids, planned, strict=True))
-    return RunLedgers(run, found.organization, found.hub, found.regions, public, grids, changes if any(planned) else ())
+    changes = changes if any(planned) else ()
+    return RunLedgers(run, found.organization, found.hub, found.regions, public, grids, changes, found.groups, tree)
 
 
 def _planned(chain: ChainFile) -> Iterator[Planned]:

@@ -14,6 +14,7 @@ from sqlite3 import Connection
 
 from coordinator.consensus.errors import DecodeError
 from coordinator.consensus.header import decode_header
+from coordinator.escrow.ledger.handlers import ESCROW_GROUP
 from coordinator.format2.state import TranslatedState
 from coordinator.interval.chain import hub_books, region
 from coordinator.interval.chain.hub_books import HubIntervals
@@ -23,8 +24,9 @@ from coordinator.ledger.machine.genesis import Format2Genesis, Genesis
 from coordinator.ledger.machine.view import View
 from coordinator.ledger.storage.database import is_format_2, open_database, snapshot, translate_errors
 from coordinator.ledger.storage.store import read_genesis
-from coordinator.node.setup.home import Home
+from coordinator.node.setup.home import INTERCONNECTION, Home
 from gridaccord.results.errors import RunError
+from topology.region_files import read_interconnection
 
 CONSORTIUM, LEDGER = "consortium", "ledger.sqlite"
 
@@ -184,16 +186,18 @@ class CompleteChains:
     organization: str
     hub: ChainFile
     regions: tuple[ChainFile, ...]
+    groups: tuple[ChainFile, ...] = ()
+    """The chains of the groups, if the regions form a tree."""
 
     @property
     def height(self) -> int:
         """The number of blocks of all chains together."""
-        return sum(chain.height for chain in (self.hub, *self.regions))
+        return sum(chain.height for chain in (self.hub, *self.groups, *self.regions))
 
     def outcome(self) -> list[bytes]:
         """Return the root of each chain's last state. Any transaction changes it."""
         roots = []
-        for chain in (self.hub, *self.regions):
+        for chain in (self.hub, *self.groups, *self.regions):
             with chain.reading() as connection:
                 row = connection.execute("SELECT header FROM blocks WHERE height = ?", (chain.height,)).fetchone()
             roots.append(b"")
@@ -225,14 +229,21 @@ def complete_chains(run: Path) -> CompleteChains:
 
 
 def _complete(organization: str, chains: dict[str, ChainFile]) -> CompleteChains:
-    hub = next((chain for chain in chains.values() if has_module(chain, hub_books.NAME)), None)
+    hubs = [chain for chain in chains.values() if has_module(chain, hub_books.NAME)]
+    hub = next((chain for chain in hubs if not has_module(chain, ESCROW_GROUP.name)), None)
     if hub is None:
         raise RunError("it has no ledger of the hub")
-    names = HubIntervals.of(hub.view()).parameters.regions
+    books, groups = HubIntervals.of(hub.view()), tuple(chain for chain in hubs if chain is not hub)
+    names = books.parameters.regions
+    if books.tree is not None:
+        names = read_interconnection(hub.path.with_name(INTERCONNECTION)).region_names
+        members = (name for one in hubs for name in HubIntervals.of(one.view()).parameters.regions)
+        if lacking := next((name for name in members if name not in chains and name not in names), None):
+            raise RunError(f"it has no ledger of the group {lacking}")
     missing = [name for name in names if name not in chains or not has_module(chains[name], region.NAME)]
     if missing:
         raise RunError(f"it has no ledger of region {missing[0]}, which only the region's validators get")
-    return CompleteChains(organization, hub, tuple(chains[name] for name in names))
+    return CompleteChains(organization, hub, tuple(chains[name] for name in names), groups)
 
 
 def region_files(run: Path) -> tuple[ChainFile, ...]:

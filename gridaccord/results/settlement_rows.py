@@ -42,9 +42,10 @@ def settlement_rows(public: PublicNetwork, hub: HubHistory, regions: Sequence[Re
             if exchange.interval == ended.interval:
                 for name, amount in zip(hub.parameters.regions, exchange.amounts, strict=True):
                     yield _row(ended.interval, "exchange", (name, name, INTERCONNECTION), amount)
-        for netting in hub.nettings.values():
-            if netting.interval == ended.interval:
-                yield from _leg_rows(netting)
+        for name, one in hub.hubs.items():
+            for netting in one.nettings.values():
+                if netting.interval == ended.interval:
+                    yield from _leg_rows(netting, name)
         for region in regions:
             yield from _owner_rows(ended.interval, region)
 
@@ -64,13 +65,15 @@ def _transfer_rows(interval: Interval, found: InterregionalSettlement) -> Iterat
     yield _row(interval, "rounding", (ROUNDING, HUB, INTERCONNECTION), found.rounding)
 
 
-def _leg_rows(netting: Netting) -> Iterator[Row]:
+def _leg_rows(netting: Netting, hub: str) -> Iterator[Row]:
+    """Yield a row for each leg. Each hub of a tree numbers its own settlements, so a group's also have its name."""
+    settlement = str(netting.sid) if hub == HUB else f"{hub}: {netting.sid}"
     for leg in netting.legs:
         account = leg.account.decode()
         party = leg.region if account == NEUTRAL else account
-        where = (party, leg.region, NETTING)
+        where = (party, hub if leg.region == HUB else leg.region, NETTING)
         reason = f"{netting.purpose}_leg"
-        yield _row(netting.interval, reason, where, leg.amount, str(netting.sid), _OUTCOMES[netting.outcome])
+        yield _row(netting.interval, reason, where, leg.amount, settlement, _OUTCOMES[netting.outcome])
 
 
 def _owner_rows(interval: Interval, region: RegionHistory) -> Iterator[Row]:

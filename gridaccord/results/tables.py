@@ -244,7 +244,7 @@ SETTLEMENTS = Table(
             " reason ends in _leg, the row is one payment of a netting between regions",
         ),
         Column("party", _TEXT, "", "region or owner that receives the amount"),
-        Column("region", _TEXT, "", "region on whose chain the money moves; hub for the hub's own accounts"),
+        Column("region", _TEXT, "", "region or group on whose chain the money moves; hub for the hub's own accounts"),
         Column(
             "counterparty",
             _TEXT,
@@ -253,7 +253,12 @@ SETTLEMENTS = Table(
         ),
         Column("amount_micro", _WHOLE, _MICRO, "amount that the party receives; negative if it pays"),
         Column("amount_eur", _REAL, "EUR", "the same in EUR"),
-        Column("settlement", _TEXT, "", "id of the netting on the hub (height/index); only in _leg rows"),
+        Column(
+            "settlement",
+            _TEXT,
+            "",
+            "id of the netting (height/index), after the name of a group if it has one; only in _leg rows",
+        ),
         Column("outcome", _TEXT, "", "commit (paid), abort (cancelled) or open (undecided); only in _leg rows"),
     ),
 )
@@ -398,7 +403,7 @@ ROUNDS = Table(
         Column("attempt", _WHOLE, "", "attempt to agree, from 0; a restart or a region's exclusion begins a new one"),
         Column("round", _WHOLE, "", "round of the attempt; 0 before the first round"),
         Column("step", _TEXT, "", "commit, submit, result, inject, state, vote, decision, schedule, ties, ..."),
-        Column("sender", _TEXT, "", "region that sent the message, or hub"),
+        Column("sender", _TEXT, "", "region or group that sent the message, or hub"),
         Column("size_bytes", _WHOLE, "bytes", "size of the message, without its proof"),
         Column("time", _TIME, "UTC", "time of the hub's block"),
         Column("height", _WHOLE, "", "height of the hub's block"),
@@ -487,7 +492,7 @@ CHAINS = Table(
     "chain of the organization whose ledgers were read",
     (
         Column("chain", _TEXT, "", "name of the chain"),
-        Column("role", _TEXT, "", "hub or region"),
+        Column("role", _TEXT, "", "hub, group or region"),
         Column("chain_id", _TEXT, "", "id of the chain, a hash over its genesis document, hexadecimal"),
         Column("organization", _TEXT, "", "organization whose ledger was read"),
         Column("height", _WHOLE, "", "height of the last block"),

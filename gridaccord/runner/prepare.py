@@ -10,6 +10,7 @@ from actors.cluster.machines.ports import free_ports
 from actors.fleet.devices import device_keys
 from actors.fleet.plan import PER_MILLE, FleetPlan, PlannedTie, shards
 from actors.fleet.strategies import check_strategies
+from coordinator.market.tree.layout import Groups
 from coordinator.node.setup.errors import ConfigurationError
 from gridaccord.runner.day_ahead import make_plans, plans_for_chains, store_plans, stored_plans
 from gridaccord.runner.driver import Run
@@ -19,6 +20,7 @@ from gridaccord.runner.run_market import store_market, stored_market
 from gridaccord.scenario.case_plan import case_intervals
 from gridaccord.scenario.consortium import write_consortium
 from gridaccord.scenario.grid_changes import grid_changes
+from gridaccord.scenario.groups import can_begin, check_steady, groups_of
 from gridaccord.scenario.market import ScenarioMarket, market_of, stores_of
 from gridaccord.scenario.scenario import FaultKind, Scenario, meters_ties
 from topology.case_files import read_case
@@ -40,8 +42,10 @@ def prepare(scenario: Scenario, folder: RunFolder, *, resume: bool) -> Run:
         check_strategies(plan)
     _check_faults(scenario, market)
     check_network_faults(scenario)
-    _check_silence(scenario, len(market.regions), len(market.intervals))
+    groups = groups_of(scenario, market.case.grid, market.region_of_site)
+    _check_silence(scenario, groups, len(market.regions), len(market.intervals))
     changes = grid_changes(market.case.grid, market.region_of_site, market.intervals, scenario.faults)
+    check_steady(scenario, groups, has_changes=bool(changes or market.outages))
     ties = {region: _metered_ties(scenario, market, region) for region in market.regions}
     planned_stores, days = [site.store for site in market.parameters.stores], []
     if not has_begun:
@@ -61,7 +65,9 @@ def prepare(scenario: Scenario, folder: RunFolder, *, resume: bool) -> Run:
             store_plans(folder, days)
         stores = stores_of(scenario, market.case, market.intervals)
         ports = _ports(scenario)
-        write_consortium(scenario, market.region_of_site, market.intervals, stores, meters, ports, folder.consortium)
+        write_consortium(
+            scenario, market.region_of_site, market.intervals, stores, meters, ports, folder.consortium, groups
+        )
     return Run(
         scenario,
         folder,
@@ -132,7 +138,7 @@ def _metered_ties(scenario: Scenario, market: ScenarioMarket, region: str) -> tu
     return tuple(found)
 
 
-def _check_silence(scenario: Scenario, regions: int, intervals: int) -> None:
+def _check_silence(scenario: Scenario, groups: Groups, regions: int, intervals: int) -> None:
     """Raise ConfigurationError if fewer than two regions would take part in an interval.
 
     The hub begins an interval once two regions have sent it a hash of their offers. If only one of several regions took
@@ -146,6 +152,9 @@ def _check_silence(scenario: Scenario, regions: int, intervals: int) -> None:
                 f"only {regions - len(silent)} of {regions} regions take part in interval {number}, and two are needed"
             )
             raise ConfigurationError(f"fault silent: {problem}; silence fewer regions at a time")
+        if not can_begin(groups, silent):
+            problem = f"fewer than two members of the hub can begin interval {number}, and a group needs two of its own"
+            raise ConfigurationError(f"fault silent: {problem}; silence fewer regions, or make larger groups")
 
 
 def _ports(scenario: Scenario) -> Sequence[int]:

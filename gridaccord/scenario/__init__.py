@@ -4,6 +4,7 @@ packing     turns the numbers and classes of a Python program into values of a s
 parties     the YAML keys for households, communities and events
 stores      the YAML keys for batteries, vehicles, heat pumps and other devices that plan ahead
 scenario    the keys of a scenario file
+groups      the tree of groups that a scenario's regions form
 cases       the intervals of a case, with the demand and the offers in each
 horizon     fits the intervals of a case to devices and to chains
 grid_changes  the changes of the network that regions announce in a run

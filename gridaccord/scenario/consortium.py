@@ -11,9 +11,11 @@ from coordinator.consensus.signing import Ed25519Signer
 from coordinator.escrow.protocol.types import REGION_BYTES_MAX
 from coordinator.interval.chain.region.books import GATES_FOR_READINGS
 from coordinator.interval.conduct.meter_names import parse_register_name
+from coordinator.ledger.formats.codec import INT64_MAX
 from coordinator.ledger.machine.gateway_batches import GATEWAY_BATCHES, OWNERS
 from coordinator.market.fixed_point import PRICE_BITS
 from coordinator.market.offers import MICRO
+from coordinator.market.tree.layout import Groups
 from coordinator.node.setup.consortium import (
     AccountSettings,
     AssetSettings,
@@ -24,12 +26,12 @@ from coordinator.node.setup.consortium import (
     create_consortium,
 )
 from coordinator.node.setup.contract_file import ContractTerms
-from coordinator.node.setup.day_ahead_genesis import DayAheadSettings
 from coordinator.node.setup.errors import ConfigurationError
 from coordinator.node.setup.home import checked_chain_name
 from coordinator.node.setup.interval_genesis import RENEWABLE_KINDS, ExtraResource, IntervalSettings, TieMeters
 from coordinator.node.setup.members import Organization
 from coordinator.node.setup.roles import ChainRole
+from coordinator.node.setup.sections.day_ahead import DayAheadSettings
 from gridaccord.scenario.agreements import contracts_of
 from gridaccord.scenario.case_plan import case_intervals
 from gridaccord.scenario.cases import MarketInterval, price_seed
@@ -154,10 +156,12 @@ def write_consortium(
     meters: Mapping[str, Sequence[tuple[str, bytes]]],
     ports: Sequence[int],
     output: Path,
+    groups: Groups | None = None,
 ) -> None:
     """Write the folders of all organizations to `output`, which must not exist yet.
 
-    `meters` has the names and public keys of the devices by region. Raises ConfigurationError.
+    `meters` has the names and public keys of the devices by region. `groups` has the members of each hub, if there are
+    several. Raises ConfigurationError.
     """
     market, regions = scenario.market, list(dict.fromkeys(region_of_bus.values()))
     for region in regions:
@@ -178,10 +182,20 @@ def write_consortium(
         assets=assets,
         parameters=any_time,
     )
-    chains = tuple(
-        ConsortiumChain(
+    tree = groups if groups is not None and len(groups) > 1 else {}
+    group_of = {member: name for name, members in tree.items() for member in members if name != HUB}
+    limits = {market.asset: min(_LIMIT * len(regions), INT64_MAX)}
+    chains = {
+        name: hub.model_copy(
+            update={"name": name, "role": ChainRole.GROUP, "group": group_of.get(name), "limits": limits}
+        )
+        for name in tree
+        if name != HUB
+    } | {
+        region: ConsortiumChain(
             name=region,
             role=ChainRole.REGION,
+            group=group_of.get(region),
             epoch_length=scenario.epoch_length,
             pace=scenario.pace,
             assets=assets,
@@ -197,14 +211,14 @@ def write_consortium(
             parameters=any_time | _choices(scenario),
         )
         for region in regions
-    )
+    }
     consortium = Consortium(
         name="gridaccord",
         organizations=tuple(
             Organization(name=name, address=f"{scenario.cluster.host_of(name)}:{port}")
             for name, port in zip(scenario.organizations, ports, strict=True)
         ),
-        chains=(hub, *chains),
+        chains=(hub, *chains.values()),
         intervals=_interval_settings(scenario, intervals, owners, extra, contracts),
         day_ahead=DayAheadSettings() if scenario.commitment else None,
     )

@@ -312,6 +312,11 @@ class Scenario(Strict):
     """Whether the market produces the losses of lines, and includes them in prices."""
     commitment: bool = False
     """Whether a day-ahead stage decides which units run, within their minimums, ramps and minimum times."""
+    groups: Annotated[int, Field(ge=2)] | Annotated[list[JsonValue], Field(min_length=1)] | None = None
+    """Joins the regions in a tree of groups, each with a chain of its own.
+
+    Give the most members that a group may have, or nested lists of the regions' names.
+    """
 
     @model_validator(mode="after")
     def _every_organization_has_a_host(self) -> Scenario:

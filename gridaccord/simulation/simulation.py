@@ -16,8 +16,7 @@ from actors.fleet.strategies import LiveStrategy
 from coordinator.interval.statements.topics import Interval
 from coordinator.market.fixed_point import PRICE_BITS
 from coordinator.market.offers import MICRO
-from coordinator.market.tree.layout import Tree
-from coordinator.market.tree.session import check_supported
+from coordinator.market.tree.layout import Tree, check_supported
 from coordinator.node.setup.errors import ConfigurationError
 from gridaccord.scenario.market import market_of
 from gridaccord.scenario.scenario import Scenario

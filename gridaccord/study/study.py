@@ -13,7 +13,7 @@ from coordinator.market.fixed_point import PRICE_BITS, from_fixed
 from coordinator.market.offers import MICRO, MarketRules, Offer, OfferBook, TabulatedBook, build_book, tabulate
 from coordinator.market.refinement import focused, refined, true_optimum
 from coordinator.market.sites import price_at_sites
-from coordinator.market.tree.session import check_supported
+from coordinator.market.tree.layout import check_supported
 from gridaccord.scenario.cases import MarketInterval, interval_demand_w, interval_offers, market_intervals
 from gridaccord.scenario.day_ahead.inputs import region_days
 from gridaccord.scenario.day_ahead.planning import planned_days

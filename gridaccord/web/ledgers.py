@@ -13,6 +13,7 @@ from pathlib import Path
 from sqlite3 import Connection
 
 from coordinator.consensus.header import Header, decode_header
+from coordinator.escrow.ledger.handlers import ESCROW_GROUP
 from coordinator.interval.chain import hub_books, region
 from coordinator.ledger.errors import StoreCorrupt
 from coordinator.ledger.formats.history import Frontier, peak_places
@@ -53,6 +54,7 @@ class Chain:
             raise RunError(f"{path}: {MIGRATE}")
         self.path, self.name, self.genesis = path, file.name, file.genesis
         self.is_hub, self.is_region = map(file.genesis.has_module, (hub_books.NAME, region.NAME))
+        self.is_group = file.genesis.has_module(ESCROW_GROUP.name)
         self._changes: dict[int, Boundary] = {}
         self._epochs = 0
         self._rows: dict[bytes, bytes] = {}
@@ -111,7 +113,7 @@ class Folder:
             for first, path in longest.items():
                 self._chains[first].path = path
             self._searched_s = time.monotonic()
-        return sorted(self._chains.values(), key=lambda chain: (not chain.is_hub, chain.name))
+        return sorted(self._chains.values(), key=lambda chain: (not chain.is_hub, chain.is_group, chain.name))
 
 
 def _extent(path: Path) -> tuple[int, bytes]:

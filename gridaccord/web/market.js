@@ -2,7 +2,7 @@
 
 const LIVE_MS = 60000;
 let market, intervals = [], spanS = 86400, chosenS = null;
-const hubOf = () => market.chains.find((chain) => chain.role === "hub");
+const hubOf = () => market.chains.find((chain) => chain.role === "hub" || chain.role === "group");
 // Flows between villages are shown in kW.
 let power = { unit: "MW", factor: 1 };
 const pairOf = (border) => `${area(border.from)} → ${area(border.to)}`;
@@ -52,7 +52,7 @@ function showSettlements() {
   byId("settlements").hidden = !market.settlements.length;
   const hasHub = market.settlements.some((one) => Math.abs(one.received[""]) >= 0.005);
   put("settlement-note", `What each region received, in ${market.asset}. A negative sum was paid.${hasHub ? " The hub's column is for owners of links, and for collateral." : ""}`);
-  const columns = [...market.regions, ...(hasHub ? [""] : [])], states = { paid: "good", aborted: "bad", open: "" };
+  const columns = [...market.members, ...(hasHub ? [""] : [])], states = { paid: "good", aborted: "bad", open: "" };
   const amount = (value) => el("span", { class: value <= -0.005 ? "minus" : null }, number(value, 2));
   put("settlement-rows", grid(["Interval", ...columns.map((name) => (name ? area(name) : "Hub")), "State", "For", "Block"], market.settlements.map((one) => [
     known(one.start_s) ? when(one.start_s) : null, ...columns.map((name) => amount(one.received[name])), pill(states[one.state], one.state), one.purpose,

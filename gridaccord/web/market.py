@@ -109,16 +109,18 @@ class Market:
         self._prices: dict[Chain, dict[Interval, float | None]] = {}
 
     def document(self) -> Json:
-        """Return the chains, the recent intervals, and the recent settlements."""
+        """Return the chains, the recent intervals, and the recent settlements between the `members` of the first hub."""
         chains, hub, asset, regions = list[Json](), _Hub(), "", dict[str, None]()
         prices: dict[str, dict[Interval, float | None]] = {}
+        members: tuple[str, ...] = ()
         for chain in self._folder.chains():
             with chain.opened() as ledger:
                 chains.append(_described(chain, ledger))
-                if chain.is_hub:
-                    hub, rules = self._hubs.setdefault(chain, _Hub()), HubIntervals.of(ledger.state.view).parameters
+                if chain.is_hub and not members:
+                    hub, on_hub = self._hubs.setdefault(chain, _Hub()), HubIntervals.of(ledger.state.view)
                     hub.follow(ledger)
-                    asset, regions = rules.asset, dict.fromkeys(rules.regions)
+                    asset, members = on_hub.parameters.asset, on_hub.parameters.regions
+                    regions = {name: None for k, name in enumerate(members) if not on_hub.member(k).levels}
                 elif chain.is_region:
                     books = RegionIntervals.of(ledger.state.view)
                     prices[chain.name] = self._prices[chain] = _prices(books, self._prices.get(chain, {}))
@@ -131,6 +133,7 @@ class Market:
             "asset": asset,
             "chains": chains,
             "regions": list(regions),
+            "members": list(members),
             "intervals": [
                 {
                     "start_s": interval.start_s,
@@ -149,7 +152,7 @@ def _described(chain: Chain, ledger: OpenLedger) -> Json:
     return {
         "name": chain.name,
         "id": chain.genesis.chain_id.hex(),
-        "role": "hub" if chain.is_hub else "region" if chain.is_region else "chain",
+        "role": "group" if chain.is_group else "hub" if chain.is_hub else "region" if chain.is_region else "chain",
         "validators": len(committee(ledger.state.view, CURRENT).members),
         "height": header.height,
         "time_ms": header.time_ms,

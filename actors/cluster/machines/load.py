@@ -62,12 +62,16 @@ def chain_loads(loads: Mapping[str, int], groups: Sequence[Sequence[str]]) -> li
     return [found[0] + _HUB_METERS_PER_REGION * len(loads), *found[1:]]
 
 
-def chain_groups(loads: Mapping[str, int], cpus: float, forced: int | None = None) -> list[list[str]]:
+def chain_groups(
+    loads: Mapping[str, int], cpus: float, forced: int | None = None, chain_counts: Mapping[str, int] | None = None
+) -> list[list[str]]:
     """Return the regions of each process of an organization that has these CPUs. The first one also has the hub.
 
-    `loads` has the load of each region's fleets. `forced` sets the number of processes.
+    `loads` has the load of each region's fleets. `forced` sets the number of processes. A group of regions counts as
+    one region with all their load, and has its number of chains in `chain_counts`.
     """
-    chains: dict[str | None, int] = {region: _CHAIN_METERS + load for region, load in loads.items()}
+    counts = chain_counts or {}
+    chains: dict[str | None, int] = {name: _CHAIN_METERS * counts.get(name, 1) + load for name, load in loads.items()}
     chains[None] = _HUB_METERS_PER_REGION * len(loads)
     count = forced or max(1, min(int(cpus), sum(chains.values()) // _VALIDATOR_PROCESS_METERS))
     groups = sorted(balanced(chains, count), key=lambda group: None not in group)

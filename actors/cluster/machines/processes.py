@@ -2,6 +2,7 @@
 
 All organizations divide their chains alike, and the processes with the same number are each other's peers. Process 0
 validates the hub. The others follow the hub from there, and hand it their transactions for the hub.
+A member of the hub stays in one process: a group with all its regions.
 
 The folder of a process is `processes/NUMBER` in the organization's folder. It has links to the keys and to the folders
 of its chains, so the ledgers stay where they are. It is removed when the run stops, unless another machine has its
@@ -11,17 +12,20 @@ files.
 from __future__ import annotations
 
 import shutil
+from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Any
 
 from actors.cluster.machines.disk import remove_folder
 from actors.cluster.machines.homes import PROCESSES, elsewhere, process_homes
 from actors.cluster.machines.load import chain_groups
 from actors.cluster.machines.ports import free_ports
 from actors.cluster.settings import Cluster
+from coordinator.interval.chain.hub_books import NAME as HUB
 from coordinator.node.setup.errors import ConfigurationError
-from coordinator.node.setup.home import Home, NodeSettings, is_address
+from coordinator.node.setup.home import INTERCONNECTION, Home, NodeSettings, is_address
 from coordinator.node.setup.members import write_settings
 
 ProcessId = tuple[str, int]
@@ -46,7 +50,14 @@ class Division:
         lent = next((home for home in homes.values() if elsewhere(home)), None)
         if lent is None:
             reunite(homes)
-            return cls(homes, chain_groups(loads, cpus, forced))
+            branch_of, of_branches = _branches(next(iter(homes.values()))), Counter[str]()
+            for region, load in loads.items():
+                of_branches[branch_of.get(region, region)] += load
+            sizes = Counter(branch_of.values())
+            parts = chain_groups(of_branches, cpus, forced, sizes)
+            return cls(
+                homes, [[one for name in part for one in loads if branch_of.get(one, one) == name] for part in parts]
+            )
         chains = [Home(folder).settings.chains for folder in process_homes(lent)]
         return cls(homes, [[one.name for one in own if one.name in loads] for own in chains] or [[*loads]])
 
@@ -100,9 +111,10 @@ class Division:
         return dict(zip(sorted(self.processes, key=lambda process: process[1]), (*first, *further), strict=False))
 
     def _settings(self, whole: NodeSettings, number: int, addresses: Mapping[ProcessId, str]) -> NodeSettings:
-        regions = {region for group in self.groups for region in group}
-        hubs = tuple(chain for chain in whole.chains if chain.name not in regions)
-        own = tuple(chain for chain in whole.chains if chain.name in self.groups[number])
+        branch_of = _branches(self.homes[whole.organization])
+        branches = {branch_of[region] for region in self.groups[number]}
+        hubs = tuple(chain for chain in whole.chains if chain.name not in branch_of)
+        own = tuple(chain for chain in whole.chains if branch_of.get(chain.name) in branches)
         peers = tuple(one.model_copy(update={"address": addresses[one.organization, number]}) for one in whole.peers)
         changes: dict[str, object] = {"listen": addresses[whole.organization, number], "peers": peers}
         if number == 0:
@@ -110,6 +122,21 @@ class Division:
         return whole.model_copy(
             update=changes | {"chains": own, "follows": hubs, "follows_own_node": addresses[whole.organization, 0]}
         )
+
+
+def _branches(home: Path) -> dict[str, str]:
+    """Return the member of the top hub to which each region and group belongs.
+
+    Only hubs have grid files, so the large genesis documents of regions need not be read.
+    """
+    hubs = [file.parent.name for file in (home / "chains").glob(f"*/{INTERCONNECTION}")]
+    sections: dict[str, Any] = {name: Home(home).genesis(name).content["modules"] for name in hubs}
+    above = {member: name for name in hubs for member in sections[name][HUB]["regions"]}
+
+    def branch(name: str) -> str:
+        return branch(above[name]) if above[name] in above else name
+
+    return {name: branch(name) for name in above}
 
 
 def _link_files(whole: Path, folder: Path, settings: NodeSettings) -> None:

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from coordinator.consensus.signing import Ed25519Scheme, Scheme
 from coordinator.escrow.ledger.books import REGION, HubLedger, RegionLedger
-from coordinator.escrow.ledger.handlers import ESCROW_HUB, ESCROW_REGION
+from coordinator.escrow.ledger.handlers import ESCROW_GROUP, ESCROW_HUB, ESCROW_REGION
 from coordinator.escrow.protocol.books import RegionEntry
 from coordinator.ledger.machine.state import LedgerState, Module
 from coordinator.ledger.machine.view import BlockContext, Context, Records
@@ -21,8 +21,13 @@ def hub_books(state: LedgerState, scheme: Scheme = _SCHEME) -> HubLedger:
 
 
 def region_books(state: LedgerState, scheme: Scheme = _SCHEME) -> RegionLedger:
-    """Return a region's books. Writes to them do not change the state."""
-    return RegionLedger(_context(state, ESCROW_REGION, scheme))
+    """Return the books of a region, or those that a group keeps as a member. Writes do not change the state."""
+    return RegionLedger(_context(state, member_module(state), scheme))
+
+
+def member_module(state: LedgerState) -> Module:
+    """Return the module with which a region or a group takes part in the settlements of its hub."""
+    return ESCROW_GROUP if any(state.view.items(ESCROW_GROUP.prefix)) else ESCROW_REGION
 
 
 def registered(books: HubLedger) -> tuple[RegionEntry, ...]:

@@ -7,6 +7,9 @@ escrow_boundary  a region's next epoch boundary    escrow_suspense  a request to
 escrow_fork      two different final blocks of a region at one height
 escrow_region    a validator's request to register a region
 
+A group of regions is the hub of its members, and a region to the hub above it. Its chain has the transactions of both
+columns, and takes the boundaries of the hub above it as `escrow_hub_boundary`.
+
 An epoch boundary proves the validators of the next epoch. If a settlement would overflow an account's balance, the
 region sets the money aside. This money is "in suspense".
 
@@ -250,3 +253,11 @@ ESCROW_REGION = Module(
     genesis=_region_genesis,
 )
 """A region's part of the protocol."""
+
+GROUP_BOUNDARY = "escrow_hub_boundary"
+ESCROW_GROUP = Module(
+    name="escrow_group",
+    handlers={"escrow_event": _region_event, GROUP_BOUNDARY: _region_boundary, "escrow_suspense": _region_suspense},
+    genesis=_region_genesis,
+)
+"""The part of a region, for a group of regions. The same chain is the hub of its members, and has `ESCROW_HUB` too."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from coordinator.escrow.ledger.handlers import ESCROW_HUB, ESCROW_REGION, NewRegion
+from coordinator.escrow.ledger.handlers import ESCROW_GROUP, ESCROW_HUB, ESCROW_REGION, NewRegion
 from coordinator.escrow.ledger.region_section import RegionSection, read_region_section
 from coordinator.ledger.machine.genesis import Genesis
 
@@ -29,9 +29,15 @@ def region_section(genesis: Genesis) -> RegionSection | None:
     return read_region_section(section) if isinstance(section, dict) else None
 
 
+def member_section(genesis: Genesis) -> RegionSection | None:
+    """Return the section with which a region or a group of regions names its hub, or None. Raises GenesisError."""
+    section = _modules(genesis).get(ESCROW_GROUP.name)
+    return read_region_section(section) if isinstance(section, dict) else region_section(genesis)
+
+
 def registration_of(genesis: Genesis, hub_chain_id: bytes) -> Registration | None:
     """Return the registration of a region, or None if the chain is not a region of this hub. Raises GenesisError."""
-    section = region_section(genesis)
+    section = member_section(genesis)
     if section is None or section.hub_chain_id != hub_chain_id:
         return None
     keys, limits = genesis.validators.public_keys, tuple(sorted(section.limits.items()))

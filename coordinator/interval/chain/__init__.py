@@ -12,10 +12,12 @@ hub_totals      compares the sums of a region's bills with the meters of its tie
 hub_exchange    the settlement of metered exchange
 hub_shipments   forwards money and certificates between regions
 hub_genesis     reads the rules for intervals from the hub's genesis document
-hub             the hub's transactions, and the rules that run at the end of each block
+hub_agreement   reserves collateral, checks and settles an agreement, and ends the interval
 region_records  a region's records: resources, schedules, bills
 region_ties     a region's ends of tie-lines, and their meters
 region_outages  outages that the owners of breakers announce on the region's chain
 region_grids    changes that the operator announces for the region's grid
 region/         a region's transactions: offers, schedules, bills
+tree/           the steps of an interval on the hubs of a tree of groups
+hub             the hub's transactions, and the rules that run at the end of each block
 """

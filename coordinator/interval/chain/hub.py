@@ -10,6 +10,8 @@ tie_outage    BreakerChanged: a region's number, and the new state of its breake
 Change (it needs a quorum of the validators)
 coupling_rules  `CouplingChange`; it applies at once, even to the protocol step in progress
 
+In a tree of groups, each group's chain is a hub too, and `tree.steps` has the steps between COMMIT and SCHEDULE.
+
 `hub_books`, `hub_exchange`, `hub_claims`, `hub_shipments`, `hub_outages` and `hub_grids` list the module's entries.
 """
 
@@ -19,19 +21,14 @@ from collections.abc import Mapping
 from dataclasses import dataclass, replace
 
 from coordinator.escrow.ledger.chains import Chains
-from coordinator.escrow.protocol.admission import reserve
-from coordinator.escrow.protocol.errors import InvalidSettlement
-from coordinator.escrow.protocol.hub_record import open_netting
-from coordinator.escrow.protocol.records import HubTransition
-from coordinator.escrow.protocol.renetting import without
-from coordinator.escrow.protocol.types import AMOUNT_MAX, HUB, NEUTRAL, ROUNDING, Kind, Leg, Open, seal
 from coordinator.interval.chain import hub_claims, hub_exchange, hub_shipments, hub_totals
-from coordinator.interval.chain.exchange import max_amount
+from coordinator.interval.chain.hub_agreement import END_EVENT as END_EVENT
+from coordinator.interval.chain.hub_agreement import check_agreement, end_interval, reserve_collateral, settle
 from coordinator.interval.chain.hub_books import NAME, HubIntervals, Ready
-from coordinator.interval.chain.hub_exchange import Exchanges
 from coordinator.interval.chain.hub_genesis import initialize
 from coordinator.interval.chain.hub_grids import Stated
 from coordinator.interval.chain.hub_state import FOLLOWING, Running, Session
+from coordinator.interval.chain.tree import steps as in_tree
 from coordinator.interval.statements.changes import CouplingChange, changed
 from coordinator.interval.statements.decisions import (
     Agreed,
@@ -53,11 +50,9 @@ from coordinator.ledger.machine.state import Module
 from coordinator.ledger.machine.versions import VERSION_2, in_force
 from coordinator.ledger.machine.view import Context
 
-END_EVENT, OUTAGE_EVENT = "interval_end", "tie_outage"
+OUTAGE_EVENT = "tie_outage"
 _REGIONS_TO_BEGIN = 2
 _SPARE_ATTEMPTS = 3
-_ROUNDING_MAX = 64
-"""The rounding error allowed per transfer, in micro-units. Apart from this error, transfers must sum to zero."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,17 +71,22 @@ def _on_statement(context: Context, content: bytes) -> None:
     else:
         validators = chains.validators(statement.chain_id, chains.epoch(statement.chain_id))
     check_quorum(statement, validators, block.chain_id, block.scheme)
-    if statement.chain_id == block.chain_id:
+    if statement.chain_id != block.chain_id:
+        _on_region_message(books, statement.topic, _number_of(books, statement.chain_id), statement.message)
+    elif books.tree is None:
         _on_hub_message(books, statement.topic, statement.message)
+    elif books.running is None and statement.topic.step is Step.COMMIT:
+        _begin(books, statement.topic.interval, in_tree.ready_to_begin(books, statement.topic, statement.message))
     else:
-        number = _number_of(books, statement.chain_id)
-        _on_region_message(books, statement.topic, number, statement.message)
+        in_tree.on_hub_message(books, statement.topic, statement.message)
 
 
 # Statements of regions.
 
 
 def _on_region_message(books: HubIntervals, topic: Topic, number: int, message: bytes) -> None:
+    if books.tree is not None:
+        in_tree.check_member_message(books, topic, message)
     if topic.step is Step.OUTAGE:
         is_summary = topic.attempt == NEW_GRID and in_force(books.context.view, VERSION_2)
         (_on_summary if is_summary else _on_outage)(books, topic, number, message)
@@ -111,11 +111,13 @@ def _on_region_message(books: HubIntervals, topic: Topic, number: int, message: 
         if committed.topology != books.topology(running.interval):
             _restart_with_topology(books, running, number)
             return
-        _reserve_collateral(books, running.interval, number)
+        reserve_collateral(books, running.interval, number)
     if topic.step is Step.SCHEDULE and message:
         raise Rejected("malformed", f"{topic}: a schedule stays in its region; send an empty message to the hub")
     if topic.step is Step.INJECT and books.parameters.holds:
         books.put_injected(number, message)
+    if topic.step is Step.VOTE and books.tree is not None:
+        in_tree.on_vote(books, running, number, message)
     books.put_received(number)
     _end_region_step(books, running)
 
@@ -202,7 +204,7 @@ def _begin(books: HubIntervals, interval: Interval, agreeing: Mapping[int, Ready
     books.put_running(running)
     for number in agreeing:
         try:
-            _reserve_collateral(books, interval, number)
+            reserve_collateral(books, interval, number)
         except Rejected:
             continue
         books.put_received(number)
@@ -218,24 +220,6 @@ def _check_expected(books: HubIntervals, running: Running, topic: Topic, number:
         raise Rejected("again", f"{topic}: {books.parameters.regions[number]} has already made this statement")
 
 
-def _reserve_collateral(books: HubIntervals, interval: Interval, number: int) -> None:
-    """Reserve a region's collateral for an interval, unless it is already reserved.
-
-    There are two reservations: one for the region's payment in the coupling, and one for unscheduled energy on its
-    tie-lines. The hub makes both or neither. Raises Rejected if the region has too little free collateral.
-    """
-    escrow, parameters, nonce = books.escrow, books.parameters, books.nonce(interval)
-    name = parameters.regions[number]
-    if escrow.reserved(nonce, name, parameters.asset):
-        return
-    try:
-        reserve(escrow, nonce, name, parameters.asset, parameters.collateral + hub_exchange.collateral(books))
-        escrow.apply(reserve(escrow, nonce, name, parameters.asset, parameters.collateral))
-        hub_exchange.reserve_collateral(books, interval, name)
-    except InvalidSettlement as error:
-        raise Rejected("no_collateral", str(error)) from None
-
-
 # From step to step.
 
 
@@ -247,10 +231,12 @@ def _end_region_step(books: HubIntervals, running: Running) -> None:
     overdue = tuple(number for number in missing if waited_ms >= 1000 * _patience_s(books, running, number))
     if len(overdue) < len(missing) or not (received or overdue):
         return
-    if running.waiting_for is Step.COMMIT:
+    if running.waiting_for is Step.SCHEDULE:
+        settle(books, running)
+    elif books.tree is not None:
+        in_tree.end_member_step(books, running, overdue)
+    elif running.waiting_for is Step.COMMIT:
         _close_gate(books, running, overdue)
-    elif running.waiting_for is Step.SCHEDULE:
-        _settle(books, running)
     elif overdue:
         _start_attempt(books, running, overdue)
     else:
@@ -258,9 +244,10 @@ def _end_region_step(books: HubIntervals, running: Running) -> None:
 
 
 def _patience_s(books: HubIntervals, running: Running, number: int) -> int:
+    """Return how long the hub waits for a member. A group needs longer, because it first waits for its own."""
     was_absent = running.attempt == 0 and running.waiting_for is Step.COMMIT and number in books.absent
     parameters = books.parameters
-    return parameters.absent_s if was_absent else parameters.step_s
+    return (parameters.absent_s if was_absent else parameters.step_s) * (1 + books.member(number).levels)
 
 
 def _close_gate(books: HubIntervals, running: Running, overdue: tuple[int, ...]) -> None:
@@ -268,7 +255,7 @@ def _close_gate(books: HubIntervals, running: Running, overdue: tuple[int, ...])
     running = replace(running, excluded=excluded, gate_height=running.gate_height or books.now.height, round=1)
     _reserve_for_held(books, running)
     if not books.taking_part(running):
-        _end_interval(books, running, coupled=False)
+        end_interval(books, running, coupled=False)
         return
     session, topology = books.session, books.topology(running.interval)
     if session is None or (session.excluded, session.topology) != (excluded, topology):
@@ -285,7 +272,7 @@ def _reserve_for_held(books: HubIntervals, running: Running) -> None:
     uncovered = []
     for number in sorted(books.held_injections().keys() & set(running.excluded)):
         try:
-            _reserve_collateral(books, running.interval, number)
+            reserve_collateral(books, running.interval, number)
         except Rejected:
             uncovered.append(number)
     books.delete_held_injections(uncovered)
@@ -297,7 +284,7 @@ def _start_attempt(books: HubIntervals, running: Running, without: tuple[int, ..
     if books.taking_part(following) and following.attempt < _attempts_max(books, running.interval):
         books.put_running(following)
     else:
-        _end_interval(books, following, coupled=False)
+        end_interval(books, following, coupled=False)
 
 
 def _attempts_max(books: HubIntervals, interval: Interval) -> int:
@@ -330,7 +317,6 @@ def _check_hub_message(books: HubIntervals, running: Running, message: HubMessag
     is_decision = isinstance(message, Agreed | NextRound)
     if not isinstance(message, Blamed) and is_decision != (running.waiting_for is Step.DECISION):
         raise Rejected("malformed", f"a {type(message).__name__} message cannot end the step {running.topic}")
-    parameters = books.parameters
     held = books.held_injections().keys() & set(running.excluded)
     allowed, named = set(books.taking_part(running)), message.objecting if isinstance(message, NextRound) else ()
     if isinstance(message, Blamed):
@@ -340,35 +326,8 @@ def _check_hub_message(books: HubIntervals, running: Running, message: HubMessag
         raise Rejected("malformed", f"{running.topic}: the message lists regions that do not take part: {others}")
     if isinstance(message, Blamed) and not named:
         raise Rejected("malformed", f"{running.topic}: the message blames no region; name at least one")
-    if not isinstance(message, Agreed):
-        return
-    if tuple(item.name for item in message.regions) != parameters.regions:
-        raise Rejected("malformed", "an agreement must have one transfer for each region, in the order of genesis")
-    items = (*message.regions, *message.owners)
-    if abs(sum(item.amount for item in items)) > _ROUNDING_MAX * len(items):
-        raise Rejected("unbalanced", "the transfers of an agreement must sum to zero, except for rounding")
-    for number, item in enumerate(message.regions):
-        if (number not in running.excluded or number in held) and -item.amount > parameters.collateral:
-            debit = f"{item.name} would owe {-item.amount}"
-            raise Rejected(
-                "no_collateral", f"{debit}, but only {parameters.collateral} is reserved; exclude the region"
-            )
-    rules = Exchanges(books).rules
-    if len(message.ties) != (0 if rules is None else len(rules.lines)):
-        raise Rejected("malformed", "an agreement must have one schedule for each tie-line, in the order of genesis")
-    if rules is not None and max_amount(rules, message.ties, parameters.duration_s) > AMOUNT_MAX:
-        raise Rejected("malformed", "tie-line flows or prices are so high that payments could overflow int64")
-    _check_legs(books, running, message)
-
-
-def _check_legs(books: HubIntervals, running: Running, agreed: Agreed) -> None:
-    """Raise DecodeError unless one settlement can hold all transfers of an agreement.
-
-    The hub may open the settlement later in `_end_of_block`, which must never fail. So the hub checks now,
-    while it can still reject the statement.
-    """
-    legs, nonce = _legs(books.parameters.asset, agreed), books.nonce(running.interval)
-    seal(Open(books.escrow.chain_id, nonce, Kind.NETTING, running.since.height, legs))
+    if isinstance(message, Agreed):
+        check_agreement(books, running, message)
 
 
 def _apply_hub_message(books: HubIntervals, running: Running, message: HubMessage) -> None:
@@ -388,58 +347,7 @@ def _apply_hub_message(books: HubIntervals, running: Running, message: HubMessag
     elif message.objecting:
         _start_attempt(books, running, message.objecting)
     else:
-        _end_interval(books, running, coupled=False)
-
-
-def _settle(books: HubIntervals, running: Running) -> None:
-    """Open one settlement with all transfers of the interval, and end the interval.
-
-    If a region has not confirmed its schedule, the hub debits or credits that region's collateral account instead. If
-    too many settlements are still open, the hub cannot open this one and tries again at the end of a later block.
-    """
-    agreed, parameters = books.agreement, books.parameters
-    assert agreed is not None, "schedules follow an agreement"
-    missing = [parameters.regions[k] for k in range(len(parameters.regions)) if k not in books.received_from()]
-    legs = without(_legs(parameters.asset, agreed), missing)
-    escrow = books.escrow
-    if legs:
-        try:
-            escrow.apply(open_netting(escrow, books.nonce(running.interval), legs, books.now.height))
-        except InvalidSettlement:
-            return
-    hub_exchange.add_exchange(books, running.interval, agreed.ties)
-    _end_interval(books, running, coupled=True, release=not legs)
-
-
-def _legs(asset: str, agreed: Agreed) -> tuple[Leg, ...]:
-    """Return a credit or debit (leg) for each region and link owner. The hub's rounding account balances them."""
-    legs = [Leg(item.name, NEUTRAL, asset, item.amount) for item in agreed.regions if item.amount]
-    legs += [Leg(HUB, b"owner/" + item.name.encode(), asset, item.amount) for item in agreed.owners if item.amount]
-    remainder = -sum(leg.amount for leg in legs)
-    if remainder:
-        legs.append(Leg(HUB, ROUNDING, asset, remainder))
-    return tuple(sorted(legs))
-
-
-def _end_interval(books: HubIntervals, running: Running, *, coupled: bool, release: bool = True) -> None:
-    """End the interval. `release` frees the reserved collateral; pass False if a settlement still needs it."""
-    if release:
-        books.escrow.apply(HubTransition(released=(books.nonce(running.interval),)))
-    ended = books.end_interval(running, coupled)
-    if not coupled:
-        hub_exchange.release_collateral(books, running.interval)
-        books.delete_held_injections(books.held_injections())
-    _age_session(books, coupled)
-    hub_shipments.net(books, running.interval)
-    books.context.emit(END_EVENT, ended.encode())
-
-
-def _age_session(books: HubIntervals, coupled: bool) -> None:
-    session = books.session
-    if session is not None and coupled and session.age + 1 < books.parameters.session_intervals:
-        books.put_session(replace(session, age=session.age + 1))
-    else:
-        books.end_session()
+        end_interval(books, running, coupled=False)
 
 
 def _end_of_block(context: Context) -> None:
@@ -450,6 +358,8 @@ def _end_of_block(context: Context) -> None:
         return
     if running.waits_for_regions:
         _end_region_step(books, running)
+    elif books.tree is not None:
+        in_tree.check_deadline(books, running)
     elif books.now.waited_ms(running.since) >= 1000 * books.parameters.step_s:
         books.delete_held_injections(running.excluded)
         _start_attempt(books, running, ())

@@ -2,6 +2,7 @@
 
 Key                  entry
 parameters           Parameters
+tree                 TreeRules; absent unless the regions form groups
 running              Running; absent between intervals
 received/<region>    present if the region with this number has made its statement in the current step
 ready/<region>       Ready: the region's COMMIT statement for an interval that has not begun
@@ -14,7 +15,7 @@ held/<region>        the INJECT message from the region's last coupled interval;
 
 The last two entries exist only if the fallback rule for excluded regions is `held`.
 
-`hub_outages`, `hub_grids`, `hub_exchange` and `hub_claims` list further entries.
+`hub_outages`, `hub_grids`, `hub_exchange`, `hub_claims` and `tree.books` list further entries.
 """
 
 from __future__ import annotations
@@ -26,7 +27,7 @@ from coordinator.escrow.ledger.books import HubLedger
 from coordinator.escrow.ledger.handlers import ESCROW_HUB
 from coordinator.interval.chain.hub_grids import HubGrids
 from coordinator.interval.chain.hub_outages import HubOutages
-from coordinator.interval.chain.hub_state import Running, Session
+from coordinator.interval.chain.hub_state import Member, Running, Session, TreeRules
 from coordinator.interval.statements.decisions import Agreed, Numbers
 from coordinator.interval.statements.grids import topology_with
 from coordinator.interval.statements.moment import Moment
@@ -43,7 +44,7 @@ PREFIX = NAME.encode() + b"/"
 """Prefix of the module's entries in the state."""
 _RESTARTS_MAX = 2
 """A region may restart an interval twice with a summary: one from before its gate closed may still be on its way."""
-_INJECTED, _HELD = b"injected/", b"held/"
+_INJECTED, _HELD, _TREE = b"injected/", b"held/", b"tree"
 _PARAMETERS, _RUNNING, _RECEIVED, _TRANSFERS, _ENDED, _SESSION, _OPENING, _READY = (
     b"parameters",
     b"running",
@@ -136,6 +137,20 @@ class HubIntervals:
         parameters = self.records.find(_PARAMETERS, Parameters)
         assert parameters is not None, "genesis writes the parameters of intervals"
         return parameters
+
+    @property
+    def tree(self) -> TreeRules | None:
+        """The hub's place in a tree of groups, or None. In a tree, `parameters.regions` are the hub's members."""
+        return self.records.find(_TREE, TreeRules)
+
+    def member(self, number: int) -> Member:
+        """Return the size of a member. Without groups, each member is one region."""
+        tree = self.tree
+        return Member() if tree is None else tree.members[number]
+
+    def collateral_of(self, number: int) -> int:
+        """Return the collateral that the hub reserves for a member's payment in an interval, in micro-units."""
+        return self.parameters.collateral * self.member(number).regions
 
     @property
     def running(self) -> Running | None:
@@ -259,6 +274,10 @@ class HubIntervals:
     def put_parameters(self, parameters: Parameters) -> None:
         """Store the parameters."""
         self.records.put(_PARAMETERS, parameters.encode())
+
+    def put_tree(self, tree: TreeRules) -> None:
+        """Store the hub's place in a tree at genesis."""
+        self.records.put(_TREE, tree.encode())
 
     def put_agreement(self, agreed: Agreed) -> None:
         """Store the agreed result of the coupling until the interval ends."""

@@ -8,8 +8,9 @@ from coordinator.escrow.protocol.types import ASSET_BYTES_MAX, LEGS_MAX, REGION_
 from coordinator.interval.chain.exchange import read_tie_rules
 from coordinator.interval.chain.hub_books import HELD, NAME, ZERO_EXCHANGE, HubIntervals, Parameters
 from coordinator.interval.chain.hub_exchange import Exchanges
+from coordinator.interval.chain.hub_state import Member, TreeRules
 from coordinator.ledger.errors import GenesisError
-from coordinator.ledger.machine.genesis_section import SMALL, hash_of, number_of, text_of
+from coordinator.ledger.machine.genesis_section import SMALL, hash_of, number_of, objects_of, text_of
 from coordinator.ledger.machine.view import Context
 
 REGIONS_MAX = LEGS_MAX - 1
@@ -47,6 +48,22 @@ def initialize(context: Context, section: Mapping[str, object]) -> None:
     rules = read_tie_rules(section, NAME)
     if rules is not None:
         Exchanges(books).put_rules(rules)
+    if "tree" in section:
+        if rules is not None or parameters.holds:
+            raise GenesisError(f"{NAME}: a tree supports neither `tie_meters` nor the fallback {HELD}; remove them")
+        books.put_tree(_tree(section["tree"], len(names)))
+
+
+def _tree(section: object, count: int) -> TreeRules:
+    if not isinstance(section, dict) or not isinstance(section.get("is_top"), bool):
+        raise GenesisError(f"{NAME}: `tree` must be an object with `topology`, `members` and `is_top`")
+    members = tuple(
+        Member(number_of(one, "regions", NAME, most=SMALL), number_of(one, "levels", NAME, least=0, most=SMALL))
+        for one in objects_of(section, "members", NAME, "regions and levels")
+    )
+    if len(members) != count:
+        raise GenesisError(f"{NAME}: `tree.members` must have an entry for each name in `regions`")
+    return TreeRules(hash_of(section.get("topology"), "tree.topology", NAME), members, section["is_top"])
 
 
 def _fallback(section: Mapping[str, object]) -> object:

@@ -47,7 +47,8 @@ def forward(books: HubIntervals, number: int, message: bytes) -> None:
     """Forward a region's batch. Money and certificates that cannot be delivered return to the sender."""
     regions, asset, escrow = books.parameters.regions, books.parameters.asset, books.escrow
     sender = regions[number]
-    reachable = {name for name in regions if name != sender and takes_part(escrow.region(name))}
+    others = (name for k, name in enumerate(regions) if name != sender and not books.member(k).levels)
+    reachable = {name for name in others if takes_part(escrow.region(name))}
     sent = escrow.reserved(_UNNETTED, sender, asset)
     free = escrow.limit(sender, asset) - exposure(escrow, sender, asset)
     # Leave enough collateral for the next interval. The region may send money worth only half of the remaining

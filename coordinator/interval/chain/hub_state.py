@@ -74,6 +74,23 @@ class Session(Record):
     topology: Hash
 
 
+@dataclass(frozen=True, slots=True)
+class Member(Record):
+    """A member of a hub in a tree: its number of regions, and the levels of groups in it. A region has no levels."""
+
+    regions: Uint32 = 1
+    levels: Uint32 = 0
+
+
+@dataclass(frozen=True, slots=True)
+class TreeRules(Record):
+    """The place of a hub in a tree. `topology` is the id of the network that its members share."""
+
+    topology: Hash
+    members: tuple[Member, ...]
+    is_top: bool
+
+
 FOLLOWING = {
     Step.SUBMIT: Step.RESULT,
     Step.RESULT: Step.INJECT,

@@ -2,8 +2,8 @@
 
 Nothing here does I/O. The node passes in final blocks, and collects signatures for the messages.
 
-following       the attempt and protocol step that the hub has reached
 transcript      collects the statements that the hub has accepted in the current interval
+following       the attempt and protocol step that the hub has reached, and the seed of its prices
 fallback        decides how much an excluded region exports or imports
 dispatch        converts offers to a market problem, and the solution to a schedule
 changed_public  the public network after regions have changed their grids
@@ -15,4 +15,5 @@ rounding        compares messages, allowing for rounding differences between mac
 patience        decides when a region stops waiting for the hub
 own_grid        a region's grid in each interval, and its summary for the hub
 region_duty     finds the statements that a region's validator must sign next
+tree/           the same duties in a tree of groups
 """

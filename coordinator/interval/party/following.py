@@ -4,8 +4,32 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.chain.hub_state import Running
-from coordinator.interval.statements.topics import Step, Topic
+from coordinator.interval.party.transcript import Transcript
+from coordinator.interval.statements.topics import Interval, Step, Topic
+
+
+class Beacon:
+    """The random seed for choosing among equally good prices.
+
+    It is `price_seed` from genesis, or else the digest of the hub block that closed the gate. Later rounds need the
+    beacon too, but by then the transcript may have dropped that digest.
+    """
+
+    def __init__(self, transcript: Transcript) -> None:
+        self._transcript = transcript
+        self._kept: dict[Interval, bytes] = {}
+
+    def follow(self, books: HubIntervals, running: Running) -> None:
+        """Keep the beacon of the current interval, once its gate has closed."""
+        if running.gate_height and running.interval not in self._kept:
+            beacon = books.parameters.price_seed or self._transcript.digests.get(running.gate_height)
+            self._kept = {running.interval: beacon} if beacon else self._kept
+
+    def of(self, interval: Interval) -> bytes | None:
+        """Return the beacon of an interval, or None if this node has not seen its gate close."""
+        return self._kept.get(interval)
 
 
 def follow_attempt(last: Topic | None, running: Running | None) -> Topic | None:

@@ -7,7 +7,7 @@ from dataclasses import replace
 from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.chain.hub_state import Running
 from coordinator.interval.party.changed_public import changed_public
-from coordinator.interval.party.following import follow_attempt, has_passed
+from coordinator.interval.party.following import Beacon, follow_attempt, has_passed
 from coordinator.interval.party.hub_party import GateClosure, HubKnowledge, HubParty
 from coordinator.interval.party.transcript import Transcript
 from coordinator.interval.statements.grids import Summaries
@@ -28,7 +28,7 @@ class HubDuty:
         self._summaries: Summaries = ()
         self._party = HubParty(known)
         self._attempt: Topic | None = None
-        self._beacon: tuple[bytes, bytes] = (b"", b"")
+        self._beacon = Beacon(transcript)
         self._judged: dict[tuple[Topic, bytes], bool] = {}
 
     @property
@@ -51,7 +51,7 @@ class HubDuty:
         books = HubIntervals.of(view)
         running = books.running
         if running is not None:
-            self._keep_beacon(books, running)
+            self._beacon.follow(books, running)
         attempt = follow_attempt(self._attempt, running)
         if attempt is not None and attempt != self._attempt and running is not None:
             self._attempt, self._judged = attempt, {}
@@ -79,22 +79,12 @@ class HubDuty:
             else:
                 party.on_region_messages(topic, self._region_messages(books, topic))
 
-    def _keep_beacon(self, books: HubIntervals, running: Running) -> None:
-        """Store the beacon: the random seed for choosing among equally good prices.
-
-        The beacon is `price_seed` from genesis, or else the digest of the hub block that closed the gate. Later
-        attempts need the beacon too, but by then the transcript may have dropped that digest.
-        """
-        interval = running.interval.encode()
-        if running.gate_height and self._beacon[0] != interval:
-            beacon = books.parameters.price_seed or self._transcript.digests.get(running.gate_height)
-            self._beacon = (interval, beacon) if beacon else self._beacon
-
     def _close_gate(self, books: HubIntervals, topic: Topic, running: Running | None) -> None:
-        if running is None or self._beacon[0] != topic.interval.encode():
+        beacon = self._beacon.of(topic.interval)
+        if running is None or beacon is None:
             self._party.abstain("the gate closed before this node began to follow the chain")
             return
-        closure = GateClosure(running.excluded, self._beacon[1], books.openings(topic), books.held_injections())
+        closure = GateClosure(running.excluded, beacon, books.openings(topic), books.held_injections())
         self._party.close_gate(topic, self._region_messages(books, topic), closure)
 
     def _region_messages(self, books: HubIntervals, topic: Topic) -> dict[int, bytes]:

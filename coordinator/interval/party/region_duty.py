@@ -40,6 +40,7 @@ class Drafts:
     """The messages that a region's validator currently proposes, by topic."""
 
     messages: Mapping[Topic, bytes]
+    compare: Callable[[Step, bytes, bytes], bool] = is_same
 
     def message(self, topic: Topic) -> bytes | None:
         """Return the validator's own message, or None."""
@@ -48,15 +49,18 @@ class Drafts:
     def agrees(self, topic: Topic, message: bytes) -> bool:
         """Return True if this validator can sign `message`, which another validator proposed."""
         own = self.messages.get(topic)
-        return own is not None and is_same(topic.step, own, message)
+        return own is not None and self.compare(topic.step, own, message)
 
 
 class RegionDuty:
     """Works out which statements one validator must sign for its region."""
 
-    def __init__(self, known: RegionKnowledge, transcript: Transcript) -> None:
-        """`transcript` holds the statements that the hub has finalized since the last interval ended."""
-        self._number = known.grid.index
+    def __init__(self, known: RegionKnowledge, transcript: Transcript, number: int | None = None) -> None:
+        """`transcript` holds the statements that the hub has finalized since the last interval ended.
+
+        `number` is the region's place among the hub's members. Without groups, that is its place in the grid.
+        """
+        self._number = known.grid.index if number is None else number
         self._transcript = transcript
         self._grid = OwnGrid(known)
         self._summaries: Summaries = ()
@@ -73,6 +77,10 @@ class RegionDuty:
     def fault(self) -> str:
         """The reason why this validator abstains, or an empty string."""
         return self._grid_fault or self._party.fault
+
+    def drafts(self, messages: Mapping[Topic, bytes]) -> Drafts:
+        """Return the result of `for_region` or `for_hub`, ready to be compared with other validators' messages."""
+        return Drafts(messages)
 
     def grid_in(self, region: View, interval: Interval) -> RegionGrid:
         """Return the region's grid in a recent or open interval."""
@@ -91,6 +99,9 @@ class RegionDuty:
         if attempt is not None and here.gate == attempt.interval and self._is_new(attempt, on_hub, here):
             self._begin(attempt, on_hub, here)
         self._close_gate(on_hub)
+        self._follow_hub()
+
+    def _follow_hub(self) -> None:
         while (topic := self._party.awaits) is not None and topic in self._transcript.hub_messages:
             self._party.on_hub_message(topic, self._transcript.hub_messages[topic])
 

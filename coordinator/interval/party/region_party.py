@@ -18,9 +18,10 @@ from coordinator.interval.statements.decisions import Agreed, Blamed, Committed,
 from coordinator.interval.statements.schedules import Curve, Schedule
 from coordinator.interval.statements.topics import Interval, Step, Topic
 from coordinator.market.alone import clear_alone
+from coordinator.market.clearing import Clearing
 from coordinator.market.coupling.interval_state import PublicationWindow
 from coordinator.market.coupling.public import PublicNetwork
-from coordinator.market.coupling.region import RegionAgent
+from coordinator.market.coupling.region import OfferingRegion, RegionAgent
 from coordinator.market.errors import CertificateError, OfferError, ProtocolError, SolverError
 from coordinator.market.fixed_point import PRICE_BITS
 from coordinator.market.offers import MarketRules
@@ -100,7 +101,7 @@ class RegionParty:
         self._messages[topic] = Committed(self._public.topology_id, commitment).encode()
         self._awaits = topic
 
-    def _agent_without(self, ties_out: tuple[str, ...]) -> RegionAgent:
+    def _agent_without(self, ties_out: tuple[str, ...]) -> OfferingRegion:
         """Return the region's `RegionAgent`, set up for a topology in which these tie-lines are out of service."""
         known = self._known
         if self._agent is None or ties_out != self._ties_out:
@@ -190,16 +191,18 @@ class RegionParty:
             self._messages[_at(topic, Step.SUBMIT, topic.round + 1)] = agent.submit()
             self._awaits = _at(topic, Step.RESULT, topic.round + 1)
         elif isinstance(message, Agreed):
-            transfer = message.regions[self._known.grid.index].amount
-            others = priced(self._unoffered, self._offered.network, agent.clearing)
-            rows = scheduled(self._offered, agent.clearing)
-            # If nobody has offered anything, a price of 0 means nothing. The energy then waits for the next price.
-            has_price = rows or any(abs(row.price) >> PRICE_BITS for row in others)
-            losses = scheduled_losses(agent.clearing, topic.interval.duration_s)
-            schedule = Schedule(transfer, rows, others if has_price else (), losses)
-            self._messages[_at(topic, Step.SCHEDULE)] = schedule.encode()
+            self._schedule(topic, message.regions[self._known.grid.index].amount, agent.clearing)
         else:
             assert isinstance(message, Blamed), "there are no other hub messages"
+
+    def _schedule(self, decision: Topic, transfer: int, clearing: Clearing) -> None:
+        others = priced(self._unoffered, self._offered.network, clearing)
+        rows = scheduled(self._offered, clearing)
+        # If nobody has offered anything, a price of 0 means nothing. The energy then waits for the next price.
+        has_price = rows or any(abs(row.price) >> PRICE_BITS for row in others)
+        losses = scheduled_losses(clearing, decision.interval.duration_s)
+        schedule = Schedule(transfer, rows, others if has_price else (), losses)
+        self._messages[_at(decision, Step.SCHEDULE)] = schedule.encode()
 
 
 def _at(topic: Topic, step: Step, number: int | None = None) -> Topic:

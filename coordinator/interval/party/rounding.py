@@ -7,6 +7,7 @@ its own numbers for the later steps of the interval.
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import replace
 
 from google.protobuf.message import Message
@@ -20,12 +21,12 @@ from coordinator.market.errors import ProtocolError
 from coordinator.market.fixed_point import PRICE_BITS
 from protos.gridaccord.v1 import coupling_pb2 as pb
 
-_UNITS, _BITS = 2, 36
-"""Two numbers match if they differ by at most `_UNITS + largest / 2**_BITS`.
+UNITS, _BITS = 2, 36
+"""Two numbers match if they differ by at most `UNITS + largest / 2**_BITS`.
 
 Each kind of number has its own `largest`. For prices, it is the largest absolute price in the message.
 """
-_GAP_UNITS = 10**7 << PRICE_BITS
+GAP_UNITS = 10**7 << PRICE_BITS
 """Tolerance for the gap of an optimality certificate: the cost of 1 W at 10 EUR/MWh.
 
 A relative tolerance would not work here, because the gap consists entirely of rounding errors.
@@ -35,7 +36,7 @@ _FACTOR_UNITS = 1 << 12
 _SUSCEPTANCE_UNITS = 1 << 6
 _BLOCKS = 16
 """A validator still signs a bill if the proposer was up to this many blocks behind (see `Bill.readings_height`)."""
-_Split = tuple[object, list[tuple[int, list[int]]]]
+Split = tuple[object, list[tuple[int, list[int]]]]
 """A message in two parts: the data that must match exactly, and lists of numbers, each with a tolerance."""
 
 
@@ -45,10 +46,18 @@ def is_same(step: Step, own: bytes, other: bytes) -> bool:
         return True
     if step not in _SPLIT and step is not Step.METERED:
         return False
+    if step is not Step.METERED:
+        return are_alike(_SPLIT[step], own, other)
     try:
-        if step is Step.METERED:
-            return _is_same_bill(own, other)
-        (choices, numbers), (others, other_numbers) = _SPLIT[step](own), _SPLIT[step](other)
+        return _is_same_bill(own, other)
+    except DecodeError:
+        return False
+
+
+def are_alike(split: Callable[[bytes], Split], own: bytes, other: bytes) -> bool:
+    """Return True if two messages have the same choices, and their numbers differ only by rounding."""
+    try:
+        (choices, numbers), (others, other_numbers) = split(own), split(other)
     except (DecodeError, ProtocolError, ValueError):
         return False
     return choices == others and all(map(_are_close, numbers, other_numbers))
@@ -67,7 +76,7 @@ def _are_close(own: tuple[int, list[int]], other: tuple[int, list[int]]) -> bool
     return len(numbers) == len(others) and all(abs(a - b) <= tolerance for a, b in zip(numbers, others, strict=True))
 
 
-def _submission(message: bytes) -> _Split:
+def _submission(message: bytes) -> Split:
     parsed = parse(pb.Submission, message, HUB)
     interval = only(parsed.intervals, HUB)
     loading, factors = (
@@ -78,28 +87,28 @@ def _submission(message: bytes) -> _Split:
     interval.ClearField("flowgate_loading_fine")
     for block in interval.factors:
         block.ClearField("factor")
-    return (_encoded(parsed), sizes), [(_UNITS, loading), (_UNITS, factors)]
+    return (encoded(parsed), sizes), [(UNITS, loading), (UNITS, factors)]
 
 
-def _injection(message: bytes) -> _Split:
+def _injection(message: bytes) -> Split:
     parsed = parse(pb.BoundaryInjection, message, HUB)
     interval = only(parsed.intervals, HUB)
     injection = [*interval.injection_fine]
     interval.ClearField("injection_fine")
-    return _encoded(parsed), [(_UNITS, injection)]
+    return encoded(parsed), [(UNITS, injection)]
 
 
-def _vote(message: bytes) -> _Split:
+def _vote(message: bytes) -> Split:
     parsed = parse(pb.Vote, message, HUB)
     interval = only(parsed.intervals, HUB)
-    certificate = [[_whole(text)] if text else [] for text in (interval.objective_exact, interval.gap_exact)]
+    certificate = [[whole_number(text)] if text else [] for text in (interval.objective_exact, interval.gap_exact)]
     if any(gap < 0 for gap in certificate[1]):
         raise ValueError("the gap is negative; the hub would exclude the region for it")
     prices = [*interval.link_end_price]
     for name in ("objective_exact", "gap_exact", "link_end_price"):
         interval.ClearField(name)
     computed = [(_FACTOR_UNITS, [limit.factor for limit in interval.outage_limits])]
-    computed += [(_UNITS, [*row.row_fine]) for row in interval.loss_rows]
+    computed += [(UNITS, [*row.row_fine]) for row in interval.loss_rows]
     computed += [(_SUSCEPTANCE_UNITS, [gate.outage_susceptance_fine for gate in interval.flowgates])]
     for gate in interval.flowgates:
         gate.outage_susceptance_fine = int(gate.outage_susceptance_fine != 0)
@@ -107,15 +116,15 @@ def _vote(message: bytes) -> _Split:
         limit.ClearField("factor")
     for row in interval.loss_rows:
         row.ClearField("row_fine")
-    return _encoded(parsed), [*zip((_UNITS, _GAP_UNITS), certificate, strict=True), (_UNITS, prices), *computed]
+    return encoded(parsed), [*zip((UNITS, GAP_UNITS), certificate, strict=True), (UNITS, prices), *computed]
 
 
-def _encoded(message: Message) -> bytes:
+def encoded(message: Message) -> bytes:
     """Encode the message together with its unknown fields, so that the comparison covers them too."""
     return message.SerializeToString(deterministic=True)
 
 
-def _whole(text: str) -> int:
+def whole_number(text: str) -> int:
     """Return an integer from its decimal form. Raises ValueError for any other form."""
     value = int(text)
     if str(value) != text:
@@ -123,20 +132,20 @@ def _whole(text: str) -> int:
     return value
 
 
-def _suspects(message: bytes) -> _Split:
+def _suspects(message: bytes) -> Split:
     rows = Suspects.decode(message).rows
-    return tuple(row.meter for row in rows), [(_UNITS, [row.missing_per_mille for row in rows])]
+    return tuple(row.meter for row in rows), [(UNITS, [row.missing_per_mille for row in rows])]
 
 
-def _schedule(message: bytes) -> _Split:
+def _schedule(message: bytes) -> Split:
     schedule = Schedule.decode(message)
     rows = (*schedule.rows, *schedule.unoffered)
     choices = schedule.transfer, len(schedule.rows), [replace(row, price=0) for row in rows]
-    prices, losses = (_UNITS, [row.price for row in rows]), schedule.losses
+    prices, losses = (UNITS, [row.price for row in rows]), schedule.losses
     if losses is None:
         return choices, [prices]
     exact = replace(losses, surplus=0, shadow_price=())
-    return (choices, exact), [prices, (_UNITS, [losses.surplus]), (_UNITS, [*losses.shadow_price])]
+    return (choices, exact), [prices, (UNITS, [losses.surplus]), (UNITS, [*losses.shadow_price])]
 
 
 _SPLIT = {

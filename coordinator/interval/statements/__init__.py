@@ -6,6 +6,7 @@ signed     a message with the signatures of a quorum
 schedules  statements of a region on its own chain: offers, schedules and metered energy
 sealed     offers that stay secret until the gate is closed
 decisions  statements of the hub's validators
+groups     statements in a tree of groups
 outages    statements about tie-lines that are out of service
 grids      changes of a region's grid, and their public summary
 shipments  money and certificates of origin on their way to another region

@@ -114,6 +114,11 @@ class PublicLinkEnd:
     sign: int
 
 
+def topology_id(equivalents: Sequence[bytes]) -> bytes:
+    """Return the id of the topology whose regions have published these boundary equivalents."""
+    return hashlib.sha256(b"".join(hashlib.sha256(data).digest() for data in equivalents)).digest()
+
+
 class PublicNetwork:
     """The interconnection with its boundary impedance, as every participant derives it."""
 
@@ -122,7 +127,7 @@ class PublicNetwork:
         self.equivalents = tuple(equivalents)
         parsed = [parse(pb.BoundaryEquivalent, data, region) for region, data in enumerate(equivalents)]
         _check_equivalents(interconnection, parsed)
-        self.topology_id = hashlib.sha256(b"".join(hashlib.sha256(data).digest() for data in equivalents)).digest()
+        self.topology_id = topology_id(equivalents)
         self.topology_roots = [(message.topology_root, message.topology_size) for message in parsed]
         internal = [integers(message.internal_component) for message in parsed]
         self.laplacians_fine = [_laplacian_fine(message) for message in parsed]

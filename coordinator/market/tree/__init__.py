@@ -8,12 +8,15 @@ Submissions travel up, and each group merges them. The top group clears the mark
 group computes the angles and prices inside it. When nobody objects, certificates travel up.
 
 layout      which regions form a group, and the network that a group's members share
+public      the networks of all groups, from the regions' boundary equivalents
 messages    submissions, results and certificates as arrays, and the checks of their form
+stand_in    the messages of a member that is excluded
 region      a region's side
 proof       composes certificates, and verifies the proof of a whole tree
 hub         the work of every group: it keeps its members' submissions and flowgates, and divides a result among them
 group       a group that is a member of a larger one
 top         the group of all regions, which clears the market
 settlement  payments within each group
+outcome     joins the groups' results to that of the whole grid
 session     all rounds of an interval in one process
 """

@@ -47,7 +47,7 @@ class MemberGroup(GroupHub):
     def submit(self, submissions: Sequence[bytes]) -> bytes:
         """Merge the first submissions of the members. Raises ProtocolError."""
         self.collect(submissions)
-        return self._submission()
+        return self.submission()
 
     def divide(self, data: bytes) -> list[bytes]:
         """Return the result of each member, given the group's result. Raises ProtocolError."""
@@ -60,13 +60,13 @@ class MemberGroup(GroupHub):
 
     def vote(self, votes: Sequence[bytes]) -> bytes:
         """Accept the last result, or object with a new submission. Raises ProtocolError."""
-        return ACCEPT if self.count_votes(votes) else self._submission()
+        return ACCEPT if self.count_votes(votes) else self.submission()
 
     def certify(self, certificates: Sequence[bytes]) -> bytes:
         """Return the group's certificate, given those of its members. Raises ProtocolError and CertificateError."""
         return composed(self.network, self._result, self._exchanges(certificates), self._rules).encode()
 
-    def _submission(self) -> bytes:
+    def submission(self) -> bytes:
         """Return the pool as seen from the group's boundary. Steps with equal prices and factors become one step."""
         pool, size, buses = self._pooled, self.network.size, len(self.network.boundary)
         flowgates = self._new_flowgates()

@@ -17,13 +17,14 @@ from coordinator.market.coupling.public import (
     objection_margin,
 )
 from coordinator.market.coupling.published import Published
-from coordinator.market.coupling.wire import expect, expect_scope, integers, only, parse
+from coordinator.market.coupling.wire import HUB, expect, expect_scope, integers, only, parse
+from coordinator.market.errors import ProtocolError
 from coordinator.market.fixed_point import ANGLE_BITS, PRICE_BITS, from_fixed
 from coordinator.market.flowgate_program import ROOM_W
 from coordinator.market.offers import MarketRules
 from coordinator.market.tree.layout import GroupNetwork
-from coordinator.market.tree.messages import ACCEPT, Result, Submission
-from coordinator.market.tree.proof import Exchange, Shared
+from coordinator.market.tree.messages import ACCEPT, Certified, Result, Submission
+from coordinator.market.tree.proof import Exchange, Shared, shared_numbers
 from protos.gridaccord.v1 import coupling_pb2 as pb
 from protos.gridaccord.v1 import tree_pb2
 from topology.arrays import FloatArray, IntArray
@@ -82,8 +83,71 @@ class GroupHub:
     def collect(self, submissions: Sequence[bytes]) -> None:
         """Store the first submission of each member. Raises ProtocolError."""
         for member, data in enumerate(submissions):
-            self._store(member, data)
+            self._store(member, data, self._round)
         self._pool()
+
+    def resume(self, submissions: Sequence[bytes], ties: Sequence[int], rounds: int) -> None:
+        """Take the state after some rounds, instead of `collect`. The hub must not have coupled before.
+
+        `submissions` has each member's latest, with all of its flowgates. `ties` are the inner tie-lines that are
+        flowgates. Raises ProtocolError.
+        """
+        self._round = rounds
+        for member, data in enumerate(submissions):
+            try:
+                self._store(member, data, from_round=0)
+            except ProtocolError as error:
+                raise ProtocolError(member, error.problem) from None
+        expect({*ties} <= {*self.network.inner_ties.tolist()}, HUB, "a flowgate is not an inner tie-line")
+        self._add_ties(ties)
+        self._pool()
+
+    def adopt(self, received: bytes | None, results: Sequence[bytes]) -> None:
+        """End a round with the members' results as another node has computed them from the result `received`.
+
+        Raises ProtocolError and CertificateError.
+        """
+        self.shared, stated, self._balanced = self._joined(received, results)
+        self._round, self._results, self.shadow_price = self._round + 1, [*results], stated.shadow_price
+        self._accepted_w = stated.accepted_w
+
+    def _joined(self, received: bytes | None, results: Sequence[bytes]) -> tuple[Shared, Result, bool]:
+        """Return the numbers that members share, the result that `_divide` would need, and whether it is balanced."""
+        network = self.network
+        expect(len(results) == len(network.members), HUB, "it needs one result for each member")
+        shared = shared_numbers(network, received, results, self._rules)
+        messages = [tree_pb2.MemberResult.FromString(data) for data in results]
+        by_gate = np.zeros((2, len(self.gates)), dtype=np.int64)
+        for member, (one, gates) in enumerate(zip(messages, self._gates_of, strict=True)):
+            own = Result._make(integers(getattr(one, name)) for name in Result._fields)
+            own.check_answers(self._submissions[member].published.widths, len(gates))
+            by_gate[:, gates] = own.shadow_price, own.violation_w
+        by_tie = np.stack([shared.tie_shadow_price, shared.tie_violation_w])
+        by_gate[:, [*self._tie_gates.values()]] = by_tie[:, [*self._tie_gates]]
+        accepted_w, seen = integers(w for one in messages for w in one.accepted_w), network.outer_buses
+        outer = shared.angle[seen], shared.price[seen], *by_tie[:, network.outer_ties]
+        return shared, Result._make((*outer, accepted_w, *by_gate, shared.link_w)), messages[0].balanced
+
+    @property
+    def is_balanced(self) -> bool:
+        """Whether the published steps could balance the grid in the last round."""
+        return self._balanced
+
+    def check_exports(self, certificates: Sequence[bytes]) -> None:
+        """Raise ProtocolError if a member certifies another export than its submission and its result give."""
+        network, first = self.network, 0
+        for member, data in enumerate(certificates):
+            kept, components = self._submissions[member].published, network.member_components[member]
+            ends, miss_w = network.member_link_ends[member], np.zeros(network.public.component_count, dtype=np.int64)
+            stated_w = Certified.read(data, member, len(components), len(ends)).export_w
+            np.add.at(miss_w, components, stated_w - kept.base_w)
+            np.subtract.at(miss_w, components[kept.components], self._accepted_w[first : first + kept.count])
+            for end, link_w in zip(
+                (network.public.link_ends[end] for end in ends), self.shared.link_w[ends], strict=True
+            ):
+                miss_w[end.component] -= end.sign * link_w
+            expect(not miss_w.any(), member, "the export in its certificate differs from its result")
+            first += kept.count
 
     def count_votes(self, votes: Sequence[bytes]) -> bool:
         """Return True if all members accept the last result and no inner tie-line is overloaded.
@@ -91,28 +155,29 @@ class GroupHub:
         Otherwise prepare the next round. Raises ProtocolError.
         """
         objecting = [member for member, vote in enumerate(votes) if vote != ACCEPT]
-        if not objecting and not (self._balanced and self._loaded_ties(0)):
+        if not objecting and not (self._balanced and self.loaded_ties(0)):
             return True
         for member in objecting:
-            self._store(member, votes[member])
+            self._store(member, votes[member], self._round)
         if self._balanced:
-            self._add_ties(objection_margin(self._round))
+            self._add_ties(self.loaded_ties(objection_margin(self._round)))
         self._pool()
         return False
 
     def close(self) -> None:
         """End an agreed interval. Its nearly full tie-lines become flowgates."""
-        self._add_ties(WATCH_MARGIN)
+        self._add_ties(self.loaded_ties(WATCH_MARGIN))
 
-    def _store(self, member: int, data: bytes) -> None:
+    def _store(self, member: int, data: bytes, from_round: int) -> None:
         message = parse(tree_pb2.MemberSubmission, data, member)
         expect_scope(message.scope, self._scopes[member], member)
-        is_current = message.steps.interval == self._interval and message.steps.round == self._round
+        is_current = message.steps.interval == self._interval and from_round <= message.steps.round <= self._round
         expect(is_current, member, "the submission is for another interval or round")
         new, commitment = [self._flowgate(member, gate) for gate in message.flowgates], self._commitments[member]
-        names = {gate.branch for gate in new} - self._branches
-        expect(len(names) == len(new), member, "it publishes a flowgate that is already active")
         is_group, gates = self.network.members[member].is_group, self._gates_of[member]
+        # Nothing proves the names of a group's flowgates, so they must not stand in the way of other members' names.
+        names = set() if is_group else {gate.branch for gate in new} - self._branches
+        expect(is_group or len(names) == len(new), member, "it publishes a flowgate that is already active")
         kept = Published(member, commitment.offers_root, commitment.offers_size, is_merged=is_group)
         self._submissions[member] = Submission.read(message, kept, self.network, len(gates) + len(new), self._rules)
         gates += range(len(self.gates), len(self.gates) + len(new))
@@ -129,11 +194,12 @@ class GroupHub:
         expect(is_valid, member, f"flowgate {message.branch[:60]}: its row or its limits are invalid")
         return ActiveFlowgate(member, message.branch, -1, np.zeros(0), message.flow_min_w, message.flow_max_w, 0, row)
 
-    def _loaded_ties(self, margin: float) -> list[int]:
+    def loaded_ties(self, margin: float) -> list[int]:
+        """Return the inner tie-lines that are no flowgates yet, but were overloaded or this near to it."""
         return self.network.public.loaded_ties(self.shared.angle, {*self._tie_gates}, self._rules.tolerance_w, margin)
 
-    def _add_ties(self, margin: float) -> None:
-        for tie in self._loaded_ties(margin):
+    def _add_ties(self, ties: Sequence[int]) -> None:
+        for tie in ties:
             self._tie_gates[tie] = len(self.gates)
             self.gates.append(self.network.public.tie_flowgate(tie))
 
@@ -168,14 +234,18 @@ class GroupHub:
             factors, fixed_w, step_site, link_site, price, width_w, component, totals[0], more_w, less_w
         )
 
+    def _rows_w(self, result: Result) -> FloatArray:
+        """Return the value of each row of the pool for a dispatch."""
+        pool, site_w = self._pooled, np.zeros(self._pooled.factors.shape[1], dtype=np.int64)
+        np.add.at(site_w, pool.step_site, result.accepted_w)
+        np.add.at(site_w, pool.link_site, integers(end.sign for end in self.network.public.link_ends) * result.link_w)
+        return np.asarray(pool.factors @ site_w + pool.fixed_w)
+
     def _divide(self, result: Result, *, balanced: bool) -> list[bytes]:
         """Return the result of each member. `result.accepted_w` has an entry for each step of the pool."""
-        network, pool, buses = self.network, self._pooled, len(self.network.boundary)
+        network, buses = self.network, len(self.network.boundary)
         self._round, self._balanced, self.shadow_price = self._round + 1, balanced, result.shadow_price
-        site_w = np.zeros(pool.factors.shape[1], dtype=np.int64)
-        np.add.at(site_w, pool.step_site, result.accepted_w)
-        np.add.at(site_w, pool.link_site, integers(end.sign for end in network.public.link_ends) * result.link_w)
-        injection_w = (pool.factors @ site_w + pool.fixed_w)[: network.size]
+        injection_w, self._accepted_w = self._rows_w(result)[: network.size], result.accepted_w
         source = np.asarray(self._angle_rows.T @ from_fixed(result.shadow_price, PRICE_BITS))
         angle = np.append(network.interior.values(result.angle[:buses], injection_w, ANGLE_BITS), result.angle[buses:])
         price = np.append(network.interior.values(result.price[:buses], source, PRICE_BITS), result.price[buses:])

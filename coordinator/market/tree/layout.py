@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import copy
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import TypeAlias
 
@@ -16,14 +17,16 @@ from coordinator.market.coupling.wire import from_fine, integers, to_fine
 from coordinator.market.fixed_point import from_fixed, to_fixed
 from protos.gridaccord.v1 import coupling_pb2 as pb
 from topology.arrays import FloatArray, IntArray
-from topology.dc import UNLIMITED_W, incidence_matrix
+from topology.dc import UNLIMITED_W, DcNetwork, incidence_matrix
 from topology.errors import GridError, suggestion
 from topology.kron import LaplacianReduction
 from topology.regions import PARTITION_SEED, Interconnection
 
 Tree: TypeAlias = Sequence["str | Tree"]
 """The members of a group: names of regions, and smaller groups. An example is `[["A", "B"], ["C", "D"], "E"]`."""
-OUTSIDE = "outside"
+Groups: TypeAlias = Mapping[str, Sequence[str]]
+"""A tree as the names of each group's members. Each group follows the groups in it, so the top group comes last."""
+OUTSIDE, TOP = "outside", "hub"
 
 
 def grouped(whole: Interconnection, size: int) -> Tree:
@@ -51,6 +54,18 @@ def _parts(adjacency: sp.csr_matrix, count: int) -> list[IntArray]:
     return parts if len(parts) > 1 else np.array_split(parts[0], count)
 
 
+def check_supported(network: DcNetwork, *, commitment: bool = False) -> None:
+    """Raise GridError if the market has something that a tree cannot couple."""
+    for subject, is_used in (
+        ("outages (N-1)", network.security is not None),
+        ("the day-ahead stage", commitment),
+        ("losses of lines", network.resistance is not None),
+        ("converters or links with losses", bool(network.conversions.ids)),
+    ):
+        if is_used:
+            raise GridError(network.name, "", f"groups of regions do not support {subject}", "couple without groups")
+
+
 def check_tree(tree: Tree, names: Sequence[str]) -> None:
     """Raise GridError unless the tree has each of these regions once."""
     counts = Counter(_regions_in(tree))
@@ -66,6 +81,22 @@ def _regions_in(tree: Tree) -> Iterator[str]:
         raise GridError("groups", "", f"{tree!r} is not a group", "give a size, or nested lists of regions' names")
     for member in tree:
         yield from (member,) if isinstance(member, str) else _regions_in(member)
+
+
+def named(tree: Tree, regions: Sequence[str]) -> Groups:
+    """Return the groups of a tree, each named by its place, as in `group 2.1`. Raises GridError."""
+    check_tree(tree, regions)
+    groups: dict[str, list[str]] = {}
+
+    def add(name: str, prefix: str, members: Tree) -> str:
+        if name in regions:
+            raise GridError("groups", "", f"a region is named {name}, like a group", "rename the region")
+        places = enumerate(members, 1)
+        groups[name] = [one if isinstance(one, str) else add(f"{prefix}{k}", f"{prefix}{k}.", one) for k, one in places]
+        return name
+
+    add(TOP, "group ", tree)
+    return groups
 
 
 @dataclass(frozen=True)
@@ -207,6 +238,18 @@ class GroupNetwork:
     def buses_of(self, member: int) -> slice:
         """Return the positions of a member's boundary buses."""
         return self.public.interconnection.boundary_of(member)
+
+    def links_of(self, member: int) -> set[int]:
+        """Return the controllable links that have an end in a member."""
+        return {self.public.link_ends[end].link for end in self.member_link_ends[member]}
+
+    def with_idle_links(self, links: Collection[int]) -> GroupNetwork:
+        """Return the network in which these controllable links can carry nothing."""
+        other, lines = copy.copy(self), self.public.interconnection
+        is_idle, other.public = np.isin(np.arange(len(lines.link_ids)), [*links]), copy.copy(self.public)
+        low_w, high_w = np.where(is_idle, 0, lines.link_min_w), np.where(is_idle, 0, lines.link_max_w)
+        other.public.interconnection = replace(lines, link_min_w=low_w, link_max_w=high_w)
+        return other
 
     def equivalent(self, scope: pb.Scope) -> bytes:
         """Return the group's boundary equivalent. Its topology root is a hash of the members' equivalents."""

@@ -25,6 +25,9 @@ from coordinator.market.tree.messages import Certified, Result, digest
 from protos.gridaccord.v1 import tree_pb2
 from topology.arrays import IntArray
 
+_OBJECTIVE_MAX_MICRO_PER_H = 1 << 50
+"""The limit for one region. It keeps the sum of 8,000 regions within 64 bits."""
+
 
 class Exchange(NamedTuple):
     """The last result that a member has received, and its certificate."""
@@ -55,12 +58,14 @@ def composed(network: GroupNetwork, result: bytes | None, members: Sequence[Exch
 def _composed(
     network: GroupNetwork, result: bytes | None, members: Sequence[Exchange], rules: MarketRules
 ) -> tuple[Certified, Shared]:
-    shared, parts = _shared(network, result, [one.result for one in members], rules), []
+    shared, parts = shared_numbers(network, result, [one.result for one in members], rules), []
     export_w = np.zeros(network.public.component_count, dtype=np.int64)
     for member, one in enumerate(members):
         components = network.member_components[member]
         part = Certified.read(one.certificate, member, len(components), len(network.member_link_ends[member]))
         expect(part.result_digest == digest(one.result), member, "its certificate is for another result")
+        most = _OBJECTIVE_MAX_MICRO_PER_H * len(network.members[member].regions)
+        expect(abs(Objective(part.objective_exact).micro_per_h) <= most, member, "its objective is out of range")
         np.add.at(export_w, components, part.export_w)
         parts.append(part)
     shadow, violation_w = shared.tie_shadow_price.copy(), shared.tie_violation_w.copy()
@@ -77,7 +82,7 @@ def _composed(
     return certified, shared
 
 
-def _shared(network: GroupNetwork, own: bytes | None, members: Sequence[bytes], rules: MarketRules) -> Shared:
+def shared_numbers(network: GroupNetwork, own: bytes | None, members: Sequence[bytes], rules: MarketRules) -> Shared:
     """Collect the shared numbers from a group's and its members' results. Raises CertificateError if they differ."""
     views = [*zip(members, network.member_buses, network.member_ties, network.member_link_ends, strict=True)]
     if own is not None:
@@ -96,6 +101,24 @@ def _shared(network: GroupNetwork, own: bytes | None, members: Sequence[bytes], 
     return Shared(**found)
 
 
+def by_link_w(network: GroupNetwork, at_ends_w: IntArray) -> IntArray:
+    """Return the flow of each controllable link of the grid, or 0 if the link has no end in the group."""
+    link_w = np.zeros(len(network.public.interconnection.link_ids), dtype=np.int64)
+    link_w[integers(end.link for end in network.public.link_ends)] = at_ends_w
+    return link_w
+
+
+def checked_link_w(top: GroupNetwork, at_ends_w: IntArray) -> IntArray:
+    """Return the flow of each link. Raises CertificateError if its ends differ, or if it is beyond its limits."""
+    lines, link = top.public.interconnection, integers(end.link for end in top.public.link_ends)
+    link_w = by_link_w(top, at_ends_w)
+    is_wrong = (link_w < lines.link_min_w) | (link_w > lines.link_max_w)
+    is_wrong[link[link_w[link] != at_ends_w]] = True
+    for wrong in np.flatnonzero(is_wrong):
+        raise CertificateError("range", f"link {lines.link_ids[wrong]}", "its ends differ, or are beyond its limits")
+    return link_w
+
+
 def agreement(top: GroupNetwork, members: Sequence[Exchange], rules: MarketRules) -> Agreement:
     """Check the balances, the links and the gap of the whole grid. Raises ProtocolError and CertificateError."""
     (whole, shared), lines, ends = (
@@ -110,19 +133,16 @@ def agreement(top: GroupNetwork, members: Sequence[Exchange], rules: MarketRules
         )
         raise CertificateError("balance", element, f"injections sum to {surplus_w} W, not 0")
     link, sign = integers(end.link for end in ends), integers(end.sign for end in ends)
-    link_w, value = np.zeros((2, len(lines.link_ids)), dtype=np.int64)
-    link_w[link] = shared.link_w
+    link_w, value = checked_link_w(top, shared.link_w), np.zeros(len(lines.link_ids), dtype=np.int64)
     np.add.at(value, link, sign * whole.link_end_price)
-    is_wrong = (link_w < lines.link_min_w) | (link_w > lines.link_max_w)
-    is_wrong[link[link_w[link] != shared.link_w]] = True
-    for wrong in np.flatnonzero(is_wrong):
-        raise CertificateError("range", f"link {lines.link_ids[wrong]}", "its ends differ, or are beyond its limits")
     link_gap = dot(value, np.where(value > 0, lines.link_max_w, lines.link_min_w) - link_w)
     objective, gap = Objective(whole.objective_exact), gap_micro_per_h(whole.gap_exact + link_gap)
     allowed = rules.gap_tolerance_micro_per_h(objective.micro_per_h, whole.highest_price_micro_per_mwh)
     if gap > allowed:
         problem = f"the sum of gaps is {gap} micro-units per hour, but only {allowed} are allowed"
-        raise CertificateError("gap", top.outline.name, problem)
+        gaps = [int(tree_pb2.MemberCertificate.FromString(one.certificate).gap_exact) for one in members]
+        is_of_members = gap_micro_per_h(whole.gap_exact + link_gap - sum(gaps)) <= allowed
+        raise CertificateError("gap", top.outline.name, problem, gaps.index(max(gaps)) if is_of_members else -1)
     return Agreement(objective, gap, 0)
 
 

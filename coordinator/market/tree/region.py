@@ -43,7 +43,7 @@ class MemberRegion(OfferingRegion):
         self._number_components(network.components, int(network.components.max()) + 1)
         self._interior = Interior(self._reduction, network.components)
         self._factors = self._reduction.bus_factors(np.eye(len(region.boundary)))
-        self._gates, self._gates_sent = np.zeros(0, dtype=np.int64), 0
+        self._gates, self._gates_sent, self._repeats_gates = np.zeros(0, dtype=np.int64), 0, False
         self._link_bus = integers(end.bus for end in region.link_ends)
         self._link_sign = integers(end.sign for end in region.link_ends)
         start, end = (ends[outline.ties] - outline.boundary[0] for ends in (whole.tie_from, whole.tie_to))
@@ -62,6 +62,15 @@ class MemberRegion(OfferingRegion):
             self.expect_prices(np.full(len(steps.withdrawal_w), float(steps.price_micro_per_mwh[order[marginal]])))
         return super().commit(interval, steps, window)
 
+    def watch(self, lines: IntArray) -> None:
+        """Replace the flowgates by these lines. From now on, each submission has all flowgates, as `resume` needs."""
+        self._factors, self._gates, self._repeats_gates = self._factors[: len(self._region.boundary)], lines[:0], True
+        self._add_gates(lines)
+
+    def lines_to_watch(self) -> IntArray:
+        """Return the flowgates for the next interval, if the last result is agreed."""
+        return np.append(self._gates, self._loaded_lines(WATCH_MARGIN))
+
     @property
     def published_steps(self) -> int:
         """Number of offer steps that the region has published in this interval."""
@@ -79,7 +88,7 @@ class MemberRegion(OfferingRegion):
         fixed_w[len(self._region.boundary) :] += network.shift_flow_w[self._gates]
         sites = np.unique(np.append(state.steps.bus[chosen], self._link_bus))
         factors = to_fixed(self._factors[:, sites[np.argsort(self._pseudonym[sites])]], FACTOR_BITS)
-        new, self._gates_sent = self._gates[self._gates_sent :].tolist(), len(self._gates)
+        new, self._gates_sent = self._gates[0 if self._repeats_gates else self._gates_sent :].tolist(), len(self._gates)
         message = tree_pb2.MemberSubmission(
             scope=self._scope,
             steps=self._opened_steps(state.order, self._by_component(base), fixed_w),

@@ -14,29 +14,26 @@ from typing import Any, TypeVar
 
 import numpy as np
 
-from coordinator.market.coupling.agreement import Agreement, PublicOutcome
+from coordinator.market.coupling.agreement import Agreement
 from coordinator.market.coupling.congestion_rent import InterregionalSettlement
 from coordinator.market.coupling.interval_state import PublicationWindow
-from coordinator.market.coupling.public import TIE
 from coordinator.market.coupling.session import DEFAULT_ROUND_LIMIT, DEFAULT_WINDOW, Outcome, Traffic, congested_lines
 from coordinator.market.coupling.wire import integers
 from coordinator.market.errors import ProtocolError, RoundLimitError, TreeMessageError
 from coordinator.market.offers import MarketRules, StepTable
 from coordinator.market.tree.group import MemberGroup
 from coordinator.market.tree.hub import GroupHub
-from coordinator.market.tree.layout import GroupNetwork, Tree, check_tree, grouped, region_outlines
+from coordinator.market.tree.layout import TOP, GroupNetwork, Tree, check_supported, grouped, named, region_outlines
 from coordinator.market.tree.messages import ACCEPT
+from coordinator.market.tree.outcome import whole_outcome
 from coordinator.market.tree.proof import Exchange, verify_tree
 from coordinator.market.tree.region import MemberRegion
 from coordinator.market.tree.settlement import GroupSettlement, settle_tree
 from coordinator.market.tree.top import TopGroup
 from protos.gridaccord.v1 import coupling_pb2 as pb
 from topology.arrays import IntArray
-from topology.dc import DcNetwork
-from topology.errors import GridError
 from topology.regions import RegionCut
 
-TOP = "hub"
 Member = MemberRegion | MemberGroup
 _T = TypeVar("_T")
 
@@ -53,18 +50,6 @@ class TreeOutcome(Outcome):
     group_settlements: tuple[GroupSettlement, ...]
 
 
-def check_supported(network: DcNetwork, *, commitment: bool = False) -> None:
-    """Raise GridError if the market has something that a tree cannot couple."""
-    for subject, is_used in (
-        ("outages (N-1)", network.security is not None),
-        ("the day-ahead stage", commitment),
-        ("losses of lines", network.resistance is not None),
-        ("converters or links with losses", bool(network.conversions.ids)),
-    ):
-        if is_used:
-            raise GridError(network.name, "", f"groups of regions do not support {subject}", "couple without groups")
-
-
 class TreeSession:
     """All regions and groups of a grid in one process. It is used like a `CouplingSession`.
 
@@ -78,7 +63,7 @@ class TreeSession:
         check_supported(cut.network)
         names = cut.interconnection.region_names
         self.tree = grouped(cut.interconnection, groups) if isinstance(groups, int) else groups
-        check_tree(self.tree, names)
+        self._groups = named(self.tree, names)
         self.cut, self.rules, self._asset = cut, rules, asset
         self._secret = hashlib.sha256(f"gridaccord session {seed}".encode()).digest()
         self._outlines = dict(zip(names, region_outlines(cut.interconnection), strict=True))
@@ -89,24 +74,21 @@ class TreeSession:
         """The hub of each group, after those of its members."""
         self._traffic = self.setup_traffic = Traffic()
         self._ready_s: dict[str, float] = {}
-        self.top = TopGroup(self._network(TOP, "group ", self.tree), rules, asset)
+        self.top = TopGroup(self._network(TOP), rules, asset)
         self.hubs.append(self.top)
         self.regions = [self._regions[name] for name in names]
 
-    def _network(self, name: str, prefix: str, tree: Tree) -> GroupNetwork:
+    def _network(self, name: str) -> GroupNetwork:
         """Create the members of a group, and return the network that they share."""
-        if name in self._outlines:
-            raise GridError("groups", "", f"a region is named {name}, like a group", "rename the region")
         whole, members = self.cut.interconnection, list[Member]()
-        for place, member in enumerate(tree):
-            if isinstance(member, str):
+        for place, member in enumerate(self._groups[name]):
+            if member in self._outlines:
                 outline = self._outlines[member]
                 grid = replace(self.cut.regions[outline.regions[0]], index=place)
                 self._regions[member] = MemberRegion(grid, outline, whole, self.rules, self._secret, self._asset)
                 members.append(self._regions[member])
             else:
-                inner = self._network(f"{prefix}{place + 1}", f"{prefix}{place + 1}.", member)
-                members.append(group := MemberGroup(inner, place, self.rules, self._asset))
+                members.append(group := MemberGroup(self._network(member), place, self.rules, self._asset))
                 self.hubs.append(group)
         self._members[name] = members
         self._above |= {member.name: name for member in members}
@@ -222,10 +204,11 @@ class TreeSession:
         closure_s: float,
         flowgates_before: int,
     ) -> TreeOutcome:
-        public, published = self._public_outcome(), sum(region.published_steps for region in self.regions)
+        whole, published = self.cut.interconnection, sum(region.published_steps for region in self.regions)
+        public = whole_outcome(whole, self.hubs, self._link_end_prices(np.arange(whole.region_count)))
         clearings = tuple(region.clearing for region in self.regions)
         link_end_prices = [self._link_end_prices(hub.network.outline.regions) for hub in self.hubs]
-        settlement, group_settlements = settle_tree(self.hubs, public.link_w, link_end_prices, duration_s)
+        settlement, group_settlements = settle_tree(self.hubs, link_end_prices, duration_s)
         return TreeOutcome(
             agreement=replace(agreement, published_steps=published),
             rounds=rounds,
@@ -247,25 +230,3 @@ class TreeSession:
     def _link_end_prices(self, regions: IntArray) -> IntArray:
         ends = ((self.regions[region], end) for region in regions for end in self.cut.regions[region].link_ends)
         return integers(region.clearing.price[end.bus] for region, end in ends)
-
-    def _public_outcome(self) -> PublicOutcome:
-        """Return the outcome as a hub without groups would know it. The `row` of a flowgate stays that of its group."""
-        whole = self.cut.interconnection
-        angle, price = np.zeros((2, len(whole.boundary_ids)), dtype=np.int64)
-        shadow, violation_w = np.zeros((2, len(whole.tie_ids)), dtype=np.int64)
-        link_w, gates, gate_prices = np.zeros(len(whole.link_ids), dtype=np.int64), [], []
-        for hub in self.hubs:
-            network, shared = hub.network, hub.shared
-            angle[network.buses], price[network.buses] = shared.angle[: network.size], shared.price[: network.size]
-            shadow[network.ties], violation_w[network.ties] = shared.tie_shadow_price, shared.tie_violation_w
-            for gate, gate_price in hub.own_gates():
-                if gate.owner == TIE:
-                    gates.append(replace(gate, line=int(network.ties[gate.line])))
-                else:
-                    gates.append(replace(gate, owner=int(network.members[gate.owner].regions[0])))
-                gate_prices.append(gate_price)
-        link_w[[end.link for end in self.top.network.public.link_ends]] = self.top.shared.link_w
-        link_end_price = self._link_end_prices(np.arange(whole.region_count))
-        return PublicOutcome(
-            angle, price, shadow, violation_w, link_w, link_end_price, (*gates,), integers(gate_prices)
-        )

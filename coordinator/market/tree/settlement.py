@@ -15,6 +15,7 @@ import numpy as np
 from coordinator.market.coupling.agreement import PublicOutcome
 from coordinator.market.coupling.congestion_rent import InterregionalSettlement, RegionalTransfer, settle
 from coordinator.market.tree.hub import GroupHub
+from coordinator.market.tree.proof import by_link_w
 from topology.arrays import IntArray
 
 
@@ -32,13 +33,13 @@ class GroupSettlement:
 
 
 def settle_tree(
-    hubs: Sequence[GroupHub], link_w: IntArray, link_end_prices: Sequence[IntArray], duration_s: int
+    hubs: Sequence[GroupHub], link_end_prices: Sequence[IntArray], duration_s: int
 ) -> tuple[InterregionalSettlement, tuple[GroupSettlement, ...]]:
     """Return the payments between all regions, and those within each group. Each hub follows its members in `hubs`.
 
     `link_end_prices` has an array for each hub.
     """
-    own = [_settled(hub, link_w, prices, duration_s) for hub, prices in zip(hubs, link_end_prices, strict=True)]
+    own = [settle_group(hub, prices, duration_s) for hub, prices in zip(hubs, link_end_prices, strict=True)]
     received = {hubs[-1].name: -sum(own[-1].link_receipts.values())}
     groups, of_region, tie_rent = [], {}, dict[str, int]()
     for hub, money in zip(reversed(hubs), reversed(own), strict=True):
@@ -55,8 +56,10 @@ def settle_tree(
     return InterregionalSettlement(regions, own[-1].link_receipts, fund, tie_rent, rounding), tuple(groups)
 
 
-def _settled(hub: GroupHub, link_w: IntArray, link_end_price: IntArray, duration_s: int) -> InterregionalSettlement:
+def settle_group(hub: GroupHub, link_end_price: IntArray, duration_s: int) -> InterregionalSettlement:
+    """Return the payments of a group's members. The last transfer is that of the outside, and means nothing."""
     shared, priced = hub.shared, np.flatnonzero(hub.shadow_price)
+    link_w = by_link_w(hub.network, shared.link_w)
     gates, ties = tuple(hub.gates[gate] for gate in priced), (shared.tie_shadow_price, shared.tie_violation_w)
     outcome = PublicOutcome(shared.angle, shared.price, *ties, link_w, link_end_price, gates, hub.shadow_price[priced])
     return settle(hub.network.public, outcome, duration_s)

@@ -12,24 +12,27 @@ from collections.abc import Sequence
 import numpy as np
 import scipy.sparse as sp
 
+from coordinator.market.certificate import largest
 from coordinator.market.component_balance import ComponentBalance
 from coordinator.market.coupling.agreement import Agreement
 from coordinator.market.coupling.rounding import rounded_with_links
-from coordinator.market.coupling.wire import integers
+from coordinator.market.coupling.wire import HUB, expect, integers
 from coordinator.market.errors import CertificateError
-from coordinator.market.fixed_point import to_fixed_price
+from coordinator.market.fixed_point import ANGLE_BITS, PRICE_BITS, dot, exact_sum, from_fixed, to_fixed_price
 from coordinator.market.flowgate_program import BUS_ROW, POWER_UNIT_W, FlowgateProgram, Optimum, solve_flowgates
-from coordinator.market.offers import MarketRules
+from coordinator.market.offers import MICRO, MarketRules
 from coordinator.market.tree.hub import GroupHub
 from coordinator.market.tree.layout import GroupNetwork
 from coordinator.market.tree.messages import Result
-from coordinator.market.tree.proof import agreement
+from coordinator.market.tree.proof import agreement, checked_link_w
 from protos.gridaccord.v1 import coupling_pb2 as pb
 from topology.arrays import FloatArray, IntArray
 
 FEW_STEPS = 400
 """The solver begins with at least this many steps."""
 _STEPS_PER_ROW = 4
+_PRICE_ROUNDING = 1 << PRICE_BITS
+"""The prices of two solvers may differ by one micro-unit per MWh."""
 
 
 class TopGroup(GroupHub):
@@ -47,6 +50,45 @@ class TopGroup(GroupHub):
 
     def clear(self) -> list[bytes]:
         """Clear the published steps within the known limits, and return each member's result. Raises SolverError."""
+        result, balanced = self._cleared()
+        return self._divide(result, balanced=balanced)
+
+    def clear_like(self, results: Sequence[bytes]) -> list[bytes]:
+        """Clear the market, but take the dispatch of another node's `results`, which may be any of the optimal ones.
+
+        Raises ProtocolError unless it is feasible, and as cheap as the own one at the same prices. Also raises
+        CertificateError and SolverError.
+        """
+        (own, balanced), stated = self._cleared(), self._joined(None, results)[1]
+        stated = stated._replace(angle=own.angle)
+        for mine, theirs in ((own.price, stated.price), (own.shadow_price, stated.shadow_price)):
+            expect(largest(mine - theirs) <= _PRICE_ROUNDING, HUB, "its prices do not follow the price rule")
+        extra = self._cost_exact(stated) - self._cost_exact(own)
+        expect(2 * extra <= self._rules.gap_floor_micro_per_h * MICRO, HUB, "its dispatch is not the cheapest")
+        expect(
+            np.array_equal(self._supply_w(own), self._supply_w(stated)), HUB, "its dispatch does not meet the demand"
+        )
+        checked_link_w(self.network, stated.link_w)
+        divided, size = self._divide(stated, balanced=balanced), self.network.size
+        flow_w = self._rows_w(stated)[size:] + self._angle_rows @ from_fixed(self.shared.angle[:size], ANGLE_BITS)
+        low_w, high_w = integers(one.flow_min_w for one in self.gates), integers(one.flow_max_w for one in self.gates)
+        excess_w = np.maximum(flow_w - high_w, low_w - flow_w) - stated.violation_w
+        expect(excess_w.max(initial=0) <= self._rules.tolerance_w, HUB, "its dispatch overloads a flowgate")
+        return divided
+
+    def _cost_exact(self, result: Result) -> int:
+        penalty = exact_sum(result.violation_w) * self._rules.line_violation_micro_per_mwh
+        return dot(self._pooled.price_micro_per_mwh, result.accepted_w) + penalty
+
+    def _supply_w(self, result: Result) -> IntArray:
+        """Return what the published steps and the links inject into each component."""
+        ends, supply_w = self.network.public.link_ends, np.zeros_like(self._pooled.base_w)
+        np.add.at(supply_w, self._pooled.component, result.accepted_w)
+        np.add.at(supply_w, integers(end.component for end in ends), integers(end.sign for end in ends) * result.link_w)
+        return supply_w
+
+    def _cleared(self) -> tuple[Result, bool]:
+        """Return the optimum in integers, and whether it balances the grid."""
         pool, public, buses = self._pooled, self.network.public, len(self._free)
         lines, steps, (quantity_w, optimum) = public.interconnection, len(pool.width_w), self._solved()
         imbalance_w, zero = np.rint(optimum.imbalance_w).astype(np.int64), np.zeros_like(pool.base_w)
@@ -65,7 +107,7 @@ class TopGroup(GroupHub):
             violation_w=np.rint(np.abs(optimum.violation_w[buses:])).astype(np.int64),
             link_w=link_w[integers(end.link for end in public.link_ends)],
         )
-        return self._divide(result, balanced=not imbalance_w.any())
+        return result, not imbalance_w.any()
 
     def _solved(self) -> tuple[FloatArray, Optimum]:
         """Return the accepted power of each step, and the optimum.
@@ -131,10 +173,15 @@ class TopGroup(GroupHub):
     def tally(self, votes: Sequence[bytes]) -> bool:
         """Return True if the last result is final. Raises ProtocolError and CertificateError."""
         is_final = self.count_votes(votes)
-        if is_final and not self._balanced:
+        if is_final:
+            self.check_balanced()
+        return is_final
+
+    def check_balanced(self) -> None:
+        """Raise CertificateError if the last result, to which nobody objects, leaves demand unmet."""
+        if not self._balanced:
             problem = "no offer can make supply meet demand; check the minimum flows of controllable links"
             raise CertificateError("balance", "interconnection", problem)
-        return is_final
 
     def agree(self, certificates: Sequence[bytes]) -> Agreement:
         """Check the members' certificates of the final result. Raises ProtocolError and CertificateError."""

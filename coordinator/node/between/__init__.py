@@ -13,7 +13,9 @@ turns               decides which node submits a proof or statement first
 relay               carries proofs between the hub and a region
 signature_exchange  collects validators' signatures on statements
 statement_signer    decides when a validator asks for signatures, and when it submits a statement
-interval_engine     takes part in the intervals of the node's chains
+mailbox             the signature messages that wait for an engine
+hub_blocks          hands the final blocks of a hub to an engine
+interval_engine     takes part in the intervals of one hub and its regions
 paying              signs a payment from one region to another
 interregional       starts these services for the node's chains
 """

@@ -6,26 +6,33 @@ import asyncio
 from collections.abc import Mapping
 
 from coordinator.consensus.signing import Signer
-from coordinator.escrow.ledger.registration import is_hub, region_section
+from coordinator.escrow.ledger.registration import is_hub, member_section, region_section
 from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.metering.witness import Witness
 from coordinator.interval.party.hub_duty import HubDuty
 from coordinator.interval.party.region_duty import RegionDuty
 from coordinator.interval.party.transcript import Transcript
+from coordinator.interval.party.tree.group_duty import GroupDuty
+from coordinator.interval.party.tree.member_duty import MemberDuty
+from coordinator.interval.party.tree.round import GroupKnowledge
+from coordinator.interval.party.tree.top_duty import TopDuty
 from coordinator.ledger.machine.genesis import Genesis
 from coordinator.node.between.escrow_reader import EscrowReader
 from coordinator.node.between.following import FollowedChain
-from coordinator.node.between.interval_engine import SIGNATURE_CHANNEL, IntervalEngine, Post, RegionSeat
+from coordinator.node.between.hub_blocks import HubBlocks
+from coordinator.node.between.interval_engine import SIGNATURE_CHANNEL, Duty, IntervalEngine, Post, RegionSeat
+from coordinator.node.between.mailbox import Mailboxes
 from coordinator.node.between.own_transactions import ForwardedTransactions, OwnTransactions
-from coordinator.node.between.registering import regions_of, register
+from coordinator.node.between.registering import members_of, register
 from coordinator.node.between.relay import Relay, Side
 from coordinator.node.between.turns import Absent
 from coordinator.node.chain.final_chain import Ledger
 from coordinator.node.chain.host import ChainHost
 from coordinator.node.network.transport import Chain
 from coordinator.node.network.waiting import first_error
+from coordinator.node.setup.errors import ConfigurationError
 from coordinator.node.setup.home import Home
-from coordinator.node.setup.interval_files import has_intervals, hub_knowledge, read_public, region_knowledge
+from coordinator.node.setup.interval_files import PublicFiles, has_intervals, hub_knowledge, region_knowledge
 from coordinator.node.setup.log import Log
 from coordinator.node.setup.members import validator_of
 from coordinator.node.setup.metrics import NodeMetrics
@@ -63,49 +70,68 @@ class Interregional:
         settling = {chain_id: one for chain_id, one in ledgers.items() if _settles(one[0])}
         self.readers = {chain_id: EscrowReader(ledger) for chain_id, (_, ledger) in settling.items()}
         """Readers by chain id, for the chains that take part in settlements."""
-        hubs = [chain_id for chain_id, (genesis, _) in settling.items() if is_hub(genesis)]
-        self._hub = hubs[0] if hubs else None
-        self._regions = () if self._hub is None else regions_of(home, self._hub)
+        self._members = members_of(home, [chain_id for chain_id, (genesis, _) in settling.items() if is_hub(genesis)])
+        """The regions and groups of each hub. Only a tree of groups has more than one hub."""
         self._home = home
-        self._engine: IntervalEngine | None = None
+        self._engines: dict[bytes, IntervalEngine] = {}
+        self._grid = PublicFiles()
 
     async def open(self) -> None:
-        """Open the ledgers and create the interval engine. The chains must be open already. Raises StoreError."""
+        """Open the ledgers and create an interval engine for each hub. The chains must be open already.
+
+        Raises StoreError and ConfigurationError.
+        """
         for reader in self.readers.values():
             await asyncio.wrap_future(reader.submit(reader.open))
-        if self._hub is not None:
-            hub = self._side(self._hub)
-            self._engine = self._create_engine(hub) if has_intervals(hub.host.genesis) else None
+        for hub in map(self._side, self._members):
+            if has_intervals(hub.host.genesis):
+                self._engines[hub.host.genesis.chain_id] = self._create_engine(hub)
 
     def _create_engine(self, hub: Side) -> IntervalEngine:
-        """Create the interval engine. Raises ConfigurationError if the grid's files are missing or do not match."""
-        view = hub.host.durable_state.view
-        public = read_public(self._home.chain_folder(hub.host.genesis.name), HubIntervals.of(view).parameters.topology)
+        """Create the engine of a hub. Raises ConfigurationError if the grid's files are missing or do not match."""
+        view, genesis = hub.host.durable_state.view, hub.host.genesis
+        public, tree = self._grid.read(self._home.chain_folder(genesis.name), view)
         seats, transcript = [], Transcript()
-        for region in self._regions:
+        for region in self._members[genesis.chain_id]:
             host = self._hosts.get(region.chain_id)
-            if host is not None and has_intervals(host.genesis):
+            if host is not None and has_intervals(host.genesis) and not is_hub(host.genesis):
                 folder = self._home.chain_folder(host.genesis.name)
                 known = region_knowledge(host.durable_state.view, public, folder)
-                own = RegionDuty(known, transcript)
+                own = RegionDuty(known, transcript) if tree is None else MemberDuty(known, tree, transcript)
                 witness = Witness(host.durable_state.view, known.grid, public.interconnection, own.grid_in)
                 seats.append(RegionSeat(self._side(region.chain_id), own, witness))
-        is_seated = hub.host.genesis.chain_id in self._hosts
-        duty = HubDuty(hub_knowledge(view, public), transcript) if is_seated else None
+        duty: Duty | None = None
+        above = self._above(genesis) if genesis.chain_id in self._hosts else None
+        if tree is not None and above is not None:
+            duty = GroupDuty(GroupKnowledge(tree, genesis.name), transcript, above.transcript)
+        elif genesis.chain_id in self._hosts:
+            duty = (
+                HubDuty(hub_knowledge(view, public), transcript)
+                if tree is None
+                else TopDuty(GroupKnowledge(tree, genesis.name), transcript)
+            )
         return IntervalEngine(
-            self._name, self._signer, hub, transcript, duty, seats, self._post, self._log, self._absent
+            self._name, self._signer, hub, transcript, duty, seats, self._post, self._log, self._absent, above
         )
+
+    def _above(self, hub: Genesis) -> HubBlocks | None:
+        """Return the hub above a group, or None for the top hub. Raises ConfigurationError if the node lacks it."""
+        section = member_section(hub)
+        if section is not None and section.hub_chain_id not in self._members:
+            remedy = "list that hub under `chains` or `follows` in node.yaml"
+            raise ConfigurationError(f"chain {hub.name}: its validators must read the hub above this group; {remedy}")
+        return None if section is None else HubBlocks(self._side(section.hub_chain_id), Transcript())
 
     @property
     def seats(self) -> dict[str, RegionSeat]:
         """The regions that this node validates and that have market intervals, by name."""
-        seats = () if self._engine is None else self._engine.seats
-        return {seat.side.host.genesis.name: seat for seat in seats}
+        return {seat.side.host.genesis.name: seat for engine in self._engines.values() for seat in engine.seats}
 
     @property
     def mailboxes(self) -> dict[bytes, Chain]:
-        """Maps SIGNATURE_CHANNEL to the engine's mailbox. Empty before `open`, or if the hub runs no market."""
-        return {} if self._engine is None else {SIGNATURE_CHANNEL: self._engine.mailbox}
+        """Maps SIGNATURE_CHANNEL to the engines' mailboxes. Empty before `open`, or if the hub runs no market."""
+        of_chain = {chain_id: one.mailbox for one in self._engines.values() for chain_id in one.signing_chains}
+        return {SIGNATURE_CHANNEL: Mailboxes(of_chain)} if of_chain else {}
 
     async def run(self) -> None:
         """Run all services until cancelled. Raises the first error that stops one of them."""
@@ -116,16 +142,16 @@ class Interregional:
 
     async def _run(self) -> None:
         async with asyncio.TaskGroup() as tasks:
-            if self._hub is not None:
-                hub = self._side(self._hub)
-                if self._hub in self._hosts:
-                    tasks.create_task(register(hub.host, hub.own, self._name, self._regions, self._log))
-                for region in self._regions:
-                    if region.chain_id in self._hosts:
-                        relay = Relay(hub, self._side(region.chain_id), self._name, self._log, self._absent)
+            for hub_id, members in self._members.items():
+                hub = self._side(hub_id)
+                if hub_id in self._hosts:
+                    tasks.create_task(register(hub.host, hub.own, self._name, members, self._log))
+                for member in members:
+                    if member.chain_id in self._hosts:
+                        relay = Relay(hub, self._side(member.chain_id), self._name, self._log, self._absent)
                         tasks.create_task(relay.run())
-            if self._engine is not None:
-                tasks.create_task(self._engine.run())
+            for engine in self._engines.values():
+                tasks.create_task(engine.run())
             await asyncio.Event().wait()
 
     def _side(self, chain_id: bytes) -> Side:
@@ -137,24 +163,23 @@ class Interregional:
     @property
     def fault(self) -> str:
         """The reason why this node cannot sign statements about intervals, or an empty string."""
-        return "" if self._engine is None else self._engine.fault
+        return next((engine.fault for engine in self._engines.values() if engine.fault), "")
 
     def show(self, metrics: NodeMetrics) -> None:
         """Set the metrics of the current coupling: attempt, round, and excluded regions."""
-        if self._hub is None or self._engine is None:
-            return
-        host = self._hosts.get(self._hub) or self._followed[self._hub]
-        books = HubIntervals.of(host.durable_state.view)
-        running = books.running
-        if running is None:
-            metrics.set_coupling(host.genesis.name, 0, 0, len(books.absent))
-        else:
-            metrics.set_coupling(host.genesis.name, running.attempt + 1, running.round, len(running.excluded))
+        for hub_id in self._engines:
+            host = self._hosts.get(hub_id) or self._followed[hub_id]
+            books = HubIntervals.of(host.durable_state.view)
+            running = books.running
+            if running is None:
+                metrics.set_coupling(host.genesis.name, 0, 0, len(books.absent))
+            else:
+                metrics.set_coupling(host.genesis.name, running.attempt + 1, running.round, len(running.excluded))
 
     async def close(self) -> None:
         """Release the files."""
-        if self._engine is not None:
-            await asyncio.to_thread(self._engine.close)
+        for engine in self._engines.values():
+            await asyncio.to_thread(engine.close)
         for reader in self.readers.values():
             await asyncio.to_thread(reader.close)
 

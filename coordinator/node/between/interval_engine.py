@@ -24,7 +24,9 @@ from coordinator.interval.metering.suspicion import SuspectSearch
 from coordinator.interval.metering.witness import Witness
 from coordinator.interval.party.hub_duty import HubDuty
 from coordinator.interval.party.region_duty import Drafts, RegionDuty
-from coordinator.interval.party.transcript import FinalBlock, Transcript
+from coordinator.interval.party.transcript import Transcript
+from coordinator.interval.party.tree.group_duty import GroupDuty
+from coordinator.interval.party.tree.top_duty import TopDuty
 from coordinator.interval.statements.schedules import Bill, TieMeters
 from coordinator.interval.statements.signed import STATEMENT, Statement
 from coordinator.interval.statements.topics import Step, Topic
@@ -33,11 +35,12 @@ from coordinator.ledger.formats.receipt import DONE
 from coordinator.ledger.machine.registry import CURRENT, committee, participant_of
 from coordinator.ledger.machine.state import LedgerState
 from coordinator.ledger.storage.store import Finalized
+from coordinator.node.between.hub_blocks import HubBlocks
+from coordinator.node.between.mailbox import Mailbox
 from coordinator.node.between.relay import Side
-from coordinator.node.between.signature_exchange import SignatureExchange, SignatureMessage, decode_signature_message
+from coordinator.node.between.signature_exchange import SignatureExchange, SignatureMessage
 from coordinator.node.between.statement_signer import Agenda, Output, StatementSigner
 from coordinator.node.between.turns import Absent, Moment
-from coordinator.node.network.transport import Chain
 from coordinator.node.network.waiting import first_of
 from coordinator.node.setup.errors import ServiceError
 from coordinator.node.setup.log import Log
@@ -46,40 +49,10 @@ SIGNATURE_CHANNEL = hashlib.sha256(b"gridaccord/v1/letters").digest()
 """A reserved chain id for signature messages. The id lets these messages share the connections that the chains use."""
 _IDLE_S = 0.5
 _PATIENCE_DELAYS = 2
-_MESSAGES_MAX, _MESSAGES_BYTES_MAX = 1_024, 16 * 2**20
-"""Maximum number and total size of the queued messages from one peer."""
 _TOO_LATE = ("unexpected", "gate_closed", "again", "other_epoch", "bad_version", "no_such_interval")
 """The rejection codes that are to be expected if another validator submitted the same statement first."""
 Post = Callable[[bytes, bytes, bytes], None]
 """Sends a message to a peer. The arguments are the chain id, the peer's key and the data."""
-
-
-@dataclass(slots=True)
-class _Waiting:
-    messages: deque[SignatureMessage] = field(default_factory=deque)
-    size_bytes: int = 0
-
-
-class Mailbox(Chain):
-    """Signature messages that wait for the engine. If a peer sends too many at once, the later ones are dropped."""
-
-    def __init__(self) -> None:
-        self.has_messages = asyncio.Event()
-        self._waiting: dict[bytes, _Waiting] = {}
-
-    async def receive(self, peer: bytes, data: bytes) -> None:
-        """Store a message of a peer. Raises DecodeError if it is malformed, which is the peer's fault."""
-        message, waiting = decode_signature_message(data), self._waiting.setdefault(peer, _Waiting())
-        if len(waiting.messages) < _MESSAGES_MAX and waiting.size_bytes + len(data) <= _MESSAGES_BYTES_MAX:
-            waiting.messages.append(message)
-            waiting.size_bytes += len(data)
-            self.has_messages.set()
-
-    def take(self) -> list[tuple[bytes, SignatureMessage]]:
-        """Remove and return the waiting messages."""
-        self.has_messages.clear()
-        taken, self._waiting = self._waiting, {}
-        return [(peer, message) for peer, waiting in taken.items() for message in waiting.messages]
 
 
 @dataclass(slots=True)
@@ -114,12 +87,13 @@ class RegionSeat:
         return self.side.host.genesis.chain_id
 
 
+Duty = HubDuty | TopDuty | GroupDuty
 _Messages = Sequence[tuple[bytes, SignatureMessage]]
 _Submission = tuple[Side, Statement]
 
 
 class IntervalEngine:
-    """Takes part in market intervals for all chains that one node validates."""
+    """Takes part in market intervals for one hub, and for those of its regions that the node validates."""
 
     def __init__(
         self,
@@ -127,30 +101,28 @@ class IntervalEngine:
         signer: Signer,
         hub: Side,
         transcript: Transcript,
-        duty: HubDuty | None,
+        duty: Duty | None,
         seats: Sequence[RegionSeat],
         post: Post,
         log: Log,
         absent: Absent = frozenset,
+        above: HubBlocks | None = None,
     ) -> None:
         """`duty` computes the hub's statements; it is None if this node does not validate the hub.
 
         `transcript` collects the statements about the current interval from the hub's blocks. The engine adds each new
-        block to the transcript, and `HubDuty` and `RegionDuty` read from it.
+        block to the transcript, and `HubDuty` and `RegionDuty` read from it. A `GroupDuty` also needs the hub `above`.
         """
         self.mailbox = Mailbox()
         self._me = me
-        self._hub = hub
-        self._transcript = transcript
+        self._hub, self._above = HubBlocks(hub, transcript), above
         self._duty = duty
         self.seats = tuple(seats)
         self._post = post
         self._absent = absent
         self._log = log.bind(part="intervals")
-        self._hub_id = hub_id = hub.host.genesis.chain_id
-        self._hub_blocks: deque[tuple[Sequence[FinalBlock], LedgerState]] = deque()
-        self._hub_state = hub.host.durable_state
-        targets = {(hub_id, hub_id): hub}
+        hub_id = self._hub.chain_id
+        targets = {(hub_id, hub_id): hub} | ({} if above is None else {(hub_id, above.chain_id): above.side})
         for seat in self.seats:
             targets |= {(seat.chain_id, hub_id): hub, (seat.chain_id, seat.chain_id): seat.side}
         self._targets = targets
@@ -160,7 +132,7 @@ class IntervalEngine:
         self.fault = ""
         """The reason why this node cannot sign statements now, or an empty string."""
         self._thread = ThreadPoolExecutor(1, "intervals")
-        hub.host.followers.append(self._on_hub_blocks)
+        hub.host.followers.append(self._log_unbilled)
         for seat in self.seats:
             seat.state = seat.side.host.durable_state
             seat.side.host.followers.append(seat.blocks.extend)
@@ -168,15 +140,24 @@ class IntervalEngine:
     def _statement_signer(self, signer: Signer, source: bytes, target: bytes, side: Side) -> StatementSigner:
         patience_s = _PATIENCE_DELAYS * side.host.pace.delay_ms / 1000
         exchange = SignatureExchange(signer, Ed25519Scheme(), target)
-        return StatementSigner(self._me, exchange, patience_s, to_hub=target == self._hub_id)
+        return StatementSigner(self._me, exchange, patience_s, to_hub=target != source or target == self._hub.chain_id)
+
+    @property
+    def signing_chains(self) -> set[bytes]:
+        """The ids of the chains for which this engine signs statements."""
+        return {source for source, _ in self._targets}
 
     async def run(self) -> None:
         """Run until cancelled."""
         loop = asyncio.get_running_loop()
-        await self._read_earlier_blocks()
+        hubs = [self._hub] if self._above is None else [self._hub, self._above]
+        for hub in hubs:
+            await hub.read_earlier()
         async with asyncio.TaskGroup() as tasks:
             while True:
-                new_blocks = [self._hub.host.new_block, *(seat.side.host.new_block for seat in self.seats)]
+                new_blocks = [
+                    side.host.new_block for side in (*(one.side for one in hubs), *(one.side for one in self.seats))
+                ]
                 messages, submissions = await loop.run_in_executor(self._thread, self._round, self.mailbox.take())
                 for peer, message in messages:
                     self._post(SIGNATURE_CHANNEL, peer, message.encode())
@@ -184,19 +165,10 @@ class IntervalEngine:
                     tasks.create_task(self._submit(side, statement))
                 await first_of([*new_blocks, self.mailbox.has_messages], _IDLE_S)
 
-    def _on_hub_blocks(self, finalized: Sequence[Finalized]) -> None:
-        blocks = [(final.block, final.applied.receipts) for final in finalized]
-        self._hub_blocks.append((blocks, finalized[-1].applied.state))
-        for one in unbilled_in(receipt for _, receipts in blocks for receipt in receipts):
+    def _log_unbilled(self, finalized: Sequence[Finalized]) -> None:
+        for one in unbilled_in(receipt for final in finalized for receipt in final.applied.receipts):
             start_s = one.interval.start_s
             self._log.warning("bills do not fit", region=one.region, start_s=start_s, missing_wh=one.missing_wh)
-
-    async def _read_earlier_blocks(self) -> None:
-        """Catch up on the current interval: read the hub blocks that became final before this node started."""
-        state, reader = self._hub_state, self._hub.reader
-        heights = HubIntervals.of(state.view).recall_height, state.header.height
-        earlier = await asyncio.wrap_future(reader.submit(reader.blocks, *heights))
-        self._hub_blocks.appendleft((earlier, state))
 
     def close(self) -> None:
         """Wait for the current computation. Call this before closing the ledgers that it reads."""
@@ -206,15 +178,17 @@ class IntervalEngine:
 
     def _round(self, received: _Messages) -> tuple[_Messages, list[_Submission]]:
         """Process new blocks and messages. Return the messages to send and the statements to submit."""
-        is_new = bool(self._hub_blocks)
-        while self._hub_blocks:
-            blocks, self._hub_state = self._hub_blocks.popleft()
-            for statement in self._transcript.add(blocks):
+        is_new, duty = False, self._duty
+        for statements in self._hub.take():
+            is_new = True
+            for statement in statements:
                 self._pass_ties(statement)
-            if self._duty is not None:
-                self._duty.follow(self._hub_state.view)
-        if is_new and self._duty is not None:
-            self._follow(self._hub_id, self._hub_id, self._hub_agenda(self._duty))
+            if isinstance(duty, HubDuty | TopDuty):
+                duty.follow(self._hub.state.view)
+        if isinstance(duty, GroupDuty):
+            self._follow_group(duty, is_new)
+        elif is_new and duty is not None:
+            self._follow_hub(duty)
         for seat in self.seats:
             if is_new or seat.blocks:
                 self._follow_region(seat)
@@ -223,7 +197,7 @@ class IntervalEngine:
             key = (message.chain_id, message.target)
             if key in self._signers:
                 self._signers[key].receive(peer, message)
-        outputs = {key: signer.work(self._now(key[0])) for key, signer in self._signers.items()}
+        outputs = {key: signer.work(self._now(*key)) for key, signer in self._signers.items()}
         return self._combined(outputs)
 
     def _pass_ties(self, statement: Statement) -> None:
@@ -236,26 +210,35 @@ class IntervalEngine:
         messages = [message for output in outputs.values() for message in output.messages]
         return messages, [(self._targets[key], one) for key, output in outputs.items() for one in output.statements]
 
-    def _now(self, chain_id: bytes) -> Moment:
-        region = self._targets[chain_id, chain_id].host.durable_state.header.height
-        return Moment(time.monotonic(), self._hub_state.header.height, region, self._absent())
+    def _now(self, source: bytes, target: bytes) -> Moment:
+        hub = self._above if self._above is not None and target == self._above.chain_id else self._hub
+        region = self._targets[source, source].host.durable_state.header.height
+        return Moment(time.monotonic(), hub.state.header.height, region, self._absent())
 
     def _follow(self, source: bytes, target: bytes, agenda: Agenda) -> None:
-        self._signers[source, target].follow(agenda, self._now(source))
+        self._signers[source, target].follow(agenda, self._now(source, target))
 
-    def _hub_agenda(self, duty: HubDuty) -> Agenda:
-        state = self._hub_state
+    def _follow_hub(self, duty: Duty) -> None:
+        state, hub_id = self._hub.state, self._hub.chain_id
         topic = duty.topic(state.view)
         validators, _ = state.epoch_configs()
         names = committee(state.view, CURRENT).names
-        return Agenda(duty, () if topic is None else (topic,), validators.validators, names)
+        self._follow(hub_id, hub_id, Agenda(duty, () if topic is None else (topic,), validators.validators, names))
+
+    def _follow_group(self, duty: GroupDuty, has_own_blocks: bool) -> None:
+        above = self._above
+        assert above is not None, "a group has a hub above it"
+        if [*above.take()] or has_own_blocks:
+            duty.follow(self._hub.state.view, above.state.view)
+            self._follow_hub(duty)
+            self._follow_member(self._hub.side, above, lambda: duty.upwards)
 
     def _follow_region(self, seat: RegionSeat) -> None:
         while seat.blocks:
             final = seat.blocks.popleft()
             seat.billing.on_block(final)
             seat.state = final.applied.state
-        hub, state = self._hub_state.view, seat.state
+        hub, state = self._hub.state.view, seat.state
         region = state.view
         seat.duty.advance(hub, region)
         for reason in (one for one in seat.duty.skipped if one not in seat.skipped):
@@ -283,26 +266,29 @@ class IntervalEngine:
         if (found := seat.search.due(region, state.header.time_ms)) is not None:
             drafts[Topic(found[0], Step.SUSPECTS)] = found[1].encode()
         validators, names = state.epoch_configs()[0].validators, committee(region, CURRENT).names
-        self._follow(seat.chain_id, seat.chain_id, Agenda(Drafts(drafts), drafts.keys(), validators, names))
-        self._follow_for_hub(seat)
+        self._follow(seat.chain_id, seat.chain_id, Agenda(seat.duty.drafts(drafts), drafts.keys(), validators, names))
+        durable = seat.side.host.durable_state.view
+        self._follow_member(
+            seat.side, self._hub, lambda: seat.duty.drafts(seat.duty.for_hub(hub, durable, billing.recent))
+        )
 
-    def _follow_for_hub(self, seat: RegionSeat) -> None:
-        """Update the statements that the region must send to the hub.
+    def _follow_member(self, member: Side, hub: HubBlocks, due: Callable[[], Drafts]) -> None:
+        """Update the statements that a region or group must send to its hub.
 
-        The hub learns of a region's new validators with a delay. The statements must therefore be signed by the
+        The hub learns of a member's new validators with a delay. The statements must therefore be signed by the
         validators that the hub already knows.
         """
-        hub, region = self._hub_state.view, seat.side.host.durable_state.view
-        chains = HubIntervals.of(hub).escrow.chains
+        chain_id, own, there = member.host.genesis.chain_id, member.host.durable_state.view, hub.state.view
+        chains = HubIntervals.of(there).escrow.chains
         try:
-            validators = chains.validators(seat.chain_id, chains.epoch(seat.chain_id))
+            validators = chains.validators(chain_id, chains.epoch(chain_id))
         except Rejected:
-            return  # The region is not registered yet.
-        drafts = seat.duty.for_hub(hub, region, seat.billing.recent)
-        signing = [name for name, key in committee(region, CURRENT).members if key in validators.public_keys]
-        seated, known = committee(hub, CURRENT).names, [name for name in signing if participant_of(hub, name)]
+            return  # The member is not registered yet.
+        drafts = due()
+        signing = [name for name, key in committee(own, CURRENT).members if key in validators.public_keys]
+        seated, known = committee(there, CURRENT).names, [name for name in signing if participant_of(there, name)]
         ring, others = ([name for name in known if (name in seated) is is_seated] for is_seated in (True, False))
-        self._follow(seat.chain_id, self._hub_id, Agenda(Drafts(drafts), drafts.keys(), validators, ring, others))
+        self._follow(chain_id, hub.chain_id, Agenda(drafts, drafts.messages.keys(), validators, ring, others))
 
     def _log_fault(self) -> None:
         faults = ["" if self._duty is None else self._duty.fault, *(seat.duty.fault for seat in self.seats)]

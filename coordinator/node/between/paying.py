@@ -8,6 +8,7 @@ from __future__ import annotations
 import secrets
 from collections.abc import Iterable
 from dataclasses import dataclass, replace
+from typing import Any
 
 from coordinator.consensus.signing import Ed25519Scheme, Signer
 from coordinator.escrow.ledger.chains import ESCROW_EVENT
@@ -27,6 +28,7 @@ from coordinator.escrow.protocol.types import (
     decode_event,
     seal,
 )
+from coordinator.interval.chain.hub_books import NAME as INTERVAL_HUB
 from coordinator.ledger.formats.receipt import Receipt
 from coordinator.ledger.machine.genesis import Genesis, machine_of, start
 from coordinator.node.setup.errors import ConfigurationError
@@ -50,13 +52,21 @@ class Payment:
     amount: int
 
 
-def hub_of(home: Home) -> Genesis:
-    """Return the genesis of the hub among a node's chains. Raises ConfigurationError if there is none."""
+def hub_of(home: Home, region: str = "") -> Genesis:
+    """Return the genesis of the hub among a node's chains. Raises ConfigurationError if there is none.
+
+    In a tree of groups, a node can have several hubs. It is then the one that has the member `region`, if any has.
+    """
     found = [home.genesis(chain.name) for chain in (*home.settings.chains, *home.settings.follows)]
     hubs = [genesis for genesis in found if is_hub(genesis)]
     if not hubs:
         raise ConfigurationError(f"{home.path}: this node lacks the hub's chain; use the folder of a node that has it")
-    return hubs[0]
+    return next((hub for hub in hubs if region in _members(hub)), hubs[0])
+
+
+def _members(hub: Genesis) -> list[str]:
+    sections: Any = hub.content["modules"]
+    return list(sections.get(INTERVAL_HUB, {}).get("regions", ()))
 
 
 def payment(owner: str, source: str, target: str, asset: str, amount: int) -> Payment:

@@ -23,9 +23,18 @@ from coordinator.node.setup.log import Log
 
 def regions_of(home: Home, hub_chain_id: bytes) -> tuple[Registration, ...]:
     """Return the hub's regions that have a genesis file in the node's folder. Raises ConfigurationError."""
-    names = sorted(path.parent.name for path in (home.path / "chains").glob("*/genesis.json"))
-    found = [registration_of(home.genesis(name), hub_chain_id) for name in names]
-    return tuple(region for region in found if region is not None)
+    return members_of(home, [hub_chain_id])[hub_chain_id]
+
+
+def members_of(home: Home, hubs: Sequence[bytes]) -> dict[bytes, tuple[Registration, ...]]:
+    """Return the regions and groups of several hubs, like `regions_of`."""
+    found: dict[bytes, tuple[Registration, ...]] = dict.fromkeys(hubs, ())
+    for name in sorted(path.parent.name for path in (home.path / "chains").glob("*/genesis.json")):
+        genesis = home.genesis(name)
+        for hub in hubs:
+            if (member := registration_of(genesis, hub)) is not None:
+                found[hub] += (member,)
+    return found
 
 
 async def register(

@@ -14,8 +14,8 @@ import asyncio
 import time
 from dataclasses import dataclass, field
 
-from coordinator.escrow.ledger.finalized import hub_books, region_books
-from coordinator.escrow.ledger.handlers import ESCROW_HUB, ESCROW_REGION
+from coordinator.escrow.ledger.finalized import hub_books, member_module, region_books
+from coordinator.escrow.ledger.handlers import ESCROW_GROUP, ESCROW_HUB, GROUP_BOUNDARY
 from coordinator.escrow.ledger.missing import Item, Kind, check_agreement, missing
 from coordinator.ledger.errors import InvalidTransaction
 from coordinator.ledger.machine.registry import CURRENT, committee, participant_of
@@ -50,12 +50,13 @@ class Side:
 
 
 class Relay:
-    """The relay between the hub and one region."""
+    """The relay between a hub and one of its members: a region, or a group of regions."""
 
     def __init__(self, hub: Side, region: Side, own_name: str, log: Log, absent: Absent = frozenset) -> None:
         self._absent = absent
         self._hub = hub
         self._region = region
+        self._module = member_module(region.host.durable_state)
         self._own_name = own_name
         self._log = log.bind(relay=region.host.genesis.name)
         self._turns: Turns[Item] = Turns(own_name, max(map(_patience_s, (hub.host, region.host))))
@@ -90,7 +91,7 @@ class Relay:
         """Find the items that either chain still lacks, and work out when this node should submit each."""
         hub, region = self._hub.host.durable_state, self._region.host.durable_state
         seen, self._seen = self._seen, (hub, region)
-        if seen is None or _has_changed(seen[0], hub, ESCROW_HUB) or _has_changed(seen[1], region, ESCROW_REGION):
+        if seen is None or _has_changed(seen[0], hub, ESCROW_HUB) or _has_changed(seen[1], region, self._module):
             self._missing = await asyncio.wrap_future(self._region.reader.submit(_compare, hub, region))
         here, seated = {*committee(region.view, CURRENT).names}, {*committee(hub.view, CURRENT).names}
         is_known = participant_of(hub.view, self._own_name) is not None
@@ -118,8 +119,11 @@ class Relay:
             if item not in self._turns:
                 raise ServiceError("another relay has already submitted it")
 
+        is_for_group = item.kind is Kind.BOUNDARY and not item.to_hub and self._module is ESCROW_GROUP
         try:
-            outcome = await target.own.submit(_KINDS[item.kind], content, is_still_missing)
+            outcome = await target.own.submit(
+                GROUP_BOUNDARY if is_for_group else _KINDS[item.kind], content, is_still_missing
+            )
         except (InvalidTransaction, ServiceError) as error:
             self._log.warning("not relayed", item=str(item), reason=str(error))
             return
@@ -145,7 +149,7 @@ _KINDS = {
     Kind.VERDICT: "escrow_receipt",
     Kind.APPLIED: "escrow_receipt",
 }
-PROOF_KINDS = tuple(dict.fromkeys(_KINDS.values()))
+PROOF_KINDS = (*dict.fromkeys(_KINDS.values()), GROUP_BOUNDARY)
 """The kinds of transactions that a relay submits."""
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 
 from coordinator.escrow.ledger.finalized import hub_books, region_books, registered
-from coordinator.escrow.ledger.registration import is_hub, region_section
+from coordinator.escrow.ledger.registration import is_hub, member_section
 from coordinator.escrow.protocol.records import HubRecord
 from coordinator.escrow.protocol.region_record import in_doubt
 from coordinator.escrow.protocol.types import Outcome
@@ -27,7 +27,7 @@ def add_settlements(status: pb.ChainStatus, store: Store) -> None:
         status.regions.extend(entry.name for entry in entries if entry.active and not entry.frozen)
         if last := HubIntervals.of(store.state.view).last:
             status.ended_until_s = last.end_s
-    elif region_section(store.genesis) is not None:
+    if member_section(store.genesis) is not None:
         _add_counts(status, REGION_STATES, _of_region(store.state))
         waiting = in_doubt(region_books(store.state))
         status.in_doubt_total = len(waiting)

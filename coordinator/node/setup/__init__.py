@@ -13,9 +13,9 @@ home              the folder of a node
 certificates      issues, renews and revokes the certificates in a node's folder
 interval_files    reads the grid files in a node's folder
 contract_file     contracts in YAML files
-roles             the role of a chain: hub or region
+roles             the role of a chain: hub, group or region
 interval_genesis  prepares market intervals for a new consortium
-day_ahead_genesis  prepares the day-ahead stage for a new consortium
+sections/         prepares the day-ahead stage and groups for a new consortium
 members           the keys of an organization, and how it joins a consortium
 consortium        creates the folders of all organizations
 """

@@ -26,6 +26,7 @@ copies the files from there into the folder that holds its keys.
 An organization may validate a region but not the hub. Its node then follows the hub: it reads and verifies the hub's
 blocks, but does not vote. `init` gives the node the hub's genesis file and the public part of the grid. `init` also
 registers the organization as a participant of the hub, so that the node can relay the statements of its region.
+In a tree of groups (`sections/tree.py`), the same holds between each chain and the hub directly above it.
 """
 
 from __future__ import annotations
@@ -43,10 +44,11 @@ from coordinator.consensus.errors import DecodeError
 from coordinator.consensus.signing import Ed25519Scheme
 from coordinator.consensus.validators import max_faulty
 from coordinator.day_ahead.module import DAY_AHEAD
+from coordinator.interval.chain.region.books import IN_TREE
 from coordinator.ledger.machine.genesis import FORMAT, Genesis, decode_genesis, encode_genesis, machine_of, start
 from coordinator.ledger.machine.versions import NEWEST_VERSION
+from coordinator.market.tree.public import PublicTree
 from coordinator.node.setup.certificates import AUTHORITY, AUTHORITY_DAYS, record_issued, write_private
-from coordinator.node.setup.day_ahead_genesis import DayAheadSettings
 from coordinator.node.setup.errors import ConfigurationError
 from coordinator.node.setup.home import (
     ChainName,
@@ -65,6 +67,7 @@ from coordinator.node.setup.identity import (
     make_authority,
     make_revocations,
 )
+from coordinator.node.setup.interval_files import write_groups
 from coordinator.node.setup.interval_genesis import CutGrid, IntervalSettings, cut_grid
 from coordinator.node.setup.members import (
     Member,
@@ -83,9 +86,12 @@ from coordinator.node.setup.roles import (
     Windows,
     check_roles,
     hub_sections,
+    members_by_hub,
     region_sections,
     windows,
 )
+from coordinator.node.setup.sections.day_ahead import DayAheadSettings
+from coordinator.node.setup.sections.tree import public_tree, tree_sections
 
 
 class AssetSettings(Strict):
@@ -155,6 +161,11 @@ class Consortium(Strict):
         """Return the organizations that validate a chain."""
         return chain.validators or tuple(organization.name for organization in self.organizations)
 
+    def members_of(self, hub: ConsortiumChain) -> list[ConsortiumChain]:
+        """Return the regions and groups directly below a chain."""
+        group = hub.name if hub.role is ChainRole.GROUP else None
+        return [chain for chain in self.chains if hub.is_hub and chain.is_member and chain.group == group]
+
     @property
     def warnings(self) -> list[str]:
         """A line for each chain that a single faulty validator can stop."""
@@ -176,6 +187,7 @@ def create_consortium(consortium: Consortium, output: Path, now: datetime.dateti
     consortium = consortium.model_copy(update={"organizations": (*consortium.organizations, *ready)})
     _check(consortium)
     grid = _cut_grid(consortium, base)
+    tree = _tree(consortium, grid)
     if output.exists():
         raise ConfigurationError(f"{output}: exists already; keys are never overwritten, choose another folder")
     partial = unfinished(output)
@@ -183,7 +195,7 @@ def create_consortium(consortium: Consortium, output: Path, now: datetime.dateti
         raise ConfigurationError(f"{partial}: left over from an init that was interrupted; remove it")
     try:
         partial.mkdir(parents=True, mode=0o700)
-        _write(consortium, grid, partial, now)
+        _write(consortium, grid, tree, partial, now)
     except BaseException:
         shutil.rmtree(partial, ignore_errors=True)
         raise
@@ -236,7 +248,19 @@ def _cut_grid(consortium: Consortium, base: Path) -> CutGrid | None:
     return cut_grid(consortium.intervals, base, regions, consortium.organizations[0].name)
 
 
-def _write(consortium: Consortium, grid: CutGrid | None, output: Path, now: datetime.datetime) -> None:
+def _tree(consortium: Consortium, grid: CutGrid | None) -> PublicTree | None:
+    """Return the networks of the groups, or None if there are no groups."""
+    groups = members_by_hub({chain.name: chain for chain in consortium.chains})
+    if len(groups) <= 1:
+        return None
+    if grid is None:
+        raise ConfigurationError(f"chain {next(iter(groups))}: a group needs a market; add the section `intervals`")
+    return public_tree(grid, groups, has_day_ahead=consortium.day_ahead is not None)
+
+
+def _write(
+    consortium: Consortium, grid: CutGrid | None, tree: PublicTree | None, output: Path, now: datetime.datetime
+) -> None:
     authority = make_authority(consortium.name, now, AUTHORITY_DAYS)
     folder = output / AUTHORITY
     folder.mkdir(mode=0o700)
@@ -245,8 +269,7 @@ def _write(consortium: Consortium, grid: CutGrid | None, output: Path, now: date
     revoked = make_revocations(authority, (), now)
     (folder / "revoked.pem").write_bytes(revoked)
     members = {one.name: _member(output / one.name, one) for one in consortium.organizations}
-    documents = _documents(consortium, grid, members, now)
-    hub = next((chain for chain in consortium.chains if chain.role is ChainRole.HUB), None)
+    documents = _documents(consortium, grid, tree, members, now)
     for number, organization in enumerate(consortium.organizations):
         home = output / organization.name
         (home / "tls" / "authority.pem").write_bytes(certificate_pem(authority.certificate))
@@ -258,12 +281,12 @@ def _write(consortium: Consortium, grid: CutGrid | None, output: Path, now: date
         for holder, certificate in certificates.items():
             (home / "tls" / f"{holder}.pem").write_bytes(certificate)
         seats = [chain for chain in consortium.chains if organization.name in consortium.seats(chain)]
-        follows = [hub] if hub is not None and organization.name in _followers(consortium) else []
-        for chain in [*seats, *follows, *_regions_to_register(consortium, seats)]:
+        follows = [hub for hub in consortium.chains if organization.name in _followers(consortium, hub)]
+        for chain in [*seats, *follows, *_members_to_register(consortium, seats, follows)]:
             (home / "chains" / chain.name).mkdir(parents=True, mode=0o700)
             (home / "chains" / chain.name / "genesis.json").write_bytes(documents[chain.name])
             if grid is not None and chain in (*seats, *follows):
-                _write_grid(grid, chain, home / "chains" / chain.name)
+                _write_grid(grid, tree, chain, home / "chains" / chain.name)
         _write_settings(organization, seats, follows, members, home)
 
 
@@ -295,61 +318,70 @@ def _write_settings(
     write_settings(home / "node.yaml", settings)
 
 
-def _write_grid(grid: CutGrid, chain: ConsortiumChain, folder: Path) -> None:
+def _write_grid(grid: CutGrid, tree: PublicTree | None, chain: ConsortiumChain, folder: Path) -> None:
     """Write the grid files that a node of this chain needs."""
-    if chain.role is ChainRole.HUB:
+    if chain.is_hub:
         grid.write_public(folder)
+        if tree is not None:
+            write_groups(tree, folder)
     elif chain.role is ChainRole.REGION:
         grid.write_private(chain.name, folder)
 
 
-def _followers(consortium: Consortium) -> list[str]:
-    """Return the organizations that validate a region but not the hub."""
-    seats = {
-        role: {name for chain in consortium.chains if chain.role is role for name in consortium.seats(chain)}
-        for role in ChainRole
-    }
-    return sorted(seats[ChainRole.REGION] - seats[ChainRole.HUB])
+def _followers(consortium: Consortium, hub: ConsortiumChain) -> list[str]:
+    """Return the organizations that validate a member of this chain, but not the chain itself."""
+    below = {name for member in consortium.members_of(hub) for name in consortium.seats(member)}
+    return sorted(below - {*consortium.seats(hub)})
 
 
-def _regions_to_register(consortium: Consortium, seats: Sequence[ConsortiumChain]) -> list[ConsortiumChain]:
-    """Return the regions that a node registers on the hub but does not validate.
+def _members_to_register(
+    consortium: Consortium, seats: Sequence[ConsortiumChain], follows: Sequence[ConsortiumChain]
+) -> list[ConsortiumChain]:
+    """Return the regions and groups that a node registers on a hub, but neither validates nor follows.
 
-    The node needs their genesis files for the registration. Only validators of the hub register regions.
+    The node needs their genesis files for the registration. Only validators of a hub register its members.
     """
-    if not any(chain.role is ChainRole.HUB for chain in seats):
-        return []
-    return [chain for chain in consortium.chains if chain.role is ChainRole.REGION and chain not in seats]
+    known = {chain.name for chain in (*seats, *follows)}
+    return [member for hub in seats for member in consortium.members_of(hub) if member.name not in known]
 
 
 def _documents(
     consortium: Consortium,
     grid: CutGrid | None,
+    tree: PublicTree | None,
     members: Mapping[str, Member],
     now: datetime.datetime,
 ) -> dict[str, bytes]:
-    """Return the genesis documents by chain. The hub's document comes first, because the others refer to it."""
+    """Return the genesis documents by chain. A hub's document comes first, because its members refer to it."""
     documents: dict[str, bytes] = {}
-    hub: Genesis | None = None
-    for chain in sorted(consortium.chains, key=lambda chain: chain.role is not ChainRole.HUB):
+    of_hubs = {} if grid is None else grid.hub_sections()
+
+    def add(chain: ConsortiumChain, above: Genesis | None) -> None:
         sections: Sections = dict(chain.modules)
-        if chain.role is ChainRole.HUB:
+        if above is not None:
+            sections |= region_sections(chain.name, chain, above, consortium.seats(chain))
+        if chain.is_hub:
             sections |= hub_sections(chain.escrow or _windows(consortium, chain))
-            sections |= grid.hub_sections() if grid is not None else {}
+            sections |= of_hubs if tree is None else tree_sections(of_hubs, tree, chain.name)
             sections |= consortium.day_ahead.hub_sections(grid) if consortium.day_ahead and grid else {}
         elif chain.role is ChainRole.REGION:
-            assert hub is not None, "a consortium with regions has a hub, and the hub comes first"
-            sections |= region_sections(chain.name, chain, hub, consortium.seats(chain))
             sections |= grid.region_sections(chain.name) if grid is not None else {}
             sections |= {DAY_AHEAD.name: {}} if consortium.day_ahead else {}
+            if tree is not None:
+                chain = chain.model_copy(update={"parameters": {**chain.parameters, IN_TREE: "true"}})
         documents[chain.name] = _genesis(consortium, chain, sections, members, now)
-        if chain.role is ChainRole.HUB:
-            hub = decode_genesis(documents[chain.name])
+        hub = decode_genesis(documents[chain.name]) if chain.is_hub else None
+        for member in consortium.members_of(chain):
+            add(member, hub)
+
+    for chain in consortium.chains:
+        if not chain.is_member:
+            add(chain, None)
     return documents
 
 
 def _windows(consortium: Consortium, hub: ConsortiumChain) -> Windows:
-    paces = [chain.pace for chain in consortium.chains if chain.role is ChainRole.REGION]
+    paces = [chain.pace for chain in consortium.members_of(hub)]
     slowest = max(paces, key=lambda pace: (pace.delay_ms, pace.minimum_interval_ms), default=hub.pace)
     return windows(len(consortium.seats(hub)), hub.pace, slowest)
 
@@ -362,8 +394,7 @@ def _genesis(
     now: datetime.datetime,
 ) -> bytes:
     named = {name: member.participant_key for name, member in members.items()}
-    if chain.role is ChainRole.HUB:
-        named |= {validator_of(name): members[name].validator_key for name in _followers(consortium)}
+    named |= {validator_of(name): members[name].validator_key for name in _followers(consortium, chain)}
     # Proofs show a hash of this document. Without the salt, others could guess the document's content and check their
     # guess against the hash.
     parameters = {"salt": secrets.token_hex(16), **chain.parameters}

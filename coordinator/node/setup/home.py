@@ -46,6 +46,7 @@ from coordinator.node.setup.identity import Credentials, read_revocations
 from coordinator.node.setup.setting_errors import KEY_FORM, NAME_FORM, explain
 
 INTERCONNECTION, EQUIVALENTS, GRID, SECRET = "interconnection.json", "equivalents", "grid.json", "region.secret"
+GROUPS = "groups.json"
 """The names of the grid files in a chain's folder. `interval_files` explains which nodes have which files."""
 Name = Annotated[str, Field(pattern=NAME_FORM)]
 File = Annotated[Path, BeforeValidator(lambda given: str(given) if isinstance(given, int) else given)]

@@ -2,12 +2,14 @@
 
 chains/<hub>/interconnection.json      tie-lines, links and boundary buses: public, the same for all
 chains/<hub>/equivalents/<number>.bin  each region's boundary equivalent: public, as the regions publish it
+chains/<hub>/groups.json               in a tree, the members and the boundary equivalent of each group: public
 chains/<region>/grid.json              the region's own grid: only for its validators
 chains/<region>/region.secret          disguises the region's buses and offers in messages: only for its validators
 """
 
 from __future__ import annotations
 
+import json
 import stat
 from pathlib import Path
 
@@ -23,12 +25,15 @@ from coordinator.market.coupling.interval_state import PublicationWindow
 from coordinator.market.coupling.public import PublicNetwork
 from coordinator.market.errors import ProtocolError
 from coordinator.market.offers import MarketRules
+from coordinator.market.tree.public import PublicTree
 from coordinator.node.setup.errors import ConfigurationError
-from coordinator.node.setup.home import EQUIVALENTS, GRID, INTERCONNECTION, SECRET
+from coordinator.node.setup.home import EQUIVALENTS, GRID, GROUPS, INTERCONNECTION, SECRET
+from gridaccord_base.stamps import Format, FormatError
 from topology.errors import GridError
 from topology.region_files import check_same_cut, read_interconnection, read_region
 
 SECRET_BYTES = 32
+_GROUPS_FORMAT = Format("groups")
 
 
 def has_intervals(genesis: Genesis) -> bool:
@@ -53,6 +58,47 @@ def read_public(hub: Path, topology: bytes) -> PublicNetwork:
             f" but the genesis file expects {expected}; copy the files again"
         )
     return public
+
+
+def write_groups(tree: PublicTree, hub: Path) -> None:
+    """Write the groups of a tree into a hub's folder."""
+    groups = [
+        {"name": name, "members": [*members], "equivalent": tree.equivalents.get(name, b"").hex()}
+        for name, members in tree.groups.items()
+    ]
+    (hub / GROUPS).write_text(json.dumps(_GROUPS_FORMAT.stamped({"groups": groups})), encoding="utf-8")
+
+
+def _read_groups(hub: Path, public: PublicNetwork, asset: str) -> PublicTree:
+    try:
+        groups = _GROUPS_FORMAT.read_json(hub / GROUPS)["groups"]
+        equivalents = {one["name"]: bytes.fromhex(one["equivalent"]) for one in groups if one["equivalent"]}
+        return PublicTree(public, {one["name"]: one["members"] for one in groups}, asset, equivalents)
+    except FormatError as error:
+        raise ConfigurationError(str(error)) from None
+    except (OSError, LookupError, TypeError, ValueError) as error:
+        raise ConfigurationError(f"{hub / GROUPS}: unusable ({error!r}); copy it from another member") from None
+
+
+class PublicFiles:
+    """Reads the public files for the hubs of a node. All hubs of a tree have the same, so it reads them only once."""
+
+    def __init__(self) -> None:
+        self._known: dict[bytes, tuple[PublicNetwork, PublicTree | None]] = {}
+
+    def read(self, hub: Path, view: View) -> tuple[PublicNetwork, PublicTree | None]:
+        """Return the public grid and its groups, given a hub's folder and state. Raises ConfigurationError."""
+        books = HubIntervals.of(view)
+        parameters, place = books.parameters, books.tree
+        if parameters.topology not in self._known:
+            public = read_public(hub, parameters.topology)
+            self._known[parameters.topology] = public, _read_groups(hub, public, parameters.asset) if place else None
+        public, tree = self._known[parameters.topology]
+        network = tree and tree.networks.get(hub.name)
+        found = network and (network.public.topology_id, tuple(one.name for one in network.members))
+        if found != (place and (place.topology, parameters.regions)):
+            raise ConfigurationError(f"{hub}: the groups differ from those of the genesis file; copy {GROUPS} again")
+        return public, tree
 
 
 def hub_knowledge(view: View, public: PublicNetwork) -> HubKnowledge:

@@ -61,7 +61,7 @@ from coordinator.interval.chain.region import recovery, sealing
 from coordinator.interval.statements.changes import BILLING_DELAY_MAX_S, GATE_CLOSURE_MAX_S, WAIT_MAX_S
 from coordinator.interval.statements.schedules import RESOURCE_MAX_W
 from coordinator.ledger.formats.codec import INT64_MAX
-from coordinator.market.coupling.public import PublicNetwork
+from coordinator.market.coupling.public import PublicNetwork, topology_id
 from coordinator.market.coupling.region import RegionAgent
 from coordinator.market.offers import MarketRules
 from coordinator.node.setup.contract_file import ContractTerms
@@ -304,7 +304,7 @@ class CutGrid:
         return (given.get(region, "") if isinstance(given, dict) else given) or ""
 
     def _common(self) -> dict[str, object]:
-        topology = PublicNetwork(self.cut.interconnection, self.equivalents).topology_id
+        topology = topology_id(self.equivalents)
         opens_s = int(self.settings.opens.astimezone(datetime.UTC).timestamp())
         return {"asset": self.settings.asset, "topology": topology.hex(), "opens_s": opens_s}
 
@@ -355,6 +355,7 @@ def cut_grid(settings: IntervalSettings, base: Path, regions: Sequence[str], fir
     for one in settings.contracts:
         own = next(own for own in resources.values() if any(entry["name"] == one.resources[0] for entry in own))
         one.check_places({entry["bus"] for entry in own}, resources)
+    PublicNetwork(cut.interconnection, equivalents)  # Refuses what the nodes could not use.
     return CutGrid(settings, cut, resources, keys, tuple(equivalents), first)
 
 

@@ -37,6 +37,7 @@ from coordinator.node.setup.errors import ConfigurationError, PeerRefused
 from coordinator.node.setup.home import (
     EQUIVALENTS,
     GRID,
+    GROUPS,
     INTERCONNECTION,
     SECRET,
     ChainSettings,
@@ -57,7 +58,7 @@ NEXT_KEY = "keys/participant.next.key"
 """During a key rotation, this file holds the new key until all chains have accepted it."""
 Proof = Annotated[str, Field(pattern=PROOF_FORM)]
 _Named = TypeVar("_Named", ChainSettings, PeerSettings)
-_SETUP_FILES = ("genesis.json", INTERCONNECTION, EQUIVALENTS, GRID, SECRET)
+_SETUP_FILES = ("genesis.json", INTERCONNECTION, EQUIVALENTS, GROUPS, GRID, SECRET)
 """The files in a chain's folder that a node needs at its first start."""
 
 

@@ -12,7 +12,7 @@ from coordinator.day_ahead.board import DAY_AHEAD_HUB
 from coordinator.day_ahead.module import DAY_AHEAD
 from coordinator.economy.contracts import CONTRACTS
 from coordinator.economy.origin import ORIGIN
-from coordinator.escrow.ledger.handlers import ESCROW_HUB, ESCROW_REGION
+from coordinator.escrow.ledger.handlers import ESCROW_GROUP, ESCROW_HUB, ESCROW_REGION
 from coordinator.format2.predecessor import PREDECESSOR
 from coordinator.interval.chain.hub import INTERVAL_HUB
 from coordinator.interval.chain.region import INTERVAL_REGION
@@ -37,6 +37,7 @@ MODULES = (
     CORE,
     ESCROW_HUB,
     ESCROW_REGION,
+    ESCROW_GROUP,
     INTERVAL_HUB,
     INTERVAL_REGION,
     SEALING,

@@ -19,15 +19,16 @@ from typing import Annotated, Any
 from pydantic import Field
 
 from coordinator.consensus.validators import max_faulty
-from coordinator.escrow.ledger.handlers import ESCROW_HUB, ESCROW_REGION
+from coordinator.escrow.ledger.handlers import ESCROW_GROUP, ESCROW_HUB, ESCROW_REGION
 from coordinator.escrow.ledger.region_section import OPENERS_MAX
 from coordinator.escrow.protocol.books import shortest_window_blocks
 from coordinator.ledger.formats.codec import INT64_MAX
 from coordinator.ledger.machine.genesis import Genesis
 from coordinator.node.setup.errors import ConfigurationError
 from coordinator.node.setup.home import Pace, Strict
+from topology.errors import suggestion
 
-ESCROW_MODULES = (ESCROW_HUB.name, ESCROW_REGION.name)
+ESCROW_MODULES = (ESCROW_HUB.name, ESCROW_REGION.name, ESCROW_GROUP.name)
 _DELAYS_PER_ROUND_TRIP = 12
 _DELAYS_PER_TIMEOUT = 5
 _NETTING_WINDOWS, _LONGEST_WINDOWS = 4, 100
@@ -42,6 +43,8 @@ class ChainRole(StrEnum):
 
     HUB = "hub"
     REGION = "region"
+    GROUP = "group"
+    """The hub of some regions or smaller groups. To the hub above it, a group is one member."""
 
 
 class Windows(Strict):
@@ -62,6 +65,18 @@ class ChainSettlement(Strict):
     escrow: Windows | None = None
     limits: dict[str, Micro] = Field(default_factory=dict)
     openers: tuple[str, ...] = ()
+    group: str | None = None
+    """For a region or a group: the chain with `role: group` of which it is a member. Without it, that is the hub."""
+
+    @property
+    def is_hub(self) -> bool:
+        """Whether the chain can have members."""
+        return self.role in (ChainRole.HUB, ChainRole.GROUP)
+
+    @property
+    def is_member(self) -> bool:
+        """Whether the chain has a hub above it."""
+        return self.role in (ChainRole.REGION, ChainRole.GROUP)
 
 
 def check_roles(chains: Mapping[str, ChainSettlement]) -> None:
@@ -70,12 +85,46 @@ def check_roles(chains: Mapping[str, ChainSettlement]) -> None:
     if len(hubs) > 1:
         raise ConfigurationError(f"chains {hubs[0]} and {hubs[1]} are both the hub; give only one of them role: hub")
     for name, chain in chains.items():
-        if chain.role is not ChainRole.HUB and chain.escrow is not None:
+        if not chain.is_hub and chain.escrow is not None:
             raise ConfigurationError(f"chain {name}: only the hub has escrow windows; remove `escrow` or set role: hub")
-        if chain.role is not ChainRole.REGION and (chain.limits or chain.openers):
+        if not chain.is_member and (chain.limits or chain.openers):
             raise ConfigurationError(f"chain {name}: only regions have limits and openers; set role: region")
-        if chain.role is ChainRole.REGION and not hubs:
-            raise ConfigurationError(f"chain {name} is a region and there is no hub; set `role: hub` on one chain")
+        if chain.is_member and not hubs:
+            raise ConfigurationError(
+                f"chain {name} is a {chain.role} and there is no hub; set `role: hub` on one chain"
+            )
+    _check_groups(chains)
+
+
+def _check_groups(chains: Mapping[str, ChainSettlement]) -> None:
+    groups = [name for name, chain in chains.items() if chain.role is ChainRole.GROUP]
+    for name, chain in chains.items():
+        if chain.group is not None and not chain.is_member:
+            raise ConfigurationError(f"chain {name}: only regions and groups can be in a group; remove `group`")
+        if chain.group is not None and chain.group not in groups:
+            problem = f"there is no group {chain.group}{suggestion(chain.group, groups)}"
+            raise ConfigurationError(f"chain {name}: {problem}; name a chain with `role: group`")
+    reached = members_by_hub(chains)
+    for name in groups:
+        if name not in reached:
+            raise ConfigurationError(f"chain {name}: its groups form a circle; remove `group` from one of them")
+        if not reached[name]:
+            raise ConfigurationError(f"chain {name}: the group has no member; set `group: {name}` on its regions")
+
+
+def members_by_hub(chains: Mapping[str, ChainSettlement]) -> dict[str, list[str]]:
+    """Return the members of the hub and of each group. A group comes before the hub above it."""
+    found: dict[str, list[str]] = {}
+
+    def add(name: str, group: str | None) -> None:
+        members = [other for other, chain in chains.items() if chain.is_member and chain.group == group]
+        for member in (member for member in members if chains[member].is_hub):
+            add(member, member)
+        found[name] = members
+
+    for name in (name for name, chain in chains.items() if chain.role is ChainRole.HUB):
+        add(name, None)
+    return found
 
 
 def windows(validators: int, pace: Pace, slowest: Pace) -> Windows:
@@ -102,7 +151,7 @@ def hub_sections(chosen: Windows) -> Sections:
 def region_sections(name: str, role: ChainSettlement, hub: Genesis, organizations: Sequence[str]) -> Sections:
     """Return the sections of a region's genesis document: its hub, its debt limits, and who may submit payments."""
     return {
-        ESCROW_REGION.name: {
+        (ESCROW_GROUP if role.is_hub else ESCROW_REGION).name: {
             "region": name,
             "hub_chain_id": hub.chain_id.hex(),
             "hub_epoch_length": hub.epoch_length,

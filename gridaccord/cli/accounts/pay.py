@@ -52,7 +52,7 @@ def pay(
     from coordinator.node.between.paying import hub_of, payment
 
     async def work(client: Client, opened: Home) -> None:
-        hub = hub_of(opened)
+        hub = hub_of(opened, source)
         wanted = payment(opened.settings.organization, source, target, asset, amount)
         digest = await _open(client, opened, hub, wanted, key)
         try:

@@ -211,7 +211,7 @@ def _seats_of(home: Home, chain: str) -> tuple[bytes, tuple[bytes, ...]]:
     """Return a chain's id and its validators' keys. If this node does not follow the chain, use the hub's records."""
     if any(one.name == chain for one in home.settings.follows):
         return home.genesis(chain).chain_id, registry.committee(view_of(home, chain), registry.CURRENT).public_keys
-    hub = HubIntervals.of(view_of(home, hub_of(home).name)).escrow
+    hub = HubIntervals.of(view_of(home, hub_of(home, chain).name)).escrow
     region = hub.region(chain)
     if region is None:
         raise CallFailed(f"this node's ledger of the hub has no region {chain}; wait until the node has caught up")

@@ -15,6 +15,7 @@ from typing import Annotated, TypeVar
 
 import typer
 
+from coordinator.escrow.ledger.registration import region_section
 from coordinator.interval.chain.hub import END_EVENT
 from coordinator.interval.chain.hub_books import NAME as HUB
 from coordinator.interval.chain.hub_books import Ended
@@ -88,7 +89,9 @@ def trace(
 def _hub(region: ChainFile) -> ChainFile | None:
     """Return the hub's ledger from the node folder that holds this region's ledger, or None if it is missing."""
     chains = map(chain_file, sorted(region.path.parents[1].glob(f"*/{LEDGER}")))
-    return next((chain for chain in chains if has_module(chain, HUB)), None)
+    hubs = {chain.genesis.chain_id: chain for chain in chains if has_module(chain, HUB)}
+    section = region_section(region.genesis)
+    return hubs.get(section.hub_chain_id) if section else None
 
 
 def _show(title: str, links: Sequence[Link]) -> None:

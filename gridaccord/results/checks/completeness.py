@@ -44,7 +44,7 @@ class Completeness:
             self._expect(interval in ended, interval, "", "an interval that the hub has not ended")
         for chain, region in zip(record.folder.regions, record.regions, strict=True):
             self._region(chain, region, intervals)
-        undecided = (one for one in record.hub.nettings.values() if one.outcome is None)
+        undecided = (one for hub in record.hub.hubs.values() for one in hub.nettings.values() if one.outcome is None)
         self._gaps.update("a payment between regions that is still under way" for _ in undecided)
 
     def _region(self, chain: ChainFile, region: RegionHistory, intervals: list[Interval]) -> None:

@@ -70,7 +70,7 @@ class LedgerChecks:
             agreeing += [name] if same else []
         return ChainProof(
             chain=chain.name,
-            role="hub" if chain is self._folder.hub else "region",
+            role="hub" if chain is self._folder.hub else "group" if chain in self._folder.groups else "region",
             chain_id=report.chain_id,
             organization=self._folder.organization,
             height=chain.height,

@@ -284,6 +284,7 @@ def _coupled(record: RunRecord, ended: EndedInterval, outcome: IntervalOutcome, 
     regions = tuple(record.regions[number] for number in together)
     alone = list(outcome.alone)
     foreign: BoolArray = np.isin(grid.region_of_branch, alone)
+    foreign[grid.branches_of(ended.unwatched_ties)] = True
     ends = grid.region_of_bus[network.link_from], grid.region_of_bus[network.link_to]
     blocked: BoolArray = np.isin(ends[0], alone) | np.isin(ends[1], alone)
     blocked |= grid.interconnection.links_named(ended.ties_out)

@@ -22,7 +22,7 @@ from gridaccord.results.checks.energy import check_energy
 from gridaccord.results.checks.transfer_rules import exchange_micro, tie_schedules, transfers_micro
 from gridaccord.results.checks.verdict import Check
 from gridaccord.results.collect import RunRecord
-from gridaccord.results.hub_history import Agreement, EndedInterval, Netting, Purpose
+from gridaccord.results.hub_history import EndedInterval, HubHistory, Netting, Purpose
 from gridaccord.results.region_history import Bill, RegionHistory
 from gridaccord.results.run_ledgers import ChainFile
 
@@ -60,10 +60,11 @@ class MoneyChecks:
             self._transfers(ended)
         for exchange in hub.exchanges:
             self._exchange(exchange)
-        for netting in hub.nettings.values():
-            self._legs(netting)
-        netted = [leg for one in hub.nettings.values() if one.purpose is Purpose.SHIPMENTS for leg in one.legs]
-        check_shipped_money(self.transfers, hub.shipments, netted)
+        for part in hub.hubs.values():
+            for netting in part.nettings.values():
+                self._legs(part, netting)
+            netted = [leg for one in part.nettings.values() if one.purpose is Purpose.SHIPMENTS for leg in one.legs]
+            check_shipped_money(self.transfers, part.shipments, netted)
         for chain, region in zip(self._record.folder.regions, self._record.regions, strict=True):
             self._region(chain, region)
             history = settled_intervals(region)
@@ -90,28 +91,14 @@ class MoneyChecks:
         for owner in owners.keys() | agreed.keys():
             self.transfers.add_deviation(abs(owners[owner] - agreed[owner]), interval, "", f"links of {owner}")
 
-    def _legs(self, netting: Netting) -> None:
+    def _legs(self, hub: HubHistory, netting: Netting) -> None:
         total = sum(leg.amount for leg in netting.legs)
         self.zero_sum.add_deviation(abs(total), netting.interval, "", f"payments of settlement {netting.sid}")
-        due = self._due(netting)
+        due = _due(hub, netting)
         for leg in netting.legs:
             if due is not None and leg.account == NEUTRAL:
                 miss = abs(leg.amount - due[leg.region])
                 self.transfers.add_deviation(miss, netting.interval, leg.region, f"payment of settlement {netting.sid}")
-
-    def _due(self, netting: Netting) -> dict[str, int] | None:
-        """Return the amount due to each region in a netting, or None if the netting is for repayments or shipments."""
-        hub = self._record.hub
-        if netting.purpose is Purpose.COUPLING:
-            agreement = self._agreement(netting.interval)
-            return None if agreement is None else {item.name: item.amount for item in agreement.agreed.regions}
-        if netting.purpose is Purpose.EXCHANGE:
-            found = next(one for one in hub.exchanges if one.interval == netting.interval)
-            return dict(zip(hub.parameters.regions, found.amounts, strict=True))
-        return None
-
-    def _agreement(self, interval: Interval) -> Agreement | None:
-        return next((ended.agreement for ended in self._record.hub.ended if ended.interval == interval), None)
 
     def _exchange(self, found: AmountsDue) -> None:
         """Check the amounts for metered exchange against the readings, the agreed flows and prices, and the rules."""
@@ -164,7 +151,7 @@ class MoneyChecks:
 
         The balance must equal the money received from other regions, minus the net payments to the owners of resources.
         """
-        hub, owner, asset = self._record.hub, NEUTRAL.decode(), region.parameters.asset
+        hub, owner, asset = self._record.hub.hub_of(region.name), NEUTRAL.decode(), region.parameters.asset
         committed = {
             netting.sid: netting.legs for netting in hub.nettings.values() if netting.outcome is Outcome.COMMIT
         } | hub.payments
@@ -173,6 +160,14 @@ class MoneyChecks:
         paid = sum(bill.paid_micro for bill in region.bills) - books.total_owed() - region.recovered_micro
         held = balance(view, owner, asset) + _in_escrow(view, owner, asset)
         self.neutral.add_deviation(abs(held - (received - paid)), None, region.name, "neutral account")
+
+
+def _due(hub: HubHistory, netting: Netting) -> dict[str, int] | None:
+    """Return the amount due to each member in a netting, or None if the netting is for repayments or shipments."""
+    if netting.purpose is Purpose.EXCHANGE:
+        found = next(one for one in hub.exchanges if one.interval == netting.interval)
+        return dict(zip(hub.parameters.regions, found.amounts, strict=True))
+    return hub.transfers.get(netting.interval) if netting.purpose is Purpose.COUPLING else None
 
 
 def _amount(legs: tuple[Leg, ...], region: str) -> int:

@@ -73,6 +73,8 @@ PERIOD_KEY, SINCE_KEY = b"period/", b"since/"
 LOSS_SURPLUS_KEY, LOSS_REFUND_EVENT = b"loss_surplus/", "loss_refund"
 GATES_FOR_READINGS = "gates_for_readings"
 """A parameter of genesis, 1 or 2. With a stepper, a first bill waits for readings until this many more gates close."""
+IN_TREE = "in_tree_of_groups"
+"""A parameter of genesis. If it is there, the region's hub is part of a tree, whose grid cannot change."""
 BILLING_PREFIXES = tuple(PREFIX + key for key in (PARAMETERS_KEY, GATE_KEY, SCHEDULE_KEY))
 """Prefixes of the entries that decide which bill is due. The decision also depends on meters and readings."""
 PARAMETERS_PREFIX = PREFIX + PARAMETERS_KEY

@@ -42,6 +42,7 @@ from coordinator.interval.chain.region.books import (
     GATES_FOR_READINGS,
     GRID_CHANGE,
     GRID_EVENT,
+    IN_TREE,
     MANDATE,
     NAME,
     NEW_RULES_EVENT,
@@ -93,9 +94,17 @@ _PAST_GRIDS = 8
 """Validators compare readings with the grid of their time, up to this many intervals after a first bill is due."""
 
 
+def _check_changeable(context: Context) -> None:
+    if parameter(context.view, IN_TREE) is not None:
+        raise Rejected(
+            "in_tree", "in a tree of groups, the grid stays that of genesis; use a consortium without groups"
+        )
+
+
 def _on_outage(context: Context, content: bytes) -> None:
     """Open or close the signer's breaker at a tie-line. This affects only intervals whose gate is still open."""
     books, outage = RegionIntervals(context), Outage.decode(content)
+    _check_changeable(context)
     if books.ties.breaker_owner(outage.tie) != context.signer:
         raise Rejected("not_owner", f"{context.signer} owns no end of tie-line {outage.tie[:60]!r} in this region")
     outage = replace(outage, from_s=max(outage.from_s, books.first_open_s))
@@ -106,6 +115,7 @@ def _on_outage(context: Context, content: bytes) -> None:
 def _on_grid_change(context: Context, content: bytes) -> None:
     """Store a change of the grid. It affects only intervals whose gate is still open."""
     books, change = RegionIntervals(context), GridChange.decode(content)
+    _check_changeable(context)
     parameters, open_s = books.parameters, books.first_open_s
     if not context.signer or context.signer != parameters.operator:
         raise Rejected("not_operator", f"only the grid operator may change the grid, and {context.signer} is not it")

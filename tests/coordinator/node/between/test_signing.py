@@ -18,7 +18,7 @@ from coordinator.consensus.signing import SimulatedScheme, SimulatedSigner
 from coordinator.consensus.validators import ValidatorSet, max_faulty
 from coordinator.interval.statements.signed import MESSAGE_MAX, Statement, check_quorum
 from coordinator.interval.statements.topics import Interval, Step, Topic
-from coordinator.node.between.interval_engine import Mailbox
+from coordinator.node.between.mailbox import Mailbox
 from coordinator.node.between.signature_exchange import (
     SignatureExchange,
     SignatureMessage,

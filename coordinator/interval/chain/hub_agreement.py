@@ -1,0 +1,126 @@
+"""The money of an interval on the hub: collateral before the coupling, and one settlement of all transfers after it."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from coordinator.escrow.protocol.admission import reserve
+from coordinator.escrow.protocol.errors import InvalidSettlement
+from coordinator.escrow.protocol.hub_record import open_netting
+from coordinator.escrow.protocol.records import HubTransition
+from coordinator.escrow.protocol.renetting import without
+from coordinator.escrow.protocol.types import AMOUNT_MAX, HUB, NEUTRAL, ROUNDING, Kind, Leg, Open, seal
+from coordinator.interval.chain import hub_exchange, hub_shipments
+from coordinator.interval.chain.exchange import max_amount
+from coordinator.interval.chain.hub_books import HubIntervals
+from coordinator.interval.chain.hub_exchange import Exchanges
+from coordinator.interval.chain.hub_state import Running
+from coordinator.interval.statements.decisions import Agreed
+from coordinator.interval.statements.topics import Interval
+from coordinator.ledger.errors import Rejected
+
+END_EVENT = "interval_end"
+_ROUNDING_MAX = 64
+"""The rounding error allowed per transfer, in micro-units. Apart from this error, transfers must sum to zero.
+
+The error grows with the tie-lines inside a member, which the hubs of a tree do not know. Their validators check it.
+"""
+
+
+def reserve_collateral(books: HubIntervals, interval: Interval, number: int) -> None:
+    """Reserve a region's collateral for an interval, unless it is already reserved.
+
+    There are two reservations: one for the region's payment in the coupling, and one for unscheduled energy on its
+    tie-lines. The hub makes both or neither. Raises Rejected if the region has too little free collateral.
+    """
+    escrow, parameters, nonce = books.escrow, books.parameters, books.nonce(interval)
+    name, amount = parameters.regions[number], books.collateral_of(number)
+    if escrow.reserved(nonce, name, parameters.asset):
+        return
+    try:
+        reserve(escrow, nonce, name, parameters.asset, amount + hub_exchange.collateral(books))
+        escrow.apply(reserve(escrow, nonce, name, parameters.asset, amount))
+        hub_exchange.reserve_collateral(books, interval, name)
+    except InvalidSettlement as error:
+        raise Rejected("no_collateral", str(error)) from None
+
+
+def check_agreement(books: HubIntervals, running: Running, message: Agreed) -> None:
+    """Raise Rejected or DecodeError unless the hub can settle the transfers of an agreement."""
+    parameters, held = books.parameters, books.held_injections().keys() & set(running.excluded)
+    if tuple(item.name for item in message.regions) != parameters.regions:
+        raise Rejected("malformed", "an agreement must have one transfer for each region, in the order of genesis")
+    items = (*message.regions, *message.owners)
+    if books.tree is None and abs(sum(item.amount for item in items)) > _ROUNDING_MAX * len(items):
+        raise Rejected("unbalanced", "the transfers of an agreement must sum to zero, except for rounding")
+    for number, item in enumerate(message.regions):
+        if (number not in running.excluded or number in held) and -item.amount > books.collateral_of(number):
+            debit, reserved = f"{item.name} would owe {-item.amount}", books.collateral_of(number)
+            raise Rejected("no_collateral", f"{debit}, but only {reserved} is reserved; exclude the region")
+    rules = Exchanges(books).rules
+    if len(message.ties) != (0 if rules is None else len(rules.lines)):
+        raise Rejected("malformed", "an agreement must have one schedule for each tie-line, in the order of genesis")
+    if rules is not None and max_amount(rules, message.ties, parameters.duration_s) > AMOUNT_MAX:
+        raise Rejected("malformed", "tie-line flows or prices are so high that payments could overflow int64")
+    _check_legs(books, running, message)
+
+
+def _check_legs(books: HubIntervals, running: Running, agreed: Agreed) -> None:
+    """Raise DecodeError unless one settlement can hold all transfers of an agreement.
+
+    The hub may open the settlement later at the end of a block, which must never fail. So the hub checks now,
+    while it can still reject the statement.
+    """
+    legs, nonce = _legs(books.parameters.asset, agreed), books.nonce(running.interval)
+    seal(Open(books.escrow.chain_id, nonce, Kind.NETTING, running.since.height, legs))
+
+
+def settle(books: HubIntervals, running: Running) -> None:
+    """Open one settlement with all transfers of the interval, and end the interval.
+
+    If a region has not confirmed its schedule, the hub debits or credits that region's collateral account instead. If
+    too many settlements are still open, the hub cannot open this one and tries again at the end of a later block.
+    """
+    agreed, parameters = books.agreement, books.parameters
+    assert agreed is not None, "schedules follow an agreement"
+    missing = [parameters.regions[k] for k in range(len(parameters.regions)) if k not in books.received_from()]
+    legs = without(_legs(parameters.asset, agreed), missing)
+    escrow = books.escrow
+    if legs:
+        try:
+            escrow.apply(open_netting(escrow, books.nonce(running.interval), legs, books.now.height))
+        except InvalidSettlement:
+            return
+    hub_exchange.add_exchange(books, running.interval, agreed.ties)
+    end_interval(books, running, coupled=True, release=not legs)
+
+
+def _legs(asset: str, agreed: Agreed) -> tuple[Leg, ...]:
+    """Return a credit or debit (leg) for each region and link owner. The hub's rounding account balances them."""
+    legs = [Leg(item.name, NEUTRAL, asset, item.amount) for item in agreed.regions if item.amount]
+    legs += [Leg(HUB, b"owner/" + item.name.encode(), asset, item.amount) for item in agreed.owners if item.amount]
+    remainder = -sum(leg.amount for leg in legs)
+    if remainder:
+        legs.append(Leg(HUB, ROUNDING, asset, remainder))
+    return tuple(sorted(legs))
+
+
+def end_interval(books: HubIntervals, running: Running, *, coupled: bool, release: bool = True) -> None:
+    """End the interval. `release` frees the reserved collateral; pass False if a settlement still needs it."""
+    if release:
+        books.escrow.apply(HubTransition(released=(books.nonce(running.interval),)))
+    ended = books.end_interval(running, coupled)
+    if not coupled:
+        hub_exchange.release_collateral(books, running.interval)
+        books.delete_held_injections(books.held_injections())
+    _age_session(books, coupled)
+    hub_shipments.net(books, running.interval)
+    books.context.emit(END_EVENT, ended.encode())
+
+
+def _age_session(books: HubIntervals, coupled: bool) -> None:
+    session = books.session
+    if session is not None and coupled and session.age + 1 < books.parameters.session_intervals:
+        books.put_session(replace(session, age=session.age + 1))
+    else:
+        books.end_session()

@@ -1,0 +1,35 @@
+"""Joins the last results of all groups to the outcome that a hub without groups would know."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+
+import numpy as np
+
+from coordinator.market.coupling.agreement import PublicOutcome
+from coordinator.market.coupling.public import TIE
+from coordinator.market.coupling.wire import integers
+from coordinator.market.tree.hub import GroupHub
+from coordinator.market.tree.proof import by_link_w
+from topology.arrays import IntArray
+from topology.regions import Interconnection
+
+
+def whole_outcome(whole: Interconnection, hubs: Sequence[GroupHub], link_end_price: IntArray) -> PublicOutcome:
+    """Return the outcome of the whole grid. The last hub is the top. A flowgate's `row` stays that of its group."""
+    angle, price = np.zeros((2, len(whole.boundary_ids)), dtype=np.int64)
+    shadow, violation_w = np.zeros((2, len(whole.tie_ids)), dtype=np.int64)
+    gates, gate_prices = [], []
+    for hub in hubs:
+        network, shared = hub.network, hub.shared
+        angle[network.buses], price[network.buses] = shared.angle[: network.size], shared.price[: network.size]
+        shadow[network.ties], violation_w[network.ties] = shared.tie_shadow_price, shared.tie_violation_w
+        for gate, gate_price in hub.own_gates():
+            if gate.owner == TIE:
+                gates.append(replace(gate, line=int(network.ties[gate.line])))
+            else:
+                gates.append(replace(gate, owner=int(network.members[gate.owner].regions[0])))
+            gate_prices.append(gate_price)
+    link_w = by_link_w(hubs[-1].network, hubs[-1].shared.link_w)
+    return PublicOutcome(angle, price, shadow, violation_w, link_w, link_end_price, (*gates,), integers(gate_prices))

@@ -1,0 +1,53 @@
+"""The groups of a scenario's regions, and the checks that its faults fit them."""
+
+from __future__ import annotations
+
+from collections.abc import Container, Mapping
+
+from coordinator.market.tree.layout import TOP, Groups, Tree, check_supported, grouped, named
+from coordinator.node.setup.errors import ConfigurationError
+from gridaccord.scenario.scenario import OUTAGES, Scenario, meters_ties
+from topology.dc import build_dc_network
+from topology.grid import Grid
+from topology.regions import cut_network
+
+_MEMBERS_TO_BEGIN = 2
+
+
+def _tree(scenario: Scenario) -> int | Tree | None:
+    """Return the key `groups`, with all names as text. YAML reads a region such as `1` as a number."""
+
+    def as_text(member: object) -> str | Tree:
+        return [*map(as_text, member)] if isinstance(member, list) else str(member)
+
+    return [*map(as_text, scenario.groups)] if isinstance(scenario.groups, list) else scenario.groups
+
+
+def groups_of(scenario: Scenario, grid: Grid, region_of_site: Mapping[str, str]) -> Groups:
+    """Return the members of each hub of a run. Without groups, the only hub has all regions. Raises GridError."""
+    tree = _tree(scenario)
+    if tree is None:
+        return {TOP: [*dict.fromkeys(region_of_site.values())]}
+    network = build_dc_network(grid)
+    check_supported(network, commitment=scenario.commitment)
+    whole = cut_network(network, [region_of_site[bus] for bus in network.bus_ids]).interconnection
+    return named(grouped(whole, tree) if isinstance(tree, int) else tree, whole.region_names)
+
+
+def check_steady(scenario: Scenario, groups: Groups, *, has_changes: bool) -> None:
+    """Raise ConfigurationError if a run with groups needs what their chains lack. `has_changes` is about the grid."""
+    for number, fault in enumerate(scenario.faults if len(groups) > 1 else ()):
+        if fault.kind in OUTAGES or meters_ties([fault]):
+            problem = f"groups of regions do not support {fault.kind}"
+            raise ConfigurationError(f"faults[{number}]: {problem}; remove the fault, or the key `groups`")
+    if len(groups) > 1 and has_changes:
+        remedy = "list the series of ratings and outages under `ignore_series`, or remove the key `groups`"
+        raise ConfigurationError(f"groups: the grid of a tree cannot change; {remedy}")
+
+
+def can_begin(groups: Groups, silent: Container[str], name: str = TOP) -> bool:
+    """Return whether a member begins an interval by itself. A hub waits until two of its members have begun."""
+    if name not in groups:
+        return name not in silent
+    begun = sum(can_begin(groups, silent, member) for member in groups[name])
+    return begun >= min(_MEMBERS_TO_BEGIN, len(groups[name]))
