@@ -82,8 +82,11 @@ def _call(tree: Path, command: Sequence[str]) -> None:
         raise RuntimeError(f"{tree}: {' '.join(command)}: {(done.stderr or done.stdout)[-_ERROR_CHARACTERS:]}")
 
 
-def _run(tree: Path, scenario: Mapping[str, Any], folder: Path) -> Outcome:
-    """Run a scenario with the command of a tree. Raises RuntimeError unless the run ends and is verified."""
+def verified_run(scenario: Mapping[str, Any], folder: Path, tree: Path = _ROOT) -> dict[str, float]:
+    """Run a scenario in `folder/run` with the command of a source tree, and return its figures.
+
+    Raises RuntimeError unless the run ends and is verified.
+    """
     file, run = folder / "scenario.yaml", folder / "run"
     file.write_text(yaml.safe_dump(dict(scenario)), encoding="utf-8")
     project = tomllib.loads((tree / "pyproject.toml").read_text(encoding="utf-8"))["project"]
@@ -96,11 +99,15 @@ def _run(tree: Path, scenario: Mapping[str, Any], folder: Path) -> Outcome:
     ends_s = [one["elapsed_s"] for one in events if one["kind"] == "interval_ended"]
     if len(ends_s) == 1:
         ends_s.insert(0, next(one["elapsed_s"] for one in events if one["kind"] == "interval_opened"))
-    figures = {
+    return {
         _WHOLE: seconds,
         "s per interval": statistics.median(later - earlier for earlier, later in pairwise(ends_s)),
         "MB on disk": sum(path.stat().st_size for path in run.rglob("*") if path.is_file()) / 1e6,
     }
+
+
+def _run(tree: Path, scenario: Mapping[str, Any], folder: Path) -> Outcome:
+    figures, run = verified_run(scenario, folder, tree), folder / "run"
     results = {
         name: sorted(
             tuple(row.values())
