@@ -182,8 +182,8 @@ class RegionGateway:
         self._tie_flows = TieFlows(hub_home or home, region) if metered else None
 
     async def ready(self) -> tuple[str, ...]:
-        """Wait until the region's chain finalizes blocks. Return the names of nodes that are still not connected."""
-        return await self._calls.ready()
+        """Wait until all chains of the region's node finalize blocks. Return the nodes that are still not connected."""
+        return await self._calls.ready(all_chains=True)
 
     async def can_overlap(self) -> bool:
         """Return whether an interval's first bill waits for readings that arrive while the next interval trades."""

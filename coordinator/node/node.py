@@ -350,7 +350,7 @@ class Node:
         chains: dict[bytes, ChainHost | FollowedChain] = {**self._hosts, **self._followed}
         for chain_id, reader in self._interregional.readers.items():
             found = pb.ChainStatus()
-            await asyncio.wrap_future(reader.submit(reader.add_settlements, found))
+            await reader.fill_status(found, chains[chain_id].durable_state.header.digest)
             metrics.set_settlements(chains[chain_id].genesis.name, found)
         self._interregional.show(metrics)
         await self._health.set("", serving if all(chain.is_healthy for chain in chains.values()) else failing)

@@ -98,7 +98,7 @@ class Driver:
         for home in self._homes.values():
             set_hosts(home, {name: run.scenario.cluster.host_of(name) for name in self._homes})
         self._regions = await self._backend.start(self._homes, run.parts)
-        absent = await asyncio.gather(*(region.ready() for region in self._regions.values()))
+        absent = await asyncio.gather(*(self._regions[name].ready() for name in self._backend.first_regions()))
         # A resumed run announces changes of the grid again, which must happen before their gate has closed.
         is_steady = not (run.outages or run.grid_changes)
         self._overlaps = is_steady and all(await asyncio.gather(*(one.can_overlap() for one in self._regions.values())))

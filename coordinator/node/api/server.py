@@ -168,7 +168,8 @@ class LedgerService:
     async def _with_settlements(self, found: pb.ChainStatus) -> pb.ChainStatus:
         reader = self._escrow_readers.get(found.chain_id)
         if reader is not None:
-            await asyncio.wrap_future(reader.submit(reader.add_settlements, found))
+            chain = self._hosts.get(found.chain_id) or self._followed[found.chain_id]
+            await reader.fill_status(found, chain.durable_state.header.digest)
         return found
 
     async def settlement(self, request: pb.SettlementRequest, context: Any) -> Any:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Mapping, Sequence
 from typing import TypeVar
 
@@ -23,7 +24,7 @@ _T = TypeVar("_T")
 
 
 class EscrowReader(StoreThread[EscrowIndex]):
-    """Reads the ledger of one chain. All methods except `submit` and `close` run in its thread."""
+    """Reads the ledger of one chain. All methods except `submit`, `fill_status` and `close` run in its thread."""
 
     def __init__(self, ledger: Ledger) -> None:
         super().__init__(ledger, "prove", lambda store: EscrowIndex(store.path.with_name("escrow.sqlite")))
@@ -86,6 +87,17 @@ class EscrowReader(StoreThread[EscrowIndex]):
         decided = decode_event(store.receipts(found.height)[found.place].events[found.number].payload)
         assert isinstance(decided, Decided), "the index has this event as a decision"
         return closed_reply(decided.outcome)
+
+    async def fill_status(self, status: pb.ChainStatus, tip: bytes) -> None:
+        """Call `add_settlements` from the event loop. `tip` is the digest of the chain's last durable block.
+
+        A node can have a hundred idle chains, so this wakes the thread only after a new block.
+        """
+        known = self._settlements
+        if known is not None and known[0] == tip:
+            status.MergeFrom(known[1])
+        else:
+            await asyncio.wrap_future(self.submit(self.add_settlements, status))
 
     def add_settlements(self, status: pb.ChainStatus) -> None:
         """Add the settlements of the chain to `status`. The result is computed only once per block."""

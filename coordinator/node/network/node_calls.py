@@ -110,8 +110,8 @@ class NodeCalls:
         reply: pb.StatusReply = await self.again(lambda client: client.call("GetStatus", pb.StatusRequest(), 5.0))
         return reply
 
-    async def ready(self) -> tuple[str, ...]:
-        """Wait until the chain finalizes blocks and all nodes are connected.
+    async def ready(self, *, all_chains: bool = False) -> tuple[str, ...]:
+        """Wait until the chain, or every chain of the node, finalizes blocks and all nodes are connected.
 
         After `_GATHER_S` seconds, stop waiting for nodes to connect. Return the names of the nodes that are not
         connected.
@@ -119,7 +119,7 @@ class NodeCalls:
         deadline = time.monotonic() + _GATHER_S
         while True:
             reply = await self.status()
-            height = next(chain.height for chain in reply.chains if chain.name == self.genesis.name)
+            height = min(chain.height for chain in reply.chains if all_chains or chain.name == self.genesis.name)
             absent = tuple(peer.name for peer in reply.peers if not peer.connected)
             if height >= 1 and (not absent or time.monotonic() > deadline):
                 return absent
