@@ -15,16 +15,11 @@ from coordinator.interval.chain.exchange import max_amount
 from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.chain.hub_exchange import Exchanges
 from coordinator.interval.chain.hub_state import Running
-from coordinator.interval.statements.decisions import Agreed
+from coordinator.interval.statements.decisions import ROUNDING_MAX, Agreed
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.errors import Rejected
 
 END_EVENT = "interval_end"
-_ROUNDING_MAX = 64
-"""The rounding error allowed per transfer, in micro-units. Apart from this error, transfers must sum to zero.
-
-The error grows with the tie-lines inside a member, which the hubs of a tree do not know. Their validators check it.
-"""
 
 
 def reserve_collateral(books: HubIntervals, interval: Interval, number: int) -> None:
@@ -51,7 +46,8 @@ def check_agreement(books: HubIntervals, running: Running, message: Agreed) -> N
     if tuple(item.name for item in message.regions) != parameters.regions:
         raise Rejected("malformed", "an agreement must have one transfer for each region, in the order of genesis")
     items = (*message.regions, *message.owners)
-    if books.tree is None and abs(sum(item.amount for item in items)) > _ROUNDING_MAX * len(items):
+    # In a tree, the remainder grows with the tie-lines inside members, so only the validators can judge it.
+    if books.tree is None and abs(sum(item.amount for item in items)) > ROUNDING_MAX * len(items):
         raise Rejected("unbalanced", "the transfers of an agreement must sum to zero, except for rounding")
     for number, item in enumerate(message.regions):
         if (number not in running.excluded or number in held) and -item.amount > books.collateral_of(number):

@@ -12,6 +12,7 @@ decision          It must equal the validator's own.
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
@@ -20,6 +21,8 @@ from coordinator.interval.chain.hub_state import FOLLOWING
 from coordinator.interval.party.fallback import stand_in
 from coordinator.interval.party.region_party import UNUSABLE, message_interval
 from coordinator.interval.statements.decisions import (
+    ROUNDED_FLOWS,
+    ROUNDING_MAX,
     Agreed,
     Blamed,
     Committed,
@@ -220,7 +223,10 @@ class HubParty:
         if uncovered:
             return Blamed(tuple(uncovered), f"would owe more than the reserved collateral of {self._known.collateral}")
         regions = tuple(Transfer(transfer.region, transfer.total) for transfer in money.transfers)
-        owners = tuple(Transfer(owner, amount) for owner, amount in sorted(money.link_receipts.items()))
+        receipts = Counter(money.link_receipts)
+        if abs(money.rounding) > ROUNDING_MAX * (len(regions) + len(receipts)):
+            receipts[ROUNDED_FLOWS] += money.rounding
+        owners = tuple(Transfer(owner, amount) for owner, amount in sorted(receipts.items()))
         agreement = decision.agreement
         numbers = (agreement.objective_micro_per_h, agreement.gap_micro_per_h)
         ties = self._tie_schedules(hub.public_outcome()) if self._known.meters_ties else ()

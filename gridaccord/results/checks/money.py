@@ -11,6 +11,7 @@ from collections import Counter
 from coordinator.escrow.protocol.types import NEUTRAL, Leg, Outcome
 from coordinator.interval.chain.hub_exchange import AmountsDue
 from coordinator.interval.chain.region import RegionIntervals
+from coordinator.interval.statements.decisions import ROUNDED_FLOWS
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.formats.records import ESCROW, Escrow
 from coordinator.ledger.machine.accounts import balance
@@ -19,7 +20,7 @@ from gridaccord.results.checks.bill_rules import credit_micro
 from gridaccord.results.checks.contract_rules import settled_intervals
 from gridaccord.results.checks.economy import check_certificates, check_contracts, check_deliveries, check_shipped_money
 from gridaccord.results.checks.energy import check_energy
-from gridaccord.results.checks.transfer_rules import exchange_micro, tie_schedules, transfers_micro
+from gridaccord.results.checks.transfer_rules import exchange_micro, rounding_micro, tie_schedules, transfers_micro
 from gridaccord.results.checks.verdict import Check
 from gridaccord.results.collect import RunRecord
 from gridaccord.results.hub_history import EndedInterval, HubHistory, Netting, Purpose
@@ -28,7 +29,7 @@ from gridaccord.results.run_ledgers import ChainFile
 
 _MICRO, _WH = "micro-units", "Wh"
 _ROUNDING_MAX = 64
-"""An interval's transfers must sum to zero, apart from a rounding error of this many micro-units per party."""
+"""An interval's transfers must sum to zero, apart from rounded flows and this many micro-units per party."""
 
 
 class MoneyChecks:
@@ -82,12 +83,14 @@ class MoneyChecks:
         regions, owners = transfers_micro(public, agreement.outcome, ended.ties_out, interval.duration_s)
         for item in agreement.agreed.regions:
             self.transfers.add_deviation(abs(regions[item.name] - item.amount), interval, item.name, "transfer")
-        items = (*agreement.agreed.regions, *agreement.agreed.owners)
+        of_links = [item for item in agreement.agreed.owners if item.name != ROUNDED_FLOWS]
+        items = (*agreement.agreed.regions, *of_links)
         left = sum(item.amount for item in items)
-        is_rounding = abs(left) <= _ROUNDING_MAX * len(items)
+        of_flows = rounding_micro(public, agreement.outcome, ended.ties_out, interval.duration_s)
+        is_rounding = abs(left) <= _ROUNDING_MAX * len(items) + of_flows
         problem = f"the sum is {left} micro-units, which is too far from zero to be a rounding error"
         self.zero_sum.add_condition(is_rounding, interval, "", "transfers of an agreement", problem)
-        agreed = Counter({item.name: item.amount for item in agreement.agreed.owners})
+        agreed = Counter({item.name: item.amount for item in of_links})
         for owner in owners.keys() | agreed.keys():
             self.transfers.add_deviation(abs(owners[owner] - agreed[owner]), interval, "", f"links of {owner}")
 

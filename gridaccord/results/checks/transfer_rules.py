@@ -83,6 +83,16 @@ def transfers_micro(
     return regions, owners
 
 
+def rounding_micro(public: PublicNetwork, outcome: PublicOutcome, ties_out: Collection[str], duration_s: int) -> int:
+    """Return what one watt on every tie-line is worth. Rounded flows leave a smaller remainder in the transfers."""
+    price, after_outages = outcome.boundary_price.tolist(), _prices_after_outages(outcome)
+    worth = sum(
+        abs(price[tie.near] - price[tie.far]) + abs(tie.shadow_price + after_outages[TIE, tie.name])
+        for tie in ties_in_service(public, outcome, ties_out)
+    )
+    return _micro(worth, duration_s)
+
+
 def _prices_after_outages(outcome: PublicOutcome) -> Counter[tuple[int, str]]:
     """Return the shadow price that the limits after outages put on each line, by its owner and name."""
     names = [(one.owner, tie_name(one.branch) if one.owner == TIE else one.branch) for one in outcome.flowgates]

@@ -4,11 +4,14 @@ from __future__ import annotations
 
 from functools import cache
 from pathlib import Path
+from random import Random
+
+import pytest
 
 from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.chain.hub_exchange import Exchanges
 from coordinator.interval.chain.region import RegionIntervals
-from coordinator.interval.statements.decisions import TieSchedule
+from coordinator.interval.statements.decisions import ROUNDED_FLOWS, TieSchedule
 from coordinator.interval.statements.schedules import Curve, Metered
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.machine.invariants import check_books
@@ -17,9 +20,12 @@ from coordinator.market.clearing import Problem
 from coordinator.market.costs import DEFAULT_SEGMENTS
 from coordinator.market.fixed_point import divide_half_even
 from coordinator.market.offers import build_book, tabulate
+from gridaccord.results.checks.transfer_rules import rounding_micro
 from gridaccord.scenario.cases import interval_demand_w, interval_offers, run_intervals
 from tests.coordinator.interval.interval_chain import COLLATERAL
 from tests.coordinator.interval.interval_support import HUB_NUMBERS, RULES, IntervalNet
+from tests.coordinator.interval.tree.support import OPENS_S, curves
+from tests.support.random_grids import Recipe, make_market
 from topology.case_files import choose_regions, read_case
 from topology.dc import build_dc_network
 from topology.regions import RegionCut, cut_network
@@ -285,3 +291,20 @@ def test_energy_of_an_hour_without_any_offer_waits_for_the_next_price() -> None:
     offer_all(net, following)
     net.run(following[0])
     assert RegionIntervals.of(net.regions[0].state.view).period(following[0]).from_s == empty[0].start_s
+
+
+@pytest.mark.parametrize("seed", [1, 2])
+def test_regions_agree_while_demand_is_shed_behind_congested_lines(seed: int) -> None:
+    """Regression: at 10,000 per MWh, half a watt on a tie-line is worth more than the hub allows for rounding."""
+    random = Random(seed)
+    buses, extra_lines, supply = random.randint(8, 24), random.randint(2, 12), random.choice([0.8, 1.8])
+    market = make_market(Recipe(seed=seed, buses=buses, extra_lines=extra_lines, regions=3, supply_over_demand=supply))
+    cut, interval = market.cut(), Interval(OPENS_S, 3600)
+    regions = [curves(market)[name] for name in cut.interconnection.region_names]
+    net = IntervalNet(cut, [{name: bus for name, (bus, _) in own.items()} for own in regions], OPENS_S)
+    offer_all(net, (interval, regions, 0))
+    net.run(interval)
+    assert objective(net) == [pytest.approx(solve_central(market.problem()).objective_micro_per_h, rel=1e-6)]
+    ((name, remainder),) = ((one.name, one.amount) for one in net.agreements()[0].owners)
+    assert name == ROUNDED_FLOWS
+    assert 64 * 3 < abs(remainder) <= rounding_micro(net.public, net.hub_duties["v0"].outcome, (), 3600)
