@@ -50,6 +50,7 @@ _SLOW = (
     "gridaccord/runner/test_gateway_batches.py",
     "gridaccord/runner/test_overlap.py",
     "gridaccord/runner/test_processes.py",
+    "gridaccord/runner/test_groups.py",
     "gridaccord/backup/test_joining.py",
     "coordinator/interval/test_bounded_state.py",
     "gridaccord/sweep/test_long_horizons.py",

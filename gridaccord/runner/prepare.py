@@ -20,7 +20,7 @@ from gridaccord.runner.run_market import store_market, stored_market
 from gridaccord.scenario.case_plan import case_intervals
 from gridaccord.scenario.consortium import write_consortium
 from gridaccord.scenario.grid_changes import grid_changes
-from gridaccord.scenario.groups import can_begin, check_steady, groups_of
+from gridaccord.scenario.groups import can_begin, check_fits, groups_of
 from gridaccord.scenario.market import ScenarioMarket, market_of, stores_of
 from gridaccord.scenario.scenario import FaultKind, Scenario, meters_ties
 from topology.case_files import read_case
@@ -45,7 +45,7 @@ def prepare(scenario: Scenario, folder: RunFolder, *, resume: bool) -> Run:
     groups = groups_of(scenario, market.case.grid, market.region_of_site)
     _check_silence(scenario, groups, len(market.regions), len(market.intervals))
     changes = grid_changes(market.case.grid, market.region_of_site, market.intervals, scenario.faults)
-    check_steady(scenario, groups, has_changes=bool(changes or market.outages))
+    check_fits(scenario, groups, has_changes=bool(changes or market.outages))
     ties = {region: _metered_ties(scenario, market, region) for region in market.regions}
     planned_stores, days = [site.store for site in market.parameters.stores], []
     if not has_begun:

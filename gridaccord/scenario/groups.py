@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Container, Mapping
 
+from coordinator.interval.chain.hub_books import HELD
 from coordinator.market.tree.layout import TOP, Groups, Tree, check_supported, grouped, named
 from coordinator.node.setup.errors import ConfigurationError
 from gridaccord.scenario.scenario import OUTAGES, Scenario, meters_ties
@@ -34,12 +35,14 @@ def groups_of(scenario: Scenario, grid: Grid, region_of_site: Mapping[str, str])
     return named(grouped(whole, tree) if isinstance(tree, int) else tree, whole.region_names)
 
 
-def check_steady(scenario: Scenario, groups: Groups, *, has_changes: bool) -> None:
+def check_fits(scenario: Scenario, groups: Groups, *, has_changes: bool) -> None:
     """Raise ConfigurationError if a run with groups needs what their chains lack. `has_changes` is about the grid."""
     for number, fault in enumerate(scenario.faults if len(groups) > 1 else ()):
         if fault.kind in OUTAGES or meters_ties([fault]):
             problem = f"groups of regions do not support {fault.kind}"
             raise ConfigurationError(f"faults[{number}]: {problem}; remove the fault, or the key `groups`")
+    if len(groups) > 1 and scenario.market.fallback == HELD:
+        raise ConfigurationError("market: groups of regions do not support `fallback: held`; remove it, or `groups`")
     if len(groups) > 1 and has_changes:
         remedy = "list the series of ratings and outages under `ignore_series`, or remove the key `groups`"
         raise ConfigurationError(f"groups: the grid of a tree cannot change; {remedy}")

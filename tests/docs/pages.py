@@ -60,6 +60,7 @@ LONG_WALKS = [
     ["guides/gateway"],
     ["guides/web"],
     ["guides/day-ahead"],
+    ["guides/groups"],
 ]
 """Pages that are read one after another, in the same folder."""
 
