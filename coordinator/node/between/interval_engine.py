@@ -128,6 +128,7 @@ class IntervalEngine:
         self._targets = targets
         """Maps (id of the signing chain, id of the receiving chain) to the receiving chain."""
         self._signers = {key: self._statement_signer(signer, *key, side) for key, side in targets.items()}
+        self._seen_root = b""
         self._under_way: set[tuple[int, Topic, bytes]] = set()
         self.fault = ""
         """The reason why this node cannot sign statements now, or an empty string."""
@@ -189,8 +190,10 @@ class IntervalEngine:
             self._follow_group(duty, is_new)
         elif is_new and duty is not None:
             self._follow_hub(duty)
+        # An empty block of the hub changes nothing for a region, and there can be many regions.
+        seen_root, self._seen_root = self._seen_root, self._hub.state.header.state_root
         for seat in self.seats:
-            if is_new or seat.blocks:
+            if self._seen_root != seen_root or seat.blocks:
                 self._follow_region(seat)
         self._log_fault()
         for peer, message in received:
