@@ -81,14 +81,15 @@ class Commits:
 
     def send(self, effect: Broadcast | Send | SendPayload, recipients: Sequence[bytes], data: bytes) -> None:
         """Send a message once all earlier writes are durable."""
-        batch = self._batch
+        # If `release` referred to its batch, the two would form a cycle, and the batch would outlive its write.
+        check = self._batch.check
 
         def release() -> None:
-            batch.check.before(effect)
+            check.before(effect)
             for peer in recipients:
                 self._post(peer, data)
 
-        batch.releases.append(release)
+        self._batch.releases.append(release)
 
     def flush(self) -> None:
         """Write the batch, unless a write is still running. If there is nothing to write, send the messages at once."""

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+import gc
+import weakref
 from collections.abc import Callable, Coroutine
 from concurrent.futures import Future
 from pathlib import Path
@@ -141,3 +143,28 @@ def test_a_payload_can_be_read_while_it_waits_for_the_disk_and_the_last_change_w
         assert set(written.drop_payloads) == {b"kept", b"gone", b"dropped"}
 
     run(scenario)
+
+
+def test_a_written_batch_is_freed_without_the_garbage_collector() -> None:
+    """Regression: a batch and its messages formed a cycle, which kept blocks, states and readings in memory."""
+
+    class Payload(bytearray):
+        """Allows weak references."""
+
+    async def scenario(bench: Bench) -> None:
+        payload = Payload(b"1")
+        kept = weakref.ref(payload)
+        bench.commits.store(b"digest", payload)  # type: ignore[arg-type]
+        bench.send(b"vote")
+        del payload
+        await bench.flush()
+        await bench.disk.finish()
+        bench.disk.batches.clear()
+        assert bench.sent == [b"vote"]
+        assert kept() is None
+
+    gc.disable()
+    try:
+        run(scenario)
+    finally:
+        gc.enable()
