@@ -49,6 +49,8 @@ _LOOK_S, _SUBMIT_S, _FINAL_S = 1.0, 5.0, 60.0
 _FIRST_PAUSE_S, _LAST_PAUSE_S = 1.0, 60.0
 _LAG_BLOCKS = 256
 _AHEAD_BLOCKS = 16
+_SIGNATURES_KEPT = 1_024
+"""A follower has no queue of transactions. It meets a signature twice only in the certificates of the newest blocks."""
 _RUN_BLOCKS, _RUN_BYTES = 4096, 16 * PAYLOAD_MAX
 """Limits on the number and total size of blocks that a source may send in a row without a certificate."""
 _IN_VAIN = 10
@@ -166,7 +168,7 @@ class FollowedChain:
         self.metrics = metrics
         self._connect = connect
         self._log = log.bind(chain=genesis.name)
-        self.machine = machine_of(genesis, MODULES, RememberedSignatures(Ed25519Scheme()))
+        self.machine = machine_of(genesis, MODULES, RememberedSignatures(Ed25519Scheme(), _SIGNATURES_KEPT))
         self.ledger = FollowedLedger(folder, genesis, self.machine)
         self.outcomes = Outcomes()
         self.new_block = asyncio.Event()

@@ -88,7 +88,7 @@ from protos.gridaccord.v1 import service_pb2 as pb
 _INPUTS_PER_TURN = 64
 _TRANSACTIONS_PER_TURN = 16
 _LONGEST_INTERVAL_S = 86_400
-_FORGET_BLOCKS = 256
+_FORGET_BLOCKS, _SIGNATURE_BLOCKS = 256, 16
 
 Post = Callable[[bytes, bytes], None]
 """Sends bytes to the peer with the given public key."""
@@ -415,16 +415,23 @@ class ChainHost:
             self.metrics.finalized_own(time.perf_counter() - started)
         if header.height % _FORGET_BLOCKS == 0 and not self._commits.is_expecting:
             self._forget()
+        self._age_signatures(header.height)
         self._report_waiting()
 
+    def _age_signatures(self, height: int) -> None:
+        """Forget old signatures every few blocks. Keep them longer while their transactions wait for a block."""
+        if height % _SIGNATURE_BLOCKS == 0:
+            _, arrival_height = self.mempool.oldest or ("", height)
+            if arrival_height >= height - _SIGNATURE_BLOCKS or height % _FORGET_BLOCKS == 0:
+                self.scheme.age()
+
     def _forget(self) -> None:
-        """Drop unused payloads, expired transactions and old signatures. `_deliver` calls this now and then.
+        """Drop unused payloads and expired transactions. `_deliver` calls this now and then.
 
         A payload that was stored long ago may still be in use. For example, a node that catches up stores the newest
         block's payload first, but delivers that block last.
         """
         self.mempool.drop_expired(self.execution.delivered)
-        self.scheme.age()
         # Also keep payloads whose `PayloadStored` input is still queued: consensus is about to use them.
         coming = (event.digest for event in self._answers if isinstance(event, PayloadStored))
         in_use = {*self.core.payloads_in_use, *coming}
