@@ -29,9 +29,10 @@ class Transcript:
     hub_messages: dict[Topic, HubMessage] = field(default_factory=dict)
     """Messages of the hub's validators."""
     digests: FIFOCache[int, bytes] = field(default_factory=lambda: FIFOCache(_DIGESTS_KEPT))
-    """Digests of the last blocks' headers, by height."""
+    """Digests of the last blocks' headers, by height. They include the block that closed the current gate."""
     now: Moment = field(default_factory=Moment)
     """The last block."""
+    _hub_message_height: int = field(default=0, init=False)
 
     def add(self, blocks: Iterable[FinalBlock]) -> list[Statement]:
         """Add the next final blocks of the hub. Return their statements."""
@@ -48,6 +49,11 @@ class Transcript:
         return found
 
     def _add_hub_message(self, topic: Topic, message: bytes) -> None:
+        if all(known.interval < topic.interval for known in self.hub_messages):
+            # The hub couples one interval at a time, so this gate closed after the last message on an earlier interval.
+            for height in [height for height in self.digests if height < self._hub_message_height]:
+                del self.digests[height]
+        self._hub_message_height = self.now.height
         for earlier in _earlier(self.hub_messages, topic):
             del self.hub_messages[earlier]
         self.hub_messages[topic] = decode_hub_message(message)

@@ -6,6 +6,7 @@ from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.chain.hub_state import Running
 from coordinator.interval.party.hub_party import GateClosure, HubKnowledge, HubParty
 from coordinator.interval.party.region_party import RegionKnowledge, RegionParty
+from coordinator.interval.party.transcript import Transcript
 from coordinator.interval.statements.decisions import Committed, Computed
 from coordinator.interval.statements.schedules import Curve
 from coordinator.interval.statements.topics import Step, Topic
@@ -54,6 +55,22 @@ def test_an_attempt_can_outlast_the_stored_block_digests() -> None:
     net.run(day[1][0])
     assert abs(objective(net)[-1] - day[1][2]) <= 1e-6 * day[1][2]
     assert HubIntervals.of(net.hub.state.view).absent == ()
+
+
+def test_a_transcript_drops_the_digests_of_earlier_intervals_but_not_that_of_the_gate() -> None:
+    net, day = net_of(3)
+    for hour in day:
+        offer_all(net, hour)
+        net.run(hour[0])
+    transcript, gates = Transcript(), set[int]()
+    for final in net.hub.blocks:
+        transcript.add([(final.block, final.applied.receipts)])
+        running = HubIntervals.of(final.applied.state.view).running
+        if running is not None and running.gate_height:
+            gates.add(running.gate_height)
+            assert running.gate_height in transcript.digests
+    assert len(gates) == 3
+    assert min(transcript.digests) > sorted(gates)[1]
 
 
 def test_after_an_unusable_commitment_validators_sign_only_the_blame() -> None:
