@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import threading
-from collections import deque
+from array import array
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from wsgiref.simple_server import WSGIRequestHandler, WSGIServer
 
@@ -72,6 +73,26 @@ class NodeMetrics:
         self.absent.labels(chain).set(absent)
 
 
+class Samples:
+    """The latest durations in seconds, oldest first. They take the same 32 kB from the start."""
+
+    def __init__(self) -> None:
+        self._ring = array("d", [0.0]) * _SAMPLES
+        self._count = 0
+
+    def append(self, seconds: float) -> None:
+        """Add a duration. If the ring is full, it replaces the oldest one."""
+        self._ring[self._count % _SAMPLES] = seconds
+        self._count += 1
+
+    def __len__(self) -> int:
+        return min(self._count, _SAMPLES)
+
+    def __iter__(self) -> Iterator[float]:
+        end = self._count % _SAMPLES
+        return iter(self._ring[end : len(self)] + self._ring[:end])
+
+
 class ChainMetrics:
     """The metrics of one chain."""
 
@@ -84,8 +105,8 @@ class ChainMetrics:
         self._height = node.height.labels(chain)
         self._finality = node.finality.labels(chain)
         self._sync = node.sync.labels(chain)
-        self.finality_samples: deque[float] = deque(maxlen=_SAMPLES)
-        self.sync_samples: deque[float] = deque(maxlen=_SAMPLES)
+        self.finality_samples = Samples()
+        self.sync_samples = Samples()
 
     def synced(self, seconds: float) -> None:
         """Count a durable write that took this long."""
@@ -104,7 +125,7 @@ class ChainMetrics:
         self.transactions += transactions
 
 
-def percentile(samples: deque[float], share: float) -> float:
+def percentile(samples: Iterable[float], share: float) -> float:
     """Return the percentile of the samples at `share` (0 to 1), or 0 without samples."""
     ordered = sorted(samples)
     return ordered[min(len(ordered) - 1, int(share * len(ordered)))] if ordered else 0.0

@@ -1,4 +1,4 @@
-"""Callers of the page with the metrics cannot use up the node's threads and files."""
+"""Metrics take a fixed amount of memory, and callers of their page cannot use up the node's threads and files."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ import pytest
 from prometheus_client import CollectorRegistry
 
 from actors.cluster.machines.ports import free_ports
-from coordinator.node.setup.metrics import PageCaller, metrics_page
+from coordinator.node.setup.metrics import PageCaller, Samples, metrics_page, percentile
 
 
 @pytest.fixture
@@ -38,3 +38,12 @@ def test_callers_beyond_the_limit_are_disconnected_at_once(monkeypatch: pytest.M
     with urllib.request.urlopen(f"http://127.0.0.1:{port}/metrics", timeout=5) as page:
         assert page.status == 200
     assert free.acquire(timeout=5), "the caller is gone"
+
+
+@pytest.mark.parametrize("count", [0, 3, 4096, 5000, 8192])
+def test_samples_are_the_latest_durations_in_order(count: int) -> None:
+    samples, latest = Samples(), list(range(count))[-4096:]
+    for seconds in range(count):
+        samples.append(seconds)
+    assert (list(samples), len(samples)) == (latest, len(latest))
+    assert percentile(samples, 0.5) == (latest[len(latest) // 2] if latest else 0.0)
