@@ -303,7 +303,8 @@ def offset_at(offsets: Sequence[Offset], at_s: int) -> int:
 
 def month_of(offsets: Sequence[Offset], at_s: int) -> int:
     """Return the month in local time as one number: year * 12 + month, where January is 0."""
-    local = _calendar(at_s + offset_at(offsets, at_s))
+    # All times of a day share one entry of the cache.
+    local = _calendar((at_s + offset_at(offsets, at_s)) // _DAY_S * _DAY_S)
     return local["year"] * 12 + local["month"] - 1
 
 

@@ -8,7 +8,7 @@ import pytest
 
 from coordinator.economy.prices import Prices
 from coordinator.economy.templates import TEMPLATES
-from coordinator.economy.terms import PPM, Terms, facts, offsets_of, payment
+from coordinator.economy.terms import PPM, Offset, Terms, _calendar, facts, month_of, offsets_of, payment
 from coordinator.interval.chain.region_records import Position
 from coordinator.interval.statements.topics import Interval
 from tests.coordinator.ledger.support import MILLION
@@ -133,3 +133,11 @@ def test_a_plant_is_shared_in_fixed_parts_or_by_preference() -> None:
     plant, small, large = (position(energy_wh, 40 * MILLION) for energy_wh in (8_000, -1_000, -5_000))
     assert [pays("community_fixed", member, plant) for member in (small, large)] == [30_000, 60_000]
     assert [pays("community_ranked", large, plant, *[large] * ahead) for ahead in range(3)] == [150_000, 90_000, 0]
+
+
+def test_the_months_of_all_intervals_of_a_day_take_one_entry_of_the_cache() -> None:
+    offsets, february_s = (Offset(0, 3600),), 1_769_900_400  # Local midnight on 1 February 2026.
+    _calendar.cache_clear()
+    assert {month_of(offsets, february_s + 300 * number) for number in range(288)} == {2026 * 12 + 1}
+    assert _calendar.cache_info().currsize == 1
+    assert month_of(offsets, february_s - 1) == 2026 * 12
