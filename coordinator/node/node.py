@@ -43,7 +43,7 @@ from coordinator.node.setup.identity import read_identity
 from coordinator.node.setup.log import Log
 from coordinator.node.setup.members import validator_of
 from coordinator.node.setup.metrics import ChainMetrics, NodeMetrics, metrics_page
-from coordinator.node.setup.pauses import shorten_pauses
+from coordinator.node.setup.pauses import return_free_memory, shorten_pauses
 from protos.gridaccord.v1 import service_pb2 as pb
 
 _BLOCK_REPLY_BYTES = 8 * 2**20
@@ -276,7 +276,7 @@ class Node:
         tasks += [loop.create_task(chain.run()) for chain in self._followed.values()]
         tasks += [loop.create_task(self._accuse(host)) for host in self._hosts.values()]
         tasks += [loop.create_task(self._watch()), loop.create_task(_until(stopping))]
-        tasks.append(loop.create_task(self._interregional.run()))
+        tasks += [loop.create_task(self._interregional.run()), loop.create_task(return_free_memory())]
         done, pending = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
         for task in pending:
             task.cancel()

@@ -1,4 +1,4 @@
-"""Keeps Python's garbage collector from stalling a node for seconds.
+"""Keeps Python's garbage collector from stalling a node for seconds, and returns free memory to the system.
 
 A full collection visits all objects, and a large ledger has millions of them in memory. Visiting the ledger's objects
 is useless: the collector frees only reference cycles, and these objects form none.
@@ -6,10 +6,13 @@ is useless: the collector frees only reference cycles, and these objects form no
 
 from __future__ import annotations
 
+import asyncio
+import ctypes
 import gc
 import time
 
 _LONG_S = 0.1
+_TRIM_S = 10.0
 
 
 class _Freezer:
@@ -36,3 +39,16 @@ def shorten_pauses() -> None:
         gc.callbacks.append(_FREEZER)
         # Imported modules are never freed, and scanning their objects takes as long as making several blocks.
         gc.freeze()
+
+
+async def return_free_memory() -> None:
+    """Return the heap's free pages to the operating system now and then, until cancelled. Only glibc needs this.
+
+    A node's threads allocate from many arenas, and glibc keeps the free pages in the middle of each. The process would
+    therefore grow until every arena has reached its own peak.
+    """
+    trim = getattr(ctypes.CDLL(None), "malloc_trim", None)
+    while True:
+        await asyncio.sleep(_TRIM_S)
+        if trim is not None:
+            await asyncio.to_thread(trim, ctypes.c_size_t(0))

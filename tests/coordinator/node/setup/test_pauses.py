@@ -1,0 +1,27 @@
+"""A node returns free memory where the C library can, and keeps running where it cannot."""
+
+from __future__ import annotations
+
+import asyncio
+import ctypes
+from types import SimpleNamespace
+
+import pytest
+
+from coordinator.node.setup import pauses
+
+
+@pytest.mark.parametrize("is_glibc", [True, False])
+def test_returning_free_memory_never_ends_by_itself(monkeypatch: pytest.MonkeyPatch, is_glibc: bool) -> None:
+    calls, rounds = list[ctypes.c_size_t](), iter(range(3))
+
+    async def sleep(_: float) -> None:
+        if next(rounds, None) is None:
+            raise TimeoutError
+
+    library = SimpleNamespace(malloc_trim=calls.append) if is_glibc else SimpleNamespace()
+    monkeypatch.setattr(ctypes, "CDLL", lambda _: library)
+    monkeypatch.setattr(asyncio, "sleep", sleep)
+    with pytest.raises(TimeoutError):
+        asyncio.run(pauses.return_free_memory())
+    assert len(calls) == (3 if is_glibc else 0)
