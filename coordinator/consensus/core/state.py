@@ -24,7 +24,7 @@ from coordinator.consensus.journal import Record, VoteRecord
 from coordinator.consensus.messages import Message
 from coordinator.consensus.signing import Scheme, Signer
 
-STORED_PAYLOADS = 1024
+STORED_PAYLOADS = 256
 """Number of stored payloads whose digests are remembered. If a digest is forgotten, its payload is requested again."""
 
 
