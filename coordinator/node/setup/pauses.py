@@ -13,6 +13,8 @@ import time
 
 _LONG_S = 0.1
 _TRIM_S = 10.0
+_M_TRIM_THRESHOLD, _M_MMAP_THRESHOLD = -1, -3
+_FREE_END_BYTES, _MAPPED_BYTES = 128 * 2**10, 32 * 2**20
 
 
 class _Freezer:
@@ -42,13 +44,19 @@ def shorten_pauses() -> None:
 
 
 async def return_free_memory() -> None:
-    """Return the heap's free pages to the operating system now and then, until cancelled. Only glibc needs this.
+    """Return the heap's free pages to the operating system, until cancelled. Only glibc needs this.
 
-    A node's threads allocate from many arenas, and glibc keeps the free pages in the middle of each. The process would
-    therefore grow until every arena has reached its own peak.
+    A node's threads allocate from many arenas, and glibc keeps free pages in the middle and at the end of each. The
+    process would therefore grow until every arena has reached its own peak.
     """
-    trim = getattr(ctypes.CDLL(None), "malloc_trim", None)
+    library = ctypes.CDLL(None)
+    is_glibc = hasattr(library, "malloc_trim")
+    if is_glibc:
+        # `malloc_trim` skips the end of a thread's arena. `free` trims it, but by default at an ever larger threshold.
+        library.mallopt(_M_TRIM_THRESHOLD, _FREE_END_BYTES)
+        # The call above also fixes this threshold. At a low one, each large array would need new pages.
+        library.mallopt(_M_MMAP_THRESHOLD, _MAPPED_BYTES)
     while True:
         await asyncio.sleep(_TRIM_S)
-        if trim is not None:
-            await asyncio.to_thread(trim, ctypes.c_size_t(0))
+        if is_glibc:
+            await asyncio.to_thread(library.malloc_trim, ctypes.c_size_t(0))

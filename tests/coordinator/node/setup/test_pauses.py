@@ -19,7 +19,7 @@ def test_returning_free_memory_never_ends_by_itself(monkeypatch: pytest.MonkeyPa
         if next(rounds, None) is None:
             raise TimeoutError
 
-    library = SimpleNamespace(malloc_trim=calls.append) if is_glibc else SimpleNamespace()
+    library = SimpleNamespace(malloc_trim=calls.append, mallopt=lambda *_: 1) if is_glibc else SimpleNamespace()
     monkeypatch.setattr(ctypes, "CDLL", lambda _: library)
     monkeypatch.setattr(asyncio, "sleep", sleep)
     with pytest.raises(TimeoutError):
