@@ -147,6 +147,12 @@ class Device(Record):
     def key(device: str) -> bytes:
         return DEVICE + device.encode()
 
+    @staticmethod
+    def start_of(owner: str) -> bytes:
+        """Return the bytes with which the records of an owner's devices begin, and no others."""
+        name = owner.encode()
+        return len(name).to_bytes(2) + name
+
 
 @dataclass(frozen=True, slots=True)
 class KeyHolder(Record):

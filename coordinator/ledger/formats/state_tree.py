@@ -17,14 +17,17 @@ To look up a key, start at the root. At each inner node, the key's bit at the st
 key's leaf therefore proves that the key is absent. Trees are immutable and share their nodes. A write copies one path,
 and only copied nodes are hashed again when `root` is read.
 
-A subtree can be paged out. Only its hash stays in memory, and its entries are loaded whenever a lookup reaches it.
+A subtree can be paged out. Only its hash stays in memory, and its entries are loaded whenever a lookup reaches it. A
+small subtree can also be packed: its entries stay in memory as one string of bytes, in a fifth of the room.
 """
 
 from __future__ import annotations
 
 import hashlib
+import marshal
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
+from functools import lru_cache
 from itertools import pairwise
 from typing import Annotated
 
@@ -43,6 +46,8 @@ _BITS = 9
 DEPTH_MAX = KEY_MAX * _BITS + 1
 _PAGE_MIN, _PAGE_MAX = 16, 128
 """The number of entries in a page."""
+_PACKED_MIN, _PACKED_MAX = 4, 32
+"""The number of entries in a packed subtree. A lookup decodes all of them."""
 
 Entry = tuple[bytes, bytes]
 LoadPage = Callable[[], "StateTree"]
@@ -80,6 +85,30 @@ class _Paged(_Inner):
 
     def __getattr__(self, side: str) -> object:
         return getattr(self._load().part(b""), side)
+
+
+class _Packed(_Inner):
+    """An inner node whose subtree is a string of bytes. Reading `zero` or `one` builds its nodes again."""
+
+    __slots__ = ("_data",)
+
+    def __init__(self, bit: int, hashed: bytes, entries: Sequence[Entry]) -> None:
+        self.bit = bit
+        self.hash = hashed
+        self._data = marshal.dumps(dict(entries))
+
+    def entries(self) -> dict[bytes, bytes]:
+        """Return the entries, sorted by key."""
+        found: dict[bytes, bytes] = marshal.loads(self._data)
+        return found
+
+    def __getattr__(self, side: str) -> object:
+        return getattr(_unpacked(self), side)
+
+
+@lru_cache(16)
+def _unpacked(node: _Packed) -> object:
+    return tree_of(node.entries().items()).part(b"")
 
 
 _Node = _Leaf | _Inner
@@ -122,8 +151,18 @@ class StateTree:
         self.secret = secret
 
     def get(self, key: bytes) -> bytes | None:
-        leaf = _nearest(self._root, key)
-        return leaf.value if leaf is not None and leaf.key == key else None
+        node = self._root and _holder(self._root, key, DEPTH_MAX)
+        if type(node) is _Packed:
+            return node.entries().get(key)
+        return node.value if type(node) is _Leaf and node.key == key else None
+
+    def get_each(self, keys: Iterable[bytes]) -> Iterator[bytes | None]:
+        """Yield `get` of each key. This is much faster for packed entries whose keys come in their order."""
+        near: dict[bytes, bytes] = {}
+        for key in keys:
+            if key not in near and type(node := self._root and _holder(self._root, key, DEPTH_MAX)) is _Packed:
+                near = node.entries()
+            yield near.get(key) or self.get(key)
 
     def set(self, key: bytes, value: bytes) -> StateTree:
         """Return the tree with this entry."""
@@ -187,6 +226,16 @@ class StateTree:
 
         All trees that share these nodes lose them, but no tree's content changes. Other threads may read meanwhile.
         """
+        self._shrink(prefix, _PAGE_MIN, _PAGE_MAX, lambda bit, hashed, entries: _Paged(bit, hashed, save(entries)))
+
+    def pack(self, prefix: bytes) -> None:
+        """Pack the entries under a prefix. As with `page_out`, no tree's content changes, and threads may read."""
+        self._shrink(prefix, _PACKED_MIN, _PACKED_MAX, _Packed)
+
+    def _shrink(
+        self, prefix: bytes, least: int, most: int, stand_in: Callable[[int, bytes, Sequence[Entry]], _Node]
+    ) -> None:
+        """Replace the largest subtrees under a prefix that have `least` to `most` entries."""
         if self._root is None or not any(self.items(prefix)):
             return
         top = _descend(self._root, prefix, len(prefix) * _BITS)[1]
@@ -196,17 +245,17 @@ class StateTree:
         sizes: dict[int, int] = {}
 
         def size_of(node: _Node) -> int:
-            return 1 if isinstance(node, _Leaf) else sizes.get(id(node), _PAGE_MAX + 1)
+            return 1 if isinstance(node, _Leaf) else sizes.get(id(node), most + 1)
 
-        def paged(node: _Node) -> _Node:
-            if isinstance(node, _Leaf) or not _PAGE_MIN <= size_of(node) <= _PAGE_MAX:
+        def shrunk(node: _Node) -> _Node:
+            if isinstance(node, _Leaf) or not least <= size_of(node) <= most:
                 return node
-            return _Paged(node.bit, _hashed(node, self.secret), save(list(StateTree(node).items())))
+            return stand_in(node.bit, _hashed(node, self.secret), list(StateTree(node).items()))
 
         for fork in reversed(forks):
             sizes[id(fork)] = size_of(fork.zero) + size_of(fork.one)
-            if size_of(fork) > _PAGE_MAX:
-                fork.zero, fork.one = paged(fork.zero), paged(fork.one)
+            if size_of(fork) > most:
+                fork.zero, fork.one = shrunk(fork.zero), shrunk(fork.one)
 
     def items(self, prefix: bytes = b"", after: bytes | None = None) -> Iterator[tuple[bytes, bytes]]:
         """Yield the entries whose key starts with a prefix, sorted by key.
@@ -215,10 +264,16 @@ class StateTree:
         """
         if self._root is None:
             return
-        stack = [_descend(self._root, prefix, len(prefix) * _BITS)[1]] if after is None else _behind(self._root, after)
+        stack = [_holder(self._root, prefix, len(prefix) * _BITS)] if after is None else _behind(self._root, after)
         while stack:
             node = stack.pop()
-            if isinstance(node, _Inner):
+            if type(node) is _Packed:
+                for entry in node.entries().items():
+                    if entry[0].startswith(prefix):
+                        yield entry
+                    elif entry[0] > prefix:
+                        return
+            elif isinstance(node, _Inner):
                 stack += (node.one, node.zero)
             elif node.key.startswith(prefix):
                 yield node.key, node.value
@@ -237,7 +292,7 @@ class StateTree:
 
         If two trees return the same object, they have the same entries under that prefix.
         """
-        return None if self._root is None else _descend(self._root, prefix, len(prefix) * _BITS)[1]
+        return self._root and _holder(self._root, prefix, len(prefix) * _BITS)
 
     @property
     def root(self) -> bytes:
@@ -316,13 +371,13 @@ def _first_difference(left: bytes, right: bytes) -> int:
     return leading // 8 * _BITS + leading % 8 + 1
 
 
-def _nearest(node: _Node | None, key: bytes) -> _Leaf | None:
-    """Follow a key to a leaf.
+def _holder(node: _Node, key: bytes, limit: int) -> _Node:
+    """Follow a key to a leaf, to a packed subtree, or to a node that branches at bit `limit` or later.
 
     `_bit` is inlined here and in `_descend`, because calling it would make ledger reads take twice as long.
     """
     size = len(key)
-    while isinstance(node, _Inner):
+    while (type(node) is _Inner or type(node) is _Paged) and node.bit < limit:
         place, mask = _PLACES[node.bit]
         node = node.one if place < size and (key[place] | 256) & mask else node.zero
     return node
@@ -343,8 +398,8 @@ def _descend(node: _Node, key: bytes, limit: int) -> tuple[list[_Inner], _Node]:
 
 def _behind(root: _Node, key: bytes) -> list[_Node]:
     """Return the nodes that together hold all keys greater than `key`. The last node has the lowest keys."""
-    leaf = _nearest(root, key)
-    assert leaf is not None
+    leaf = _descend(root, key, DEPTH_MAX)[1]
+    assert isinstance(leaf, _Leaf)
     difference = _first_difference(leaf.key, key)
     path, node = _descend(root, key, difference)
     found = [parent.one for parent in path if not _bit(key, parent.bit)]

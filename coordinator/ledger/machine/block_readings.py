@@ -14,7 +14,7 @@ from coordinator.ledger.formats.block import Block, decode_payload
 from coordinator.ledger.formats.messages import parse
 from coordinator.ledger.formats.meter_batch import MeterBatch, same_readings
 from coordinator.ledger.formats.receipt import DONE
-from coordinator.ledger.formats.records import DEVICE, Device
+from coordinator.ledger.formats.records import KEY_SIZE, Device
 from coordinator.ledger.machine.gateway_batches import binds_signatures, vouching_owner
 from coordinator.ledger.machine.handlers import READINGS
 from coordinator.ledger.machine.meter_log import MeterFacts
@@ -35,45 +35,38 @@ def committed_batches(block: Block, applied: Applied) -> list[tuple[int, pb.Read
 
 
 class Devices:
-    """The registered devices of a state. Each is looked up once, and remembered for as long as no device changes."""
+    """The registered devices of a state. Their records are not decoded, which would take longer than finding them."""
 
     def __init__(self, state: LedgerState) -> None:
         self._tree = state.tree
-        self._found: dict[str, Device] = {}
 
     def follow(self, state: LedgerState) -> None:
         """Answer for another state from now on."""
-        if not state.tree.shares(self._tree, DEVICE):
-            self._found = {}
         self._tree = state.tree
 
     def find(self, name: str) -> Device | None:
         """Return a device, or None if it is not registered."""
-        device = self._found.get(name)
-        if device is None and (entry := self._tree.get(Device.key(name))) is not None:
-            device = self._found[name] = Device.decode(entry)
-        return device
+        entry = self._tree.get(Device.key(name))
+        return None if entry is None else Device.decode(entry)
 
     def belongs_to(self, name: str, owner: str | None) -> bool:
         """Return whether a device is registered, and has this owner."""
-        return owner is not None and (device := self.find(name)) is not None and device.owner == owner
+        return not self.foreign([name], owner)
 
     def key(self, name: str) -> bytes | None:
         """Return a device's public key, or None if it is not registered."""
-        device = self.find(name)
-        return None if device is None else device.public_key
+        return self.keys([name])[0]
 
     def keys(self, names: Sequence[str]) -> list[bytes | None]:
         """Return `key` of each device."""
-        return [None if device is None else device.public_key for device in self._find_each(names)]
+        return [entry and entry[-KEY_SIZE:] for entry in self._tree.get_each(map(Device.key, names))]
 
     def foreign(self, names: Sequence[str], owner: str | None) -> list[int]:
         """Return the places of the devices that do not belong to an owner."""
-        return [place for place, device in enumerate(self._find_each(names)) if device is None or device.owner != owner]
-
-    def _find_each(self, names: Sequence[str]) -> list[Device | None]:
-        known = self._found
-        return [known.get(name) or self.find(name) for name in names]
+        if owner is None:
+            return list(range(len(names)))
+        own, entries = Device.start_of(owner), self._tree.get_each(map(Device.key, names))
+        return [place for place, entry in enumerate(entries) if entry is None or not entry.startswith(own)]
 
 
 def device_keys(state: LedgerState) -> Callable[[str], bytes | None]:

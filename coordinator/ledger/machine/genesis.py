@@ -17,8 +17,11 @@ from __future__ import annotations
 
 import hashlib
 import json
-from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+import threading
+import zlib
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from weakref import WeakValueDictionary
 
 from coordinator.consensus.errors import DecodeError
 from coordinator.consensus.header import Header, payload_digest
@@ -42,6 +45,7 @@ from coordinator.ledger.formats.state_tree import UNSALTED, StateTree, tree_of
 from coordinator.ledger.machine import accounts, registry
 from coordinator.ledger.machine.gateway_batches import check_choice
 from coordinator.ledger.machine.invariants import check_books
+from coordinator.ledger.machine.meter_log import OF_DEVICES
 from coordinator.ledger.machine.readings import reading_rules
 from coordinator.ledger.machine.state import EPOCH_LENGTH, LedgerState, Machine, Module
 from coordinator.ledger.machine.versions import SUPPORTED_VERSIONS
@@ -49,6 +53,7 @@ from coordinator.ledger.machine.view import BlockContext, Context, Records, View
 
 FORMAT = "gridaccord-genesis-1"
 GENESIS_MAX = 16 * 2**20
+_LARGE_BYTES = 2**16
 _TEXT_MAX = 4096
 _ZERO = bytes(32)
 _LISTS = {
@@ -83,21 +88,48 @@ class ChainIdentity(Record):
         return hashlib.sha256(self.encode()).digest()
 
 
-@dataclass(frozen=True, slots=True)
+class _Content(Mapping[str, object]):
+    """The content of a document. Its devices are decoded whenever they are read, because they need much memory."""
+
+    def __init__(self, content: Section, compressed: bytes) -> None:
+        self._others = {key: None if key == "devices" else value for key, value in content.items()}
+        self._compressed = compressed
+
+    def __getitem__(self, key: str) -> object:
+        return json.loads(zlib.decompress(self._compressed))[key] if key == "devices" else self._others[key]
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(self._others)
+
+    def __len__(self) -> int:
+        return len(self._others)
+
+
 class Genesis:
-    """A genesis document: its exact bytes, and their content. Raises GenesisError if no chain id can be derived."""
+    """A genesis document: its exact bytes, and their content. Raises GenesisError if no chain id can be derived.
 
-    encoded: bytes
-    content: Section
-    identity: ChainIdentity = field(init=False)
-    chain_id: bytes = field(init=False)
-    """The id is computed only once, because every check of a signature needs it."""
+    It never changes, and all users in a process may share it.
+    """
 
-    def __post_init__(self) -> None:
-        keys = tuple(_key(entry) for entry in _entries(self.content, "validators"))
-        identity = ChainIdentity(self.name, self.epoch_length, keys, hashlib.sha256(self.encoded).digest())
-        object.__setattr__(self, "identity", identity)
-        object.__setattr__(self, "chain_id", identity.chain_id)
+    def __init__(self, encoded: bytes, content: Section) -> None:
+        self._compressed = zlib.compress(encoded, 1)
+        self._secret = hashlib.sha256(b"gridaccord/salts" + encoded).digest()
+        self.content: Section = _Content(content, self._compressed) if len(encoded) > _LARGE_BYTES else content
+        keys = tuple(_key(entry) for entry in _entries(content, "validators"))
+        self.identity = ChainIdentity(self.name, self.epoch_length, keys, hashlib.sha256(encoded).digest())
+        self.chain_id = self.identity.chain_id
+        """The id is computed only once, because every check of a signature needs it."""
+
+    def __eq__(self, other: object) -> bool:
+        return isinstance(other, Genesis) and self.identity == other.identity
+
+    def __hash__(self) -> int:
+        return hash(self.identity)
+
+    @property
+    def encoded(self) -> bytes:
+        """The exact bytes of the document."""
+        return zlib.decompress(self._compressed)
 
     @property
     def name(self) -> str:
@@ -107,7 +139,7 @@ class Genesis:
     @property
     def secret(self) -> bytes:
         """The secret from which the state tree derives its salts. Anyone with the genesis document can compute it."""
-        return hashlib.sha256(b"gridaccord/salts" + self.encoded).digest()
+        return self._secret
 
     @property
     def epoch_length(self) -> int:
@@ -135,15 +167,14 @@ class Format2Identity(ChainIdentity):
         return self.document
 
 
-@dataclass(frozen=True, slots=True)
 class Format2Genesis(Genesis):
     """The genesis document of a chain of ledger format 2. Only the ledger file says that it is one."""
 
-    def __post_init__(self) -> None:
-        known = Genesis(self.encoded, self.content).identity
-        identity = Format2Identity(known.name, known.epoch_length, known.validators, known.document, self.encoded)
-        object.__setattr__(self, "identity", identity)
-        object.__setattr__(self, "chain_id", identity.chain_id)
+    def __init__(self, encoded: bytes, content: Section) -> None:
+        super().__init__(encoded, content)
+        known = self.identity
+        self.identity = Format2Identity(known.name, known.epoch_length, known.validators, known.document, encoded)
+        self.chain_id = self.identity.chain_id
 
     @staticmethod
     def decode(data: bytes) -> Format2Genesis:
@@ -157,11 +188,25 @@ class Format2Genesis(Genesis):
 
 def encode_genesis(content: Section) -> bytes:
     """Encode the content of a genesis document."""
-    return (json.dumps(content, indent=1, ensure_ascii=False) + "\n").encode()
+    return (json.dumps(dict(content), indent=1, ensure_ascii=False) + "\n").encode()
+
+
+_IN_USE: WeakValueDictionary[bytes, Genesis] = WeakValueDictionary()
+"""The large documents that this process holds, by their hash. A node reads each of its documents several times."""
+_ONE_AT_A_TIME = threading.RLock()
+"""Decoding a document and starting its chain need far more memory than their results. Threads therefore take turns."""
 
 
 def decode_genesis(data: bytes) -> Genesis:
     """Decode a genesis document. Raises DecodeError. `start` checks the rest of the content."""
+    if len(data) <= _LARGE_BYTES:
+        return _decoded(data)
+    digest = hashlib.sha256(data).digest()
+    with _ONE_AT_A_TIME:
+        return _IN_USE.get(digest) or _IN_USE.setdefault(digest, _decoded(data))
+
+
+def _decoded(data: bytes) -> Genesis:
     content = parse_json("genesis", data, GENESIS_MAX)
     if not isinstance(content, dict) or content.get("format") != FORMAT:
         raise DecodeError(f"genesis is not a JSON object of format {FORMAT}")
@@ -183,6 +228,14 @@ def machine_of(
 
 def start(genesis: Genesis, machine: Machine) -> LedgerState:
     """Return the state before block 1. Raises GenesisError."""
+    with _ONE_AT_A_TIME:
+        state = _first_state(genesis, machine)
+        for prefix in OF_DEVICES:
+            state.tree.pack(prefix)
+    return state
+
+
+def _first_state(genesis: Genesis, machine: Machine) -> LedgerState:
     content = genesis.content
     try:
         time_ms = _integer(content, "time_ms", 0)

@@ -16,10 +16,13 @@ from typing import Annotated, NamedTuple
 
 from coordinator.ledger.errors import Rejected
 from coordinator.ledger.formats.codec import INT64_MAX, Height, Record, Size
+from coordinator.ledger.formats.records import DEVICE, KEY
 from coordinator.ledger.machine.registry import device_of
 from coordinator.ledger.machine.view import Context, View
 
 METER_EVENTS, METER_LOG = "meter_events", b"meter_log/"
+OF_DEVICES = (DEVICE, KEY, METER_LOG)
+"""The prefixes with an entry for each device. These entries seldom change, so nodes and audits keep them packed."""
 EVENTS_AT_ONCE, ENTRIES_MAX, REASON_BYTES = 256, 2048, 200
 
 

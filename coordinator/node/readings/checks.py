@@ -207,7 +207,8 @@ class BatchChecks:
             return
         self._devices.follow(state)
         columns, chain_id = copy.columns, state.header.chain_id
-        places, keys = self._devices.foreign(columns.devices, owner), self._devices.keys(columns.devices)
+        places = self._devices.foreign(columns.devices, owner)
+        keys = self._devices.keys(columns.devices) if places else []
         if self._refused:
             earlier = ((place, self._refused.pop(_digest(columns[place]), None)) for place in places)
             copy.signed_by.update((place, key) for place, key in earlier if key)
