@@ -20,6 +20,7 @@ from pathlib import Path
 
 from coordinator.ledger.errors import StoreError
 from coordinator.ledger.formats.state_tree import Entry, LoadPage, StateTree, tree_of
+from coordinator.ledger.machine.meter_log import OF_DEVICES
 
 WRITES_PER_SWEEP = 1_024
 """Entries leave memory whenever this many have been written."""
@@ -63,12 +64,14 @@ class StatePages:
 
     def written(self, tree: StateTree, keys: Collection[bytes]) -> None:
         """Note that these keys of a final state were written, and page entries out if it is time. Raises StoreError."""
-        self._writes += sum(key.startswith(self._prefixes) for key in keys) if self._prefixes else 0
+        self._writes += sum(key.startswith(self._prefixes) or key.startswith(OF_DEVICES) for key in keys)
         if self._writes >= WRITES_PER_SWEEP:
             self._writes = 0
             self._sweep(tree)
 
     def _sweep(self, tree: StateTree) -> None:
+        for prefix in OF_DEVICES:
+            tree.pack(prefix)
         try:
             for prefix in self._prefixes:
                 tree.page_out(prefix, self._save)
