@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hashlib
+import zlib
 from collections.abc import Callable, Mapping
 from typing import Any
 
@@ -24,7 +25,7 @@ class RemoteFleet:
     def __init__(self, actor: Any, plan: FleetPlan, genesis: bytes, snapshot: bytes) -> None:
         self._actor = actor
         self._plan = plan
-        self._genesis = genesis
+        self._genesis = zlib.compress(genesis, 1)
         self._snapshot = snapshot
         self._since: list[DispatchOrder] = []
         """The dispatch orders that the fleet has received since the snapshot."""
@@ -62,6 +63,6 @@ class RemoteFleet:
 
     async def _begin(self) -> None:
         """Restore the fleet from the last snapshot, and resend all later dispatch orders."""
-        await self._actor.begin.remote(self._plan, self._genesis, self._snapshot)
+        await self._actor.begin.remote(self._plan, zlib.decompress(self._genesis), self._snapshot)
         for order in self._since:
             await self._actor.instruct.remote(mark_of(self._snapshot), order)
