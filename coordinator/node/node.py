@@ -135,6 +135,8 @@ class Node:
         self._party_server: grpc.aio.Server | None = None
         self._page: WSGIServer | None = None
         self._unusable_files: list[Alert] = []
+        self.is_serving = False
+        """True once `run` has opened the ledgers and listens."""
 
     @property
     def hosts(self) -> Mapping[bytes, ChainHost]:
@@ -267,6 +269,7 @@ class Node:
         if self._settings.metrics:
             self._page = metrics_page(self._settings.metrics, self._metrics.registry)
         self._transport.start({**self._hosts, **self._interregional.mailboxes})
+        self.is_serving = True
         self._log.info("serving", listen=self._settings.listen, port=port, chains=len(self._hosts))
         return server
 
