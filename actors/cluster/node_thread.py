@@ -32,6 +32,11 @@ class NodeThread:
         self._thread.start()
         self._started.wait()
 
+    @property
+    def is_serving(self) -> bool:
+        """True once the node has opened its ledgers and listens."""
+        return self._node.is_serving
+
     def equivocate(self) -> None:
         """Make the node's validators break the protocol from now on, on every chain."""
         self._loop.call_soon_threadsafe(self._turn_byzantine)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import time
 from collections import Counter, defaultdict
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
@@ -36,6 +37,8 @@ _STARTS = 1_000
 """Maximum number of restarts of an actor. If a node fails at every start, its log gives the reason."""
 _RETRIES = 5
 _PLACE_S = 60.0
+_OPENING_S_PER_METER, _LOOK_S = 0.002, 0.1
+"""The time that a node gets to open its ledgers. Only then do the gateways begin to count it as absent."""
 _VALIDATOR_CPUS, _FLEET_CPUS = 0.3, 0.1
 """CPUs that each process reserves. The values are just above the average use in the RTS-GMLC example.
 
@@ -106,7 +109,15 @@ class RayBackend:
         for process, actor in self._validators.items():
             with suppress(MachineLost):
                 await self._machines[process].wait(actor.__ray_ready__.remote())
+        await self._opened(time.monotonic() + _OPENING_S_PER_METER * sum(len(part.meter_keys) for part in parts))
         return {part.region: cast("RegionGateway", self._region(part)) for part in parts}
+
+    async def _opened(self, deadline: float) -> None:
+        """Wait until each node has opened its ledgers or has failed, but not beyond the deadline."""
+        for process, actor in self._validators.items():
+            with suppress(MachineLost, RayActorError):
+                while time.monotonic() < deadline and not await self._machines[process].wait(actor.is_serving.remote()):
+                    await asyncio.sleep(_LOOK_S)
 
     def _place(self, homes: Mapping[str, Path], loads: Mapping[str, int], cpus: Mapping[str, float], own: str) -> None:
         """Divide the chains among processes, choose their machines, and write their addresses into their folders."""

@@ -32,6 +32,10 @@ class ValidatorHost:
         node_id: str = ray.get_runtime_context().get_node_id()
         return node_id
 
+    def is_serving(self) -> bool:
+        """Return whether the node has opened its ledgers and listens."""
+        return self._node.is_serving
+
     def equivocate(self) -> None:
         """Make the validators break the protocol from now on, on every chain."""
         self._node.equivocate()

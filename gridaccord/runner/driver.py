@@ -25,6 +25,7 @@ _BILLS_S, _BILLS_WITHOUT_READINGS_S = 120.0, 15.0
 
 If a chain has refused readings, the bills may never come. The run then uses the shorter timeout.
 """
+_BILLS_S_PER_METER = 0.001
 _HUB_S = 180.0
 
 
@@ -243,6 +244,7 @@ class Driver:
         """Wait, with a timeout, until every region has billed the last interval."""
         last, started = self._run.intervals[-1], time.monotonic()
         longest_s = _BILLS_WITHOUT_READINGS_S if self._lacks_readings else _BILLS_S
+        longest_s += _BILLS_S_PER_METER * sum(len(part.meter_keys) for part in self._run.parts)
         hint = ", perhaps because readings were refused" if self._lacks_readings else " (see the logs of its nodes)"
         waiting = {name: region.billed(last, heights[name]) for name, region in self._regions.items()}
         tasks = {name: asyncio.ensure_future(one) for name, one in waiting.items()}
