@@ -25,6 +25,7 @@ class Role(StrEnum):
     VALIDATORS = "validators"
     GATEWAY = "gateway"
     FLEET = "fleet"
+    AUDIT = "audit"
     RUNNER = "runner"
     RAY = "ray"
     """All processes of Ray except the actors."""
@@ -96,9 +97,14 @@ def private_mb(process: int) -> float:
     return _status_mb(process, "RssAnon:")
 
 
-def _status_mb(process: int, field: str) -> float:
+def proportional_mb(process: int) -> float:
+    """Return the resident memory of a process now, with its share of shared pages, or 0 if it has ended."""
+    return _status_mb(process, "Pss:", "smaps_rollup")
+
+
+def _status_mb(process: int, field: str, file: str = "status") -> float:
     with suppress(OSError):
-        for line in (_PROC / str(process) / "status").read_text(encoding="utf-8").splitlines():
+        for line in (_PROC / str(process) / file).read_text(encoding="utf-8").splitlines():
             if line.startswith(field):
                 return int(line.split()[1]) * 1024 / 1e6
     return 0.0
@@ -106,6 +112,8 @@ def _status_mb(process: int, field: str) -> float:
 
 def role_of(title: str) -> Role:
     """Return the role of a process below the runner, by its title."""
+    if "gridaccord.runner.audit_worker" in title:
+        return Role.AUDIT
     return next((role for heads, role in _ACTORS if title.startswith(heads)), Role.RAY)
 
 

@@ -1,7 +1,7 @@
 """Measure where the time goes in an interval of a whole run on Ray, as the numbers of devices and regions grow.
 
     python -m benchmarks.run [--quick] [--devices 1000,10000,100000] [--regions 3,10,30] [--intervals 4]
-                             [--pypsa PYTHON] [--against COMMIT] [--json FILE | --resume FILE]
+                             [--pypsa PYTHON] [--against COMMIT] [--memory] [--json FILE | --resume FILE]
 
 It runs the first intervals of the RTS-GMLC day with the real runner: four organizations, validators of all regions and
 the hub on Ray, fleets that sign, and gateways that deliver. The number of devices grows with the first number of
@@ -11,6 +11,8 @@ environment that has it (`benchmarks/pypsa`).
 
 With --against, it compares this source tree with an earlier commit instead (`benchmarks/against.py`): on the same
 configurations and, unless --quick is given, on `examples/rts_gmlc/day.yaml` and on signed transactions.
+
+With --memory, it measures the memory of all processes instead (`benchmarks/run_memory.py`).
 """
 
 from __future__ import annotations
@@ -29,7 +31,7 @@ from typing import Annotated
 
 import typer
 
-from benchmarks import against, pypsa_peer
+from benchmarks import against, pypsa_peer, run_memory
 from benchmarks.cases import (
     Column,
     Criterion,
@@ -241,6 +243,18 @@ def compare_commit(commit: str, chosen: Sequence[Config], quick: bool, log: RowF
     conclude(list(against.verdicts(compared)))
 
 
+def measure_memory(chosen: Sequence[Config], log: RowFile) -> None:
+    """Run each configuration to its report, and print the memory that it needs."""
+    for config in chosen:
+        if not log.has(run_memory.KIND, config.name):
+            progress(f"{config.name}: running")
+            with tempfile.TemporaryDirectory(dir=os.environ.get("GRIDACCORD_BENCH_DIR")) as folder:
+                log.add(run_memory.measured(config, Path(folder)))
+    rows = [row for row in log.rows if row["kind"] == run_memory.KIND]
+    print_table("Peak memory of all processes together (PSS), and its parts at that time", run_memory.COLUMNS, rows)
+    conclude(list(run_memory.verdicts(rows)))
+
+
 def show(rows: Sequence[Row]) -> None:
     """Print all tables."""
     runs = [row for row in rows if row["kind"] == KIND]
@@ -265,6 +279,7 @@ def main(
     intervals: Annotated[int, typer.Option(min=1, max=48)] = 4,
     pypsa: PypsaOption = None,
     commit: Annotated[str, typer.Option("--against", metavar="COMMIT", help="Compare with this commit.")] = "",
+    memory: Annotated[bool, typer.Option("--memory", help="Measure the memory of all processes instead.")] = False,
     json_file: JsonOption = None,
     resume: ResumeOption = None,
     one: Annotated[str, typer.Option("--one", hidden=True)] = "",
@@ -281,6 +296,9 @@ def main(
     log = RowFile(("kind", "name"), json_file, resume)
     if commit:
         compare_commit(commit, chosen, quick, log)
+        return
+    if memory:
+        measure_memory(chosen, log)
         return
     for config in chosen:
         if not log.has(KIND, config.name):
