@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import pairwise
+from sys import intern
 
 from coordinator.interval.chain.region.books import Period
 from coordinator.interval.chain.region.ceilings import MarketMeters
@@ -160,7 +161,7 @@ class Counting:
         near = (self._around_wh(others, from_s - 1), self._around_wh(others, until_s + 1))
         for name in others:
             if max(near[1].get(name, ()), default=None) == until_s:
-                newest_s[name] = until_s
+                newest_s[intern(name)] = until_s
             else:
                 newest_s.pop(name, None)
         before_s, last_s = self._reach_s(others, from_s, until_s, near)

@@ -27,6 +27,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
+from sys import intern
 
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.chain.region_records import Position
@@ -71,7 +72,7 @@ def meters_by_owner(view: View) -> Mapping[tuple[str, str], Sequence[Point]]:
     """Return the meters, keyed by (resource, meter owner). A former owner of the resource can still own meters."""
     registers: dict[tuple[str, str], dict[str, list[Register]]] = {}
     for key, value in view.items(DEVICE):
-        device = key[len(DEVICE) :].decode()
+        device = intern(key[len(DEVICE) :].decode())  # All caches of a node share one copy of each name.
         parsed = parse_register_name(device)
         if parsed is not None:
             resource, point, sign = parsed

@@ -12,6 +12,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass
+from sys import intern
 
 from coordinator.escrow.protocol.netting import WATT_SECONDS_PER_WH
 from coordinator.interval.chain.region.books import PREFIX, RegionIntervals
@@ -105,7 +106,7 @@ class MarketMeters(MeterFacts):
             parsed = parse_register_name(device.removesuffix(CHECK)) if self._has_ceilings else None
             if parsed is not None and parsed[::2] not in self._of_resource:
                 self._of_resource[parsed[::2]] = self._resource_steps(*parsed[::2])
-            self._of_device[device] = () if parsed is None else self._of_resource[parsed[::2]]
+            self._of_device[intern(device)] = () if parsed is None else self._of_resource[parsed[::2]]
         return self._of_device[device]
 
     def _resource_steps(self, name: str, sign: int) -> _Steps:
