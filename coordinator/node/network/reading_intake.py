@@ -35,25 +35,29 @@ from coordinator.node.setup.errors import CallFailed
 from coordinator.node.setup.home import Home
 
 _SEED_DOMAIN = b"gridaccord/v1/batch-salts"
+_NO_READING = np.array(NO_READING, np.int64).tobytes()
 
 
 class _Latest:
     """The last delivered reading of each device. `check_column` uses this class as its `ReadingIndex`."""
 
     def __init__(self) -> None:
-        self._latest: dict[str, Sequence[int]] = {}
+        self._latest: dict[str, bytes] = {}
+        """The numbers of each reading as int64. A list of them would need three times the memory."""
 
     def add(self, columns: ColumnArrays) -> None:
         """Replace the devices' last readings with later ones."""
         lasts = np.column_stack(columns.readings())[columns.firsts + columns.counts - 1]
-        self._latest.update(zip(columns.devices, lasts.tolist(), strict=True))
+        self._latest.update(zip(columns.devices, map(np.ndarray.tobytes, lasts), strict=True))
 
     def newest(self, devices: Sequence[str]) -> ReadingArrays:
         """Return the last reading of each device, or `NO_READING`."""
-        return reading_arrays([self._latest.get(device, NO_READING) for device in devices])
+        found = b"".join([self._latest.get(device, _NO_READING) for device in devices])
+        return reading_arrays(np.frombuffer(found, np.int64))
 
     def _of(self, device: str) -> Reading | None:
-        return Reading(device, *self._latest[device]) if device in self._latest else None
+        found = self._latest.get(device)
+        return None if found is None else Reading(device, *np.frombuffer(found, np.int64).tolist())
 
     def before(self, device: str, start_s: int) -> Reading | None:
         """Return the device's last reading if its interval starts before `start_s`, or None."""
