@@ -13,6 +13,7 @@ strategies  user-defined classes that decide what units offer
 bidders     the offers of one resource, derived from its plan, its stored energy or a strategy
 resources   the offers and the state of all resources
 households  divides the demand at a bus among its households
+keys        the keys of many devices, in arrays
 devices     names and keys of devices, and the resource that each one measures
 orders      dispatch instructions, and the rules that decide whether a device obeys them
 readings    simulates working and faulty meters, and signs their readings

@@ -17,6 +17,7 @@ from math import gcd
 import numpy as np
 
 from actors.fleet.households import Households
+from actors.fleet.keys import Signers
 from actors.fleet.plan import FleetPlan
 from coordinator.consensus.signing import Ed25519Signer
 from coordinator.escrow.protocol.netting import WATT_SECONDS_PER_WH
@@ -101,7 +102,16 @@ def signer_of(plan: FleetPlan, device: str) -> Ed25519Signer:
 
     The key is derived from the plan's seed, so anyone who has the plan can sign for its devices.
     """
-    return Ed25519Signer(plan.draw("key", device, 32))
+    return Ed25519Signer(_seed(plan, device))
+
+
+def signers_of(plan: FleetPlan, devices: Sequence[str]) -> Signers:
+    """Return the keys of many devices, as `signer_of` derives them."""
+    return Signers(_seed(plan, device) for device in devices)
+
+
+def _seed(plan: FleetPlan, device: str) -> bytes:
+    return plan.draw("key", device, 32)
 
 
 def _groups(plan: FleetPlan) -> Iterator[tuple[int, int, list[str]]]:

@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
+import threading
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
 import numpy as np
 
-from actors.fleet.devices import Devices, signer_of
+from actors.fleet.devices import Devices, signers_of
 from actors.fleet.plan import MILLION, PER_MILLE, FleetPlan, Lie
-from coordinator.consensus.signing import Ed25519Signer
+from coordinator.consensus.signing import Ed25519Signer, Signer
 from coordinator.escrow.protocol.netting import WATT_SECONDS_PER_WH
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.formats.column_arrays import ColumnArrays
@@ -19,6 +20,8 @@ from coordinator.ledger.formats.meter_batch import MeterBatch
 from topology.arrays import BoolArray, IntArray
 
 _SENTINEL_WH = 2**32 - 1
+_SIGNING = threading.Lock()
+"""Signing needs several objects for each meter. The fleets of a process take turns, so that they reuse this memory."""
 State = Mapping[str, IntArray]
 
 
@@ -96,7 +99,7 @@ class Meters:
         self._plan = plan
         self._devices = devices
         self._faults = MeterFaults(plan, devices)
-        self.signers = [signer_of(plan, name) for name in devices.names]
+        self.signers = signers_of(plan, devices.names)
         self.register_wh = devices.opening_wh.copy()
         self.remainder_ws = np.zeros(devices.count, dtype=np.int64)
         self.held = np.ones(devices.count, dtype=np.int64)
@@ -108,7 +111,8 @@ class Meters:
         lies, late, before_wh = self._faults.lies(interval), self._faults.late(interval), self.register_wh
         self._grow(power_w * self._faults.shown_per_mille(interval) // PER_MILLE, interval.duration_s)
         self._store_readings(lies, before_wh, interval)
-        columns = self._sign_columns(np.flatnonzero(~late).tolist(), lies, interval, chain_id)
+        with _SIGNING:
+            columns = self._sign_columns(np.flatnonzero(~late).tolist(), lies, interval, chain_id)
         self.held[~late] = 0
         rows = int(self.held.max(initial=0))
         self.held_clock_ms = self.held_clock_ms[len(self.held_clock_ms) - rows :]
@@ -144,7 +148,7 @@ class Meters:
         readings = self.held_clock_ms.T[chosen][is_held], self.held_wh.T[chosen][is_held]
         unsigned = ColumnArrays(names, *heads, counts, *readings, signatures=())
         prefix = signed_bytes(chain_id, SignedType.READINGS, b"")
-        signers = [self.signers[device] for device in chosen]
+        signers: list[Signer] = [self.signers[device] for device in chosen]
         for place in np.flatnonzero(lies[chosen] == Lie.FORGED).tolist():
             signers[place] = _forger(self._plan, names[place])
         pairs = zip(signers, unsigned.payloads(), strict=True)
