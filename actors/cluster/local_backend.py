@@ -48,7 +48,7 @@ class LocalBackend:
                 self._nodes[name, number] = NodeThread(division.home(name, number), log, self._failures.append)
         found: dict[str, RegionGateway] = {}
         for part in (one.within(division) for one in parts):
-            gateway = RegionGateway(part.home, part.region, _fleets(part), dict(part.meter_keys), part.hub_home)
+            gateway = RegionGateway(part.home, part.region, _fleets(part), part.meter_keys, part.hub_home)
             self._gateways.append(gateway)
             found[part.region] = gateway
         return found

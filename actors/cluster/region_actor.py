@@ -22,7 +22,7 @@ class RegionActor:
         genesis = part.genesis
         planned = zip(fleets, part.fleets, part.snapshots, strict=True)
         handles = [RemoteFleet(actor, plan, genesis, snapshot) for actor, plan, snapshot in planned]
-        self._gateway = RegionGateway(part.home, part.region, handles, dict(part.meter_keys), part.hub_home)
+        self._gateway = RegionGateway(part.home, part.region, handles, part.meter_keys, part.hub_home)
 
     async def call(self, method: str, *arguments: Any) -> Any:
         """Call a method of the gateway. Raises Forgot after a restart."""

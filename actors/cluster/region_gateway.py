@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from itertools import pairwise
 from pathlib import Path
@@ -164,7 +164,7 @@ class RegionGateway:
         home: Path,
         region: str,
         fleets: Sequence[FleetHandle],
-        meter_keys: dict[str, bytes],
+        meter_keys: Mapping[str, bytes],
         hub_home: Path | None = None,
     ) -> None:
         """Raises ConfigurationError if the organization's folder `home` is not usable.

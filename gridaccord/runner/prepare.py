@@ -8,6 +8,7 @@ from dataclasses import replace
 from actors.cluster.backend import Part
 from actors.cluster.machines.ports import free_ports
 from actors.fleet.devices import device_keys
+from actors.fleet.keys import PublicKeys
 from actors.fleet.plan import PER_MILLE, FleetPlan, PlannedTie, shards
 from actors.fleet.strategies import check_strategies
 from coordinator.market.tree.layout import Groups
@@ -73,7 +74,9 @@ def prepare(scenario: Scenario, folder: RunFolder, *, resume: bool) -> Run:
         folder,
         case_intervals(market.intervals),
         tuple(interval.time for interval in market.intervals),
-        tuple(_part(scenario, folder, market.owners[name], plan, keys[name]) for name, plan in plans.items()),
+        tuple(
+            _part(scenario, folder, market.owners[name], plan, PublicKeys(keys[name])) for name, plan in plans.items()
+        ),
         (*market.warnings, *(line for day in days for line in day.warnings)),
         market.outages,
         grid_changes=changes,
