@@ -24,6 +24,8 @@ _ENVIRONMENT = {
     "RAY_USAGE_STATS_ENABLED": "0",
     "RAY_worker_niceness": "0",
     "RAY_DEDUP_LOGS": "0",
+    # By default, glibc gives threads up to eight heaps for each core, and memory that is free in one stays there.
+    "MALLOC_ARENA_MAX": "2",
     # `ray job submit --working-dir` also sets a working directory. Ours must replace it, because workers import code
     # from their working directory.
     "RAY_OVERRIDE_JOB_RUNTIME_ENV": "1",
