@@ -5,8 +5,10 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Mapping, Sequence
+from contextlib import AbstractAsyncContextManager, nullcontext
 from dataclasses import dataclass
 from pathlib import Path
+from weakref import WeakKeyDictionary
 
 from coordinator.ledger.errors import Flaw
 from coordinator.ledger.formats.column_arrays import ColumnArrays
@@ -14,6 +16,10 @@ from coordinator.ledger.formats.meter_batch import decode_batch_arrays
 from coordinator.node.network.node_calls import COLUMNS_PER_BATCH, NodeCalls
 from coordinator.node.network.reading_intake import BatchMaker, ReadingIntake, RefusedReading
 from coordinator.node.setup.errors import CallFailed, ServiceError
+
+_LARGE_BYTES, _LARGE_AT_ONCE = 2**20, 4
+"""The gateways of a process deliver only a few large batches at once. More would need memory, but save no time."""
+_TURNS: WeakKeyDictionary[asyncio.AbstractEventLoop, asyncio.Semaphore] = WeakKeyDictionary()
 
 
 class IntervalRefused(ServiceError):
@@ -46,12 +52,17 @@ class ReadingDelivery:
         """
         started, count, refused = time.monotonic(), 0, list[RefusedReading]()
         for batch in batches:
-            columns, left_out = self._intake.sift_arrays(decode_batch_arrays(batch).arrays)
-            refused += left_out
-            for first in range(0, len(columns), COLUMNS_PER_BATCH):
-                delivered, left_out = await self._deliver(columns[first : first + COLUMNS_PER_BATCH], from_height)
-                count, refused = count + delivered, refused + left_out
+            async with _turn(batch):
+                delivered, left_out = await self._deliver_in_parts(batch, from_height)
+            count, refused = count + delivered, refused + left_out
         return Delivered(count, tuple(refused), time.monotonic() - started)
+
+    async def _deliver_in_parts(self, batch: bytes, from_height: int) -> tuple[int, list[RefusedReading]]:
+        count, (columns, refused) = 0, self._intake.sift_arrays(decode_batch_arrays(batch).arrays)
+        for first in range(0, len(columns), COLUMNS_PER_BATCH):
+            delivered, left_out = await self._deliver(columns[first : first + COLUMNS_PER_BATCH], from_height)
+            count, refused = count + delivered, refused + left_out
+        return count, refused
 
     async def _deliver(self, columns: ColumnArrays, from_height: int | None) -> tuple[int, list[RefusedReading]]:
         """Deliver columns in one batch. If the node refuses some of them, send the batch again without those.
@@ -80,3 +91,10 @@ class ReadingDelivery:
             self._intake.delivered(columns)
             break
         return len(columns.clocks_ms), refused
+
+
+def _turn(batch: bytes) -> AbstractAsyncContextManager[None]:
+    """Return a context that waits until a batch may be delivered."""
+    if len(batch) <= _LARGE_BYTES:
+        return nullcontext()
+    return _TURNS.setdefault(asyncio.get_running_loop(), asyncio.Semaphore(_LARGE_AT_ONCE))
