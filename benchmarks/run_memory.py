@@ -28,6 +28,8 @@ KIND = "memory"
 LIMIT_MB, _ABORT_MB = 8_000, 14_000
 _SAMPLE_S, _PROGRESS_SAMPLES = 2.0, 30
 _ERROR_CHARACTERS = 600
+_PACE = {"delay_ms": 1_000, "heartbeat_ms": 10_000}
+"""A large run is slow on few cores. It should not spend its time on empty blocks and on views that time out."""
 
 COLUMNS = (
     Column("devices", "devices", ",.0f"),
@@ -48,6 +50,7 @@ def measured(config: Config, folder: Path) -> Row:
     # A fleet's readings must fit into one batch, and the largest region may have twice the average number of meters.
     fleets = 1 + 2 * config.devices // (config.regions * BATCH_COLUMNS_MAX)
     scenario["devices"] |= {"gateway_batches": True, "fleets": fleets}
+    scenario |= dict.fromkeys(("pace", "hub_pace"), _PACE)
     file.write_text(yaml.safe_dump(scenario), encoding="utf-8")
     command = [sys.executable, "-m", "gridaccord.cli", "run", str(file), "-o", str(run)]
     variables, started = environment() | {"PYTHONPATH": str(ROOT)}, time.monotonic()
