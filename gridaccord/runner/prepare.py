@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
@@ -69,6 +70,8 @@ def prepare(scenario: Scenario, folder: RunFolder, *, resume: bool) -> Run:
         write_consortium(
             scenario, market.region_of_site, market.intervals, stores, meters, ports, folder.consortium, groups
         )
+        # Reference cycles hold the settings of all devices. The collector might not run again during the whole run.
+        gc.collect()
     return Run(
         scenario,
         folder,

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 import json
 import time
 from dataclasses import replace
@@ -12,6 +13,7 @@ import pytest
 
 from coordinator.ledger.formats.column import Column
 from coordinator.ledger.machine.readings import READING_LIMITS, ReadingRules, check_times
+from coordinator.node.setup.consortium import DeviceSettings
 from coordinator.node.setup.errors import ConfigurationError
 from gridaccord.runner.prepare import prepare
 from gridaccord.runner.run_folder import RunFolder
@@ -53,6 +55,15 @@ def test_the_place_of_a_region_is_the_mean_of_its_buses(tmp_path: Path) -> None:
     grid = replace(read.grid, buses=tuple(placed), branches=tuple(branches))
     market = market_of(Scenario(name="map", case=path), replace(read, grid=grid))
     assert market.places == {"north": (51.0, 7.5)}
+
+
+def test_a_prepared_run_leaves_no_settings_of_devices_in_memory(tmp_path: Path) -> None:
+    def count() -> int:
+        return sum(type(one) is DeviceSettings for one in gc.get_objects())
+
+    path, before = case(tmp_path / "case", datetime(2030, 5, 1, tzinfo=UTC), minutes=60, count=1), count()
+    prepare(Scenario(name="lean", case=path, devices=Devices(meters=4)), RunFolder(tmp_path / "run"), resume=False)
+    assert count() <= before
 
 
 @pytest.mark.parametrize("year", [1985, 2035, 2100])
