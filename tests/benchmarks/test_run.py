@@ -8,7 +8,7 @@ import numpy as np
 import pytest
 from scipy.optimize import linprog
 
-from benchmarks import against, pypsa_peer, run
+from benchmarks import against, pypsa_peer, run, run_memory
 from benchmarks.cases import Criterion, Row, RowFile
 from benchmarks.measured_run import (
     CASE,
@@ -246,6 +246,15 @@ def test_a_different_objective_fails() -> None:
     assert pypsa_peer.verdict({**given, "worst": 1e-9}).passed
 
 
+@pytest.mark.parametrize(
+    ("peak_mb", "error", "passed"),
+    [(7_999, None, [True, True]), (8_000, None, [True, False]), (2_000, "a check failed", [False, True])],
+)
+def test_a_run_must_be_verified_and_fit_into_memory(peak_mb: int, error: str | None, passed: list[bool]) -> None:
+    row = {"name": "many", "peak_mb": peak_mb, "readings": 2, "error": error}
+    assert [one.passed for one in run_memory.verdicts([row])] == passed
+
+
 # Processes.
 
 
@@ -256,6 +265,7 @@ def test_a_different_objective_fails() -> None:
         ("ray::validators-alpha.process", Role.VALIDATORS),
         ("ray::RegionActor.run_interval", Role.GATEWAY),
         ("ray::DeviceFleet.operate", Role.FLEET),
+        ("python\0-P\0-m\0gridaccord.runner.audit_worker\0follow", Role.AUDIT),
         ("ray::IDLE", Role.RAY),
     ],
 )
