@@ -68,9 +68,15 @@ def plan_of(devices: int) -> FleetPlan:
     return FleetPlan("1", "alpha", 1, intervals, loads, (battery,), {battery.name: (30 * 10**6,) * _INTERVALS})
 
 
+_GENESIS = Genesis(
+    b"{}", {"name": "1", "epoch_length": 1_000, "validators": [{"name": "alpha", "public_key": "00" * 32}]}
+)
+"""Devices that obey no instruction need only a chain's id."""
+
+
 def measure(devices: int) -> FleetRow:
     """Create a fleet and run it through its intervals."""
-    plan, genesis, before_kb = plan_of(devices), Genesis(b"{}", {}), peak_kb()
+    plan, genesis, before_kb = plan_of(devices), _GENESIS, peak_kb()
     parts = shards(plan, -(-devices // BATCH_COLUMNS_MAX))
     fleets: list[Fleet] = []
     make_s = processor_s(lambda: fleets.extend(Fleet.make(part, genesis) for part in parts))

@@ -64,13 +64,14 @@ def open_run(run: Path) -> RunLedgers:
     parameters, (public, tree) = HubIntervals.of(view).parameters, files.read(folder / found.hub.name, view)
     for group in found.groups:
         files.read(folder / group.name, group.view())
-    grids = tuple(read_region(folder / chain.name / GRID) for chain in found.regions)
+    regions = tuple(sorted(found.regions, key=lambda chain: public.interconnection.region_names.index(chain.name)))
+    grids = tuple(read_region(folder / chain.name / GRID) for chain in regions)
     for grid in grids:
         check_same_cut(grid, public.interconnection, str(folder / grid.name / GRID))
-    planned, asset = [tuple(_planned(chain)) for chain in found.regions], parameters.asset
+    planned, asset = [tuple(_planned(chain)) for chain in regions], parameters.asset
     changes = tuple((without_secret(grid, public, asset), own) for grid, own in zip(grids, planned, strict=True))
     changes = changes if any(planned) else ()
-    return RunLedgers(run, found.organization, found.hub, found.regions, public, grids, changes, found.groups, tree)
+    return RunLedgers(run, found.organization, found.hub, regions, public, grids, changes, found.groups, tree)
 
 
 def _planned(chain: ChainFile) -> Iterator[Planned]:

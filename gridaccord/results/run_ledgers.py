@@ -24,9 +24,8 @@ from coordinator.ledger.machine.genesis import Format2Genesis, Genesis
 from coordinator.ledger.machine.view import View
 from coordinator.ledger.storage.database import is_format_2, open_database, snapshot, translate_errors
 from coordinator.ledger.storage.store import read_genesis
-from coordinator.node.setup.home import INTERCONNECTION, Home
+from coordinator.node.setup.home import Home
 from gridaccord.results.errors import RunError
-from topology.region_files import read_interconnection
 
 CONSORTIUM, LEDGER = "consortium", "ledger.sqlite"
 
@@ -181,7 +180,7 @@ def chain_file(path: Path) -> ChainFile:
 
 @dataclass(frozen=True, slots=True)
 class CompleteChains:
-    """The hub and all regions in the folder of one organization. Regions are in the order of the interconnection."""
+    """The hub and all regions in the folder of one organization. Regions are in the order in which hubs list them."""
 
     organization: str
     hub: ChainFile
@@ -236,14 +235,19 @@ def _complete(organization: str, chains: dict[str, ChainFile]) -> CompleteChains
     books, groups = HubIntervals.of(hub.view()), tuple(chain for chain in hubs if chain is not hub)
     names = books.parameters.regions
     if books.tree is not None:
-        names = read_interconnection(hub.path.with_name(INTERCONNECTION)).region_names
-        members = (name for one in hubs for name in HubIntervals.of(one.view()).parameters.regions)
-        if lacking := next((name for name in members if name not in chains and name not in names), None):
+        members = [pair for one in hubs for pair in _members(HubIntervals.of(one.view()))]
+        names = tuple(name for name, is_group in members if not is_group)
+        if lacking := next((name for name, is_group in members if is_group and name not in chains), None):
             raise RunError(f"it has no ledger of the group {lacking}")
     missing = [name for name in names if name not in chains or not has_module(chains[name], region.NAME)]
     if missing:
         raise RunError(f"it has no ledger of region {missing[0]}, which only the region's validators get")
     return CompleteChains(organization, hub, tuple(chains[name] for name in names), groups)
+
+
+def _members(hub: HubIntervals) -> list[tuple[str, bool]]:
+    """Return the name of each member of a hub, and whether it is a group."""
+    return [(name, hub.member(number).levels > 0) for number, name in enumerate(hub.parameters.regions)]
 
 
 def region_files(run: Path) -> tuple[ChainFile, ...]:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import gc
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
@@ -70,8 +69,6 @@ def prepare(scenario: Scenario, folder: RunFolder, *, resume: bool) -> Run:
         write_consortium(
             scenario, market.region_of_site, market.intervals, stores, meters, ports, folder.consortium, groups
         )
-        # Reference cycles hold the settings of all devices. The collector might not run again during the whole run.
-        gc.collect()
     return Run(
         scenario,
         folder,

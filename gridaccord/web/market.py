@@ -109,7 +109,7 @@ class Market:
         self._prices: dict[Chain, dict[Interval, float | None]] = {}
 
     def document(self) -> Json:
-        """Return the chains, the recent intervals, and the recent settlements between the `members` of the first hub."""
+        """Return the chains, the recent intervals, and the recent settlements of the first hub's `members`."""
         chains, hub, asset, regions = list[Json](), _Hub(), "", dict[str, None]()
         prices: dict[str, dict[Interval, float | None]] = {}
         members: tuple[str, ...] = ()

@@ -88,21 +88,24 @@ class ChainIdentity(Record):
         return hashlib.sha256(self.encode()).digest()
 
 
-class _Content(Mapping[str, object]):
-    """The content of a document. Its devices are decoded whenever they are read, because they need much memory."""
+class _Content(Mapping[str, object], dict[str, object]):  # type: ignore[misc]
+    """The content of a document. Its devices are decoded whenever they are read, because they need much memory.
+
+    It is a dict too, like the content of a small document, so that `json.dumps` takes it.
+    """
 
     def __init__(self, content: Section, compressed: bytes) -> None:
-        self._others = {key: None if key == "devices" else value for key, value in content.items()}
+        dict.__init__(self, {key: None if key == "devices" else value for key, value in content.items()})
         self._compressed = compressed
 
     def __getitem__(self, key: str) -> object:
-        return json.loads(zlib.decompress(self._compressed))[key] if key == "devices" else self._others[key]
+        return json.loads(zlib.decompress(self._compressed))[key] if key == "devices" else dict.__getitem__(self, key)
 
     def __iter__(self) -> Iterator[str]:
-        return iter(self._others)
+        return dict.__iter__(self)
 
     def __len__(self) -> int:
-        return len(self._others)
+        return dict.__len__(self)
 
 
 class Genesis:
@@ -188,7 +191,7 @@ class Format2Genesis(Genesis):
 
 def encode_genesis(content: Section) -> bytes:
     """Encode the content of a genesis document."""
-    return (json.dumps(dict(content), indent=1, ensure_ascii=False) + "\n").encode()
+    return (json.dumps(content, indent=1, ensure_ascii=False) + "\n").encode()
 
 
 _IN_USE: WeakValueDictionary[bytes, Genesis] = WeakValueDictionary()

@@ -355,8 +355,11 @@ def _documents(
     """Return the genesis documents by chain. A hub's document comes first, because its members refer to it."""
     documents: dict[str, bytes] = {}
     of_hubs = {} if grid is None else grid.hub_sections()
-
-    def add(chain: ConsortiumChain, above: Genesis | None) -> None:
+    waiting: list[tuple[ConsortiumChain, Genesis | None]] = [
+        (one, None) for one in consortium.chains if not one.is_member
+    ]
+    while waiting:
+        chain, above = waiting.pop(0)
         sections: Sections = dict(chain.modules)
         if above is not None:
             sections |= region_sections(chain.name, chain, above, consortium.seats(chain))
@@ -371,12 +374,7 @@ def _documents(
                 chain = chain.model_copy(update={"parameters": {**chain.parameters, IN_TREE: "true"}})
         documents[chain.name] = _genesis(consortium, chain, sections, members, now)
         hub = decode_genesis(documents[chain.name]) if chain.is_hub else None
-        for member in consortium.members_of(chain):
-            add(member, hub)
-
-    for chain in consortium.chains:
-        if not chain.is_member:
-            add(chain, None)
+        waiting += ((member, hub) for member in consortium.members_of(chain))
     return documents
 
 

@@ -77,7 +77,9 @@ def _read_groups(hub: Path, public: PublicNetwork, asset: str) -> PublicTree:
     except FormatError as error:
         raise ConfigurationError(str(error)) from None
     except (OSError, LookupError, TypeError, ValueError) as error:
-        raise ConfigurationError(f"{hub / GROUPS}: unusable ({type(error).__name__}: {error}); copy it from another member") from None
+        raise ConfigurationError(
+            f"{hub / GROUPS}: unusable ({type(error).__name__}: {error}); copy it from another member"
+        ) from None
 
 
 class PublicFiles:

@@ -114,17 +114,13 @@ def _check_groups(chains: Mapping[str, ChainSettlement]) -> None:
 
 def members_by_hub(chains: Mapping[str, ChainSettlement]) -> dict[str, list[str]]:
     """Return the members of the hub and of each group. A group comes before the hub above it."""
-    found: dict[str, list[str]] = {}
-
-    def add(name: str, group: str | None) -> None:
-        members = [other for other, chain in chains.items() if chain.is_member and chain.group == group]
-        for member in (member for member in members if chains[member].is_hub):
-            add(member, member)
-        found[name] = members
-
-    for name in (name for name, chain in chains.items() if chain.role is ChainRole.HUB):
-        add(name, None)
-    return found
+    hubs, found = [name for name, chain in chains.items() if chain.role is ChainRole.HUB], dict[str, list[str]]()
+    while hubs:
+        name = hubs.pop(0)
+        group = name if chains[name].is_member else None
+        found[name] = [other for other, chain in chains.items() if chain.is_member and chain.group == group]
+        hubs += (member for member in found[name] if chains[member].is_hub)
+    return dict(reversed(found.items()))
 
 
 def windows(validators: int, pace: Pace, slowest: Pace) -> Windows:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import copy
 import gc
 import hashlib
 import json
@@ -104,7 +105,8 @@ def test_a_large_document_keeps_no_devices_but_still_gives_them(content):
     encoded = encode_genesis(content)
     genesis = decode_genesis(encoded)
     assert genesis.content["devices"] is not genesis.content["devices"]
-    assert genesis.content == json.loads(encoded)
+    assert genesis.content == json.loads(encoded) == json.loads(json.dumps(genesis.content))
+    assert genesis.content | {} == copy.deepcopy(genesis.content) == genesis.content.copy() == json.loads(encoded)
     assert genesis.encoded == encode_genesis(genesis.content) == encoded
     assert genesis.identity.document == hashlib.sha256(encoded).digest()
     assert genesis.secret == hashlib.sha256(b"gridaccord/salts" + encoded).digest()

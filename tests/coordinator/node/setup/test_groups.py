@@ -1,4 +1,4 @@
-"""`init` and `run` with groups of regions: the files of each organization, and what they refuse before anything starts."""
+"""`init` and `run` with groups of regions: each organization's files, and what they refuse before any start."""
 
 from __future__ import annotations
 
@@ -57,7 +57,10 @@ def test_a_node_follows_only_the_hubs_directly_above_its_chains(tmp_path):
 @pytest.mark.parametrize(
     ("change", "problem"),
     [
-        (lambda groups: [groups[0]["members"].reverse(), groups[0].update(equivalent="")], "the groups differ from those of the genesis file"),
+        (
+            lambda groups: [groups[0]["members"].reverse(), groups[0].update(equivalent="")],
+            "the groups differ from those of the genesis file",
+        ),
         (lambda groups: groups[0].pop("members"), "unusable"),
         (lambda groups: groups[0].update(equivalent="ff"), "unusable"),
     ],
