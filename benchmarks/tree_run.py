@@ -27,7 +27,6 @@ COLUMNS = (
     Column("method", "method"),
     Column("chains", "chains"),
     Column("s to the report", "s to the report", ",.0f"),
-    Column("s per interval", "s per interval", ",.0f"),
     Column("rounds", "rounds"),
     Column("transactions of the busiest hub", "transactions", ",.0f"),
     Column("its kB", "payload_bytes", ",.0f", 1e-3),

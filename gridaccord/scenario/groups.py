@@ -48,7 +48,7 @@ def check_fits(scenario: Scenario, groups: Groups, *, has_changes: bool) -> None
         raise ConfigurationError(f"groups: the grid of a tree cannot change; {remedy}")
 
 
-def can_begin(groups: Groups, silent: Container[str], name: str = TOP) -> bool:
+def can_begin(groups: Groups, silent: Container[str | None], name: str = TOP) -> bool:
     """Return whether a member begins an interval by itself. A hub waits until two of its members have begun."""
     if name not in groups:
         return name not in silent

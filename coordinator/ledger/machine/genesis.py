@@ -88,24 +88,27 @@ class ChainIdentity(Record):
         return hashlib.sha256(self.encode()).digest()
 
 
-class _Content(Mapping[str, object], dict[str, object]):  # type: ignore[misc]
+class _Content(dict[str, object]):
     """The content of a document. Its devices are decoded whenever they are read, because they need much memory.
 
-    It is a dict too, like the content of a small document, so that `json.dumps` takes it.
+    It is a dict, like the content of a small document, so that `json.dumps` takes it.
     """
 
     def __init__(self, content: Section, compressed: bytes) -> None:
-        dict.__init__(self, {key: None if key == "devices" else value for key, value in content.items()})
+        super().__init__({key: None if key == "devices" else value for key, value in content.items()})
         self._compressed = compressed
 
     def __getitem__(self, key: str) -> object:
-        return json.loads(zlib.decompress(self._compressed))[key] if key == "devices" else dict.__getitem__(self, key)
+        value = super().__getitem__(key)
+        return json.loads(zlib.decompress(self._compressed))[key] if key == "devices" else value
 
     def __iter__(self) -> Iterator[str]:
-        return dict.__iter__(self)
+        """Iterate as usual. Without this method, a copy would bypass `__getitem__`."""
+        return super().__iter__()
 
-    def __len__(self) -> int:
-        return dict.__len__(self)
+    # Those of dict would bypass it too.
+    get, items, values = Mapping.get, Mapping.items, Mapping.values  # type: ignore[assignment]
+    __eq__, __ne__ = Mapping.__eq__, object.__ne__
 
 
 class Genesis:

@@ -106,6 +106,7 @@ def test_a_large_document_keeps_no_devices_but_still_gives_them(content):
     genesis = decode_genesis(encoded)
     assert genesis.content["devices"] is not genesis.content["devices"]
     assert genesis.content == json.loads(encoded) == json.loads(json.dumps(genesis.content))
+    assert (genesis.content != json.loads(encoded), genesis.content.get("devices")) == (False, content["devices"])
     assert genesis.content | {} == copy.deepcopy(genesis.content) == genesis.content.copy() == json.loads(encoded)
     assert genesis.encoded == encode_genesis(genesis.content) == encoded
     assert genesis.identity.document == hashlib.sha256(encoded).digest()
