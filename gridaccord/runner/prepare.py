@@ -155,7 +155,7 @@ def _check_silence(scenario: Scenario, groups: Groups, regions: int, intervals: 
                 f"only {regions - len(silent)} of {regions} regions take part in interval {number}, and two are needed"
             )
             raise ConfigurationError(f"fault silent: {problem}; silence fewer regions at a time")
-        if not can_begin(groups, silent):
+        if len(groups) > 1 and not can_begin(groups, silent):
             problem = f"fewer than two members of the hub can begin interval {number}, and a group needs two of its own"
             raise ConfigurationError(f"fault silent: {problem}; silence fewer regions, or make larger groups")
 

@@ -117,6 +117,8 @@ class Genesis:
     It never changes, and all users in a process may share it.
     """
 
+    __slots__ = ("__weakref__", "_compressed", "_secret", "chain_id", "content", "identity")
+
     def __init__(self, encoded: bytes, content: Section) -> None:
         self._compressed = zlib.compress(encoded, 1)
         self._secret = hashlib.sha256(b"gridaccord/salts" + encoded).digest()

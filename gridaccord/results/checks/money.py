@@ -97,11 +97,24 @@ class MoneyChecks:
     def _legs(self, hub: HubHistory, netting: Netting) -> None:
         total = sum(leg.amount for leg in netting.legs)
         self.zero_sum.add_deviation(abs(total), netting.interval, "", f"payments of settlement {netting.sid}")
-        due = _due(hub, netting)
+        due = self._due(hub, netting)
         for leg in netting.legs:
             if due is not None and leg.account == NEUTRAL:
                 miss = abs(leg.amount - due[leg.region])
                 self.transfers.add_deviation(miss, netting.interval, leg.region, f"payment of settlement {netting.sid}")
+
+    def _due(self, hub: HubHistory, netting: Netting) -> dict[str, int] | None:
+        """Return the amount due to each member in a netting, or None if the netting is for repayments or shipments."""
+        if netting.purpose is Purpose.COUPLING:
+            agreement = next(
+                (one.agreement for one in self._record.hub.ended if one.interval == netting.interval), None
+            )
+            of_regions = {} if agreement is None else {item.name: item.amount for item in agreement.agreed.regions}
+            return hub.transfers[netting.interval] | of_regions
+        if netting.purpose is Purpose.EXCHANGE:
+            found = next(one for one in hub.exchanges if one.interval == netting.interval)
+            return dict(zip(hub.parameters.regions, found.amounts, strict=True))
+        return None
 
     def _exchange(self, found: AmountsDue) -> None:
         """Check the amounts for metered exchange against the readings, the agreed flows and prices, and the rules."""
@@ -163,14 +176,6 @@ class MoneyChecks:
         paid = sum(bill.paid_micro for bill in region.bills) - books.total_owed() - region.recovered_micro
         held = balance(view, owner, asset) + _in_escrow(view, owner, asset)
         self.neutral.add_deviation(abs(held - (received - paid)), None, region.name, "neutral account")
-
-
-def _due(hub: HubHistory, netting: Netting) -> dict[str, int] | None:
-    """Return the amount due to each member in a netting, or None if the netting is for repayments or shipments."""
-    if netting.purpose is Purpose.EXCHANGE:
-        found = next(one for one in hub.exchanges if one.interval == netting.interval)
-        return dict(zip(hub.parameters.regions, found.amounts, strict=True))
-    return hub.transfers.get(netting.interval) if netting.purpose is Purpose.COUPLING else None
 
 
 def _amount(legs: tuple[Leg, ...], region: str) -> int:
