@@ -315,7 +315,8 @@ class Scenario(Strict):
     groups: Annotated[int, Field(ge=2)] | Annotated[list[JsonValue], Field(min_length=1)] | None = None
     """Joins the regions in a tree of groups, each with a chain of its own.
 
-    Give the most members that a group may have, or nested lists of the regions' names.
+    Give the most members that a group may have, or nested lists of the regions' names. Only a run has chains, so
+    sweeps and studies from Python do not use this key.
     """
 
     @model_validator(mode="after")
