@@ -133,7 +133,7 @@ class HostileEngine(IntervalEngine):
     @property
     def mode(self) -> str:
         """The current attack, which depends on the hub's current or next interval."""
-        books = HubIntervals.of(self._hub.host.durable_state.view)
+        books = HubIntervals.of(self._hub.side.host.durable_state.view)
         parameters = books.parameters
         running, last = books.running, books.last
         start_s = running.interval.start_s if running else last.end_s if last else parameters.opens_s
@@ -156,7 +156,7 @@ class HostileEngine(IntervalEngine):
         return [*lies, *self._early()], [(side, next(forged(statement))) for side, statement in submissions]
 
     def _coming(self) -> Iterator[tuple[Side, Iterable[FinalBlock]]]:
-        yield self._hub, [block for blocks, _ in self._hub_blocks for block in blocks]
+        yield self._hub.side, [block for blocks, _ in self._hub._waiting for block in blocks]
         for seat in self.seats:
             yield seat.side, [(final.block, final.applied.receipts) for final in seat.blocks]
 
@@ -168,17 +168,17 @@ class HostileEngine(IntervalEngine):
 
     def _early(self) -> Iterator[tuple[bytes, SignatureMessage]]:
         """Yield requests to sign a false message, although it is another validator's turn."""
-        running = HubIntervals.of(self._hub_state.view).running
+        running = HubIntervals.of(self._hub.state.view).running
         if running is None or running.topic.step not in HUB_STEPS or self._duty is None:
             return
         message = self._duty._party.propose(running.topic)
         if message is None:
             return
-        validators = self._hub_state.epoch_configs()[0].validators
+        validators = self._hub.state.epoch_configs()[0].validators
         lie = false_message(running.topic, message)
         for key in validators.public_keys:
-            statement = Statement(self._hub_id, validators.epoch, running.topic, lie)
-            yield key, SignatureRequest(self._hub_id, statement)
+            statement = Statement(self._hub.chain_id, validators.epoch, running.topic, lie)
+            yield key, SignatureRequest(self._hub.chain_id, statement)
 
 
 def _some(known: deque[tuple[_A, _B]]) -> list[tuple[_A, _B]]:
