@@ -111,13 +111,21 @@ class _Content(dict[str, object]):
     __eq__, __ne__ = Mapping.__eq__, object.__ne__
 
 
-class Genesis:
+@dataclass(init=False, repr=False, eq=False)
+class _Fields:
+    """Lets `dataclasses.replace` make a `Genesis` from another one."""
+
+    encoded: bytes
+    content: Section
+
+
+class Genesis(_Fields):
     """A genesis document: its exact bytes, and their content. Raises GenesisError if no chain id can be derived.
 
     It never changes, and all users in a process may share it.
     """
 
-    __slots__ = ("__weakref__", "_compressed", "_secret", "chain_id", "content", "identity")
+    __slots__ = ("_compressed", "_secret", "chain_id", "content", "identity")
 
     def __init__(self, encoded: bytes, content: Section) -> None:
         self._compressed = zlib.compress(encoded, 1)
@@ -135,7 +143,7 @@ class Genesis:
         return hash(self.identity)
 
     @property
-    def encoded(self) -> bytes:
+    def encoded(self) -> bytes:  # type: ignore[override]
         """The exact bytes of the document."""
         return zlib.decompress(self._compressed)
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import copy
+import dataclasses
 import gc
 import hashlib
 import json
@@ -107,6 +108,7 @@ def test_a_large_document_keeps_no_devices_but_still_gives_them(content):
     assert genesis.content["devices"] is not genesis.content["devices"]
     assert genesis.content == json.loads(encoded) == json.loads(json.dumps(genesis.content))
     assert (genesis.content != json.loads(encoded), genesis.content.get("devices")) == (False, content["devices"])
+    assert dataclasses.replace(genesis, encoded=encoded + b" ").chain_id != genesis.chain_id
     assert genesis.content | {} == copy.deepcopy(genesis.content) == genesis.content.copy() == json.loads(encoded)
     assert genesis.encoded == encode_genesis(genesis.content) == encoded
     assert genesis.identity.document == hashlib.sha256(encoded).digest()
