@@ -235,6 +235,11 @@ class HubIntervals:
         entries = [self.escrow.region(name) for name in self.parameters.regions]
         return tuple(b"" if entry is None else entry.chain_id for entry in entries)
 
+    def has_commitment(self, number: int, interval: Interval, digest: bytes) -> bool:
+        """Return True if a member waits for the interval with the COMMIT statement that has this digest."""
+        ready = self.ready().get(number)
+        return ready is not None and (ready.interval, ready.digest) == (interval, digest)
+
     def ready(self) -> dict[int, Ready]:
         """Return the COMMIT statements for intervals that have not begun, by the region's number."""
         entries = self.records.items(_READY)

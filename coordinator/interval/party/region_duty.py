@@ -269,8 +269,7 @@ class RegionDuty:
 
     def _is_known_commitment(self, on_hub: HubIntervals, topic: Topic, message: bytes) -> bool:
         """Return True if the hub has stored this COMMIT statement for an interval that has not begun."""
-        ready = on_hub.ready().get(self._number)
-        return ready is not None and (ready.interval, ready.digest) == (topic.interval, digest_of(message))
+        return on_hub.has_commitment(self._number, topic.interval, digest_of(message))
 
     # Settlement of past intervals.
 

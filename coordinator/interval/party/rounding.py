@@ -44,10 +44,8 @@ def is_same(step: Step, own: bytes, other: bytes) -> bool:
     """Return True if a validator that computed the message `own` can sign the message `other`."""
     if own == other:
         return True
-    if step not in _SPLIT and step is not Step.METERED:
-        return False
     if step is not Step.METERED:
-        return are_alike(_SPLIT[step], own, other)
+        return step in _SPLIT and are_alike(_SPLIT[step], own, other)
     try:
         return _is_same_bill(own, other)
     except DecodeError:

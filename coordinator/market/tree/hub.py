@@ -130,7 +130,7 @@ class GroupHub:
 
     @property
     def is_balanced(self) -> bool:
-        """Whether the published steps could balance the grid in the last round."""
+        """True if the published steps could balance the grid in the last round."""
         return self._balanced
 
     def check_exports(self, certificates: Sequence[bytes]) -> None:

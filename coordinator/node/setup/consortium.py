@@ -163,8 +163,7 @@ class Consortium(Strict):
 
     def members_of(self, hub: ConsortiumChain) -> list[ConsortiumChain]:
         """Return the regions and groups directly below a chain."""
-        group = hub.name if hub.role is ChainRole.GROUP else None
-        return [chain for chain in self.chains if hub.is_hub and chain.is_member and chain.group == group]
+        return [chain for chain in self.chains if chain.is_member_of(hub.name, hub)]
 
     @property
     def warnings(self) -> list[str]:

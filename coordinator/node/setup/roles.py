@@ -70,13 +70,17 @@ class ChainSettlement(Strict):
 
     @property
     def is_hub(self) -> bool:
-        """Whether the chain can have members."""
+        """True for the hub and for a group: both can have members."""
         return self.role in (ChainRole.HUB, ChainRole.GROUP)
 
     @property
     def is_member(self) -> bool:
-        """Whether the chain has a hub above it."""
+        """True for a region and for a group: both have a hub above them."""
         return self.role in (ChainRole.REGION, ChainRole.GROUP)
+
+    def is_member_of(self, name: str, hub: ChainSettlement) -> bool:
+        """Return True if this chain is directly below the chain `hub`, which is called `name`."""
+        return hub.is_hub and self.is_member and self.group == (name if hub.is_member else None)
 
 
 def check_roles(chains: Mapping[str, ChainSettlement]) -> None:
@@ -117,8 +121,7 @@ def members_by_hub(chains: Mapping[str, ChainSettlement]) -> dict[str, list[str]
     hubs, found = [name for name, chain in chains.items() if chain.role is ChainRole.HUB], dict[str, list[str]]()
     while hubs:
         name = hubs.pop(0)
-        group = name if chains[name].is_member else None
-        found[name] = [other for other, chain in chains.items() if chain.is_member and chain.group == group]
+        found[name] = [other for other, chain in chains.items() if chain.is_member_of(name, chains[name])]
         hubs += (member for member in found[name] if chains[member].is_hub)
     return dict(reversed(found.items()))
 

@@ -24,7 +24,7 @@ _WATCHED, _OBJECTED, _SHARE = b"watched/", b"objected/", b"share/"
 
 @dataclass(frozen=True, slots=True)
 class Share(Record):
-    """What a group receives for an agreed interval, in micro-units.
+    """A group receives this amount for an agreed interval, in micro-units.
 
     A group takes part in no later interval before it has passed this on. So it finds the entry even after an outage.
     """

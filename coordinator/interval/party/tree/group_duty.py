@@ -204,8 +204,7 @@ class GroupDuty:
         topic = Topic(running.interval, answers, 0, running.round)
         if there is not None:
             return {topic: step.upwards} if topic == there.topic else {}
-        ready = above.ready().get(self._place)
-        is_known = ready is not None and (ready.interval, ready.digest) == (topic.interval, digest_of(step.upwards))
+        is_known = above.has_commitment(self._place, topic.interval, digest_of(step.upwards))
         is_open = answers is Step.COMMIT and running.interval.start_s >= above.first_open_s
         return {topic: step.upwards} if is_open and not is_known else {}
 

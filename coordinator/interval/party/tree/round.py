@@ -1,4 +1,4 @@
-"""What a hub in a tree can conclude once its members have made their statements of a round.
+"""Computes the result of a round for a hub in a tree, from the statements of its members.
 
 Everything follows from the statements on the hub's own chain. A validator that restarts, and anybody who audits the
 chain, therefore reaches the same conclusions.
@@ -188,7 +188,7 @@ class Round:
 
     @property
     def transfers(self) -> tuple[Transfer, ...]:
-        """What each member receives."""
+        """Each member receives one of these transfers."""
         return tuple(Transfer(one.region, one.total) for one in self.money.transfers[:-1])
 
     @property

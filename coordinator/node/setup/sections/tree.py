@@ -1,4 +1,4 @@
-"""Prepares a tree of groups for `init`: the section of each hub's genesis document, and the file of the groups.
+"""Prepares a tree of groups for `init`: the section of each hub's genesis document.
 
 chains:
   - {name: hub, role: hub}
