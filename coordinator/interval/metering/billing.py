@@ -158,8 +158,8 @@ class Billing:
         )
 
     def _follow_logs(self, view: View) -> None:
-        earlier, self.counting = self.counting, Counting(view, self._registers_wh, self._around_wh)
-        known, self.counting.newest_s = earlier.logs, earlier.newest_s
+        known = self.counting.logs
+        self.counting = Counting(view, self._registers_wh, self._around_wh, self.counting)
         self._counted.clear()
         from_s = _NEVER
         for name, log in self.counting.logs.items():
@@ -298,6 +298,10 @@ class Billing:
         if time_ms < from_ms:
             self._again_ms = min(self._again_ms, from_ms)
         return time_ms < from_ms
+
+    def meters(self, view: View) -> tuple[Meters, frozenset[str]]:
+        """Return the meters and the feeder meters. `view` must be that of the last call of `due`."""
+        return meters_of_owners(RegionIntervals.of(view), self._by_owner), self._feeders
 
     @property
     def recent(self) -> tuple[Interval, ...]:

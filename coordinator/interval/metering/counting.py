@@ -46,7 +46,10 @@ class Counted:
     @property
     def measured_wh(self) -> dict[str, int]:
         """The energy of the meters that have marks at both ends of the interval."""
-        return {name: energy_wh for name, energy_wh in self.energy_wh.items() if name not in self.spread}
+        found = self.energy_wh.copy()
+        for name in self.spread:
+            found.pop(name, None)
+        return found
 
 
 class Counting:
@@ -56,11 +59,15 @@ class Counting:
     in the ledger. Whoever calls `add_marks` must therefore call it for all new readings.
     """
 
-    def __init__(self, view: View, registers_wh: RegistersWh, around_wh: AroundWh | None = None) -> None:
-        self.newest_s: dict[str, int] = {}
+    def __init__(
+        self, view: View, registers_wh: RegistersWh, around_wh: AroundWh | None = None, earlier: Counting | None = None
+    ) -> None:
+        """`earlier` counted in an earlier state. This object takes over what it has learned."""
+        self.newest_s: dict[str, int] = {} if earlier is None else earlier.newest_s
         self._registers_wh = registers_wh
         self._around_wh = around_wh or (lambda devices, at_s: {})
-        self._ceilings, self._no_ceilings = MarketMeters(view), MeterFacts(view)
+        self._ceilings: MarketMeters = MarketMeters(view, None if earlier is None else earlier._ceilings)
+        self._no_ceilings = MeterFacts(view)
         self.logs = logs(view)
         self._lives = {name: log.life for name, log in self.logs.items() if log.entries}
 
@@ -152,8 +159,11 @@ class Counting:
         """Note that devices have new readings that end from `from_s` to `until_s`. Return `affected_s`."""
         newest_s, first_s, others = self.newest_s, from_s, []
         for name in devices:
-            if newest_s.get(name, from_s) < from_s and name not in self._lives:
-                first_s, newest_s[name] = min(first_s, newest_s[name]), until_s
+            if (last_s := newest_s.get(name, from_s)) < from_s and name not in self._lives:
+                newest_s[name] = until_s
+                # The energy up to the last reading stays the same, so a period that ends there is not affected.
+                if last_s < first_s:
+                    first_s = last_s + 1
             else:
                 others.append(name)
         if not others:

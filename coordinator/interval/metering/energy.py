@@ -27,6 +27,8 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
+from functools import cached_property
+from itertools import chain
 from sys import intern
 
 from coordinator.interval.chain.region import RegionIntervals
@@ -53,6 +55,35 @@ Meters = Mapping[str, Sequence[Point]]
 """The metering points of each resource or tie-line that has any."""
 
 
+class _Points(list[Point]):
+    """Metering points that never change. They remember their devices, which every bill needs."""
+
+    @staticmethod
+    def of(points: Sequence[Point]) -> _Points:
+        return points if isinstance(points, _Points) else _Points(points)
+
+    @cached_property
+    def devices(self) -> list[str]:
+        return [register.device for point in self for register in point]
+
+    @cached_property
+    def injected(self) -> list[str]:
+        return [register.device for point in self for register in point if register.sign > 0]
+
+    @cached_property
+    def withdrawn(self) -> list[str]:
+        return [register.device for point in self for register in point if register.sign < 0]
+
+    def whole_wh(self, increase_wh: Mapping[str, int], interval: Interval) -> int | None:
+        """Return the energy of all points. None means that some point may be unusable."""
+        try:
+            sides = [list(map(increase_wh.__getitem__, names)) for names in (self.injected, self.withdrawn)]
+        except KeyError:
+            return None
+        most_wh = sum(max(map(abs, side), default=0) for side in sides)
+        return sum(sides[0]) - sum(sides[1]) if is_plausible(most_wh, interval.duration_s) else None
+
+
 def meters(view: View) -> Meters:
     """Return the meters of all resources and tie-lines."""
     return meters_of_owners(RegionIntervals.of(view), meters_by_owner(view))
@@ -76,14 +107,14 @@ def meters_by_owner(view: View) -> Mapping[tuple[str, str], Sequence[Point]]:
         parsed = parse_register_name(device)
         if parsed is not None:
             resource, point, sign = parsed
-            points = registers.setdefault((resource, Device.decode(value).owner), {})
+            points = registers.setdefault((resource, Device.owner_in(value)), {})
             points.setdefault(point, []).append(Register(device, sign))
-    return {key: [tuple(point) for point in points.values()] for key, points in registers.items()}
+    return {key: _Points(map(tuple, points.values())) for key, points in registers.items()}
 
 
 def devices(meters: Meters) -> list[str]:
     """Return the device names of all registers."""
-    return [register.device for points in meters.values() for point in points for register in point]
+    return list(chain.from_iterable(_Points.of(points).devices for points in meters.values()))
 
 
 def suspected_resources(view: View, interval: Interval) -> frozenset[str]:
@@ -106,8 +137,7 @@ def behind(feeder_meters: Collection[str], meters: Meters) -> dict[str, list[str
     """
     found: dict[str, list[str]] = {}
     for resource, points in meters.items():
-        registers = [register.device for point in points for register in point if register.sign < 0]
-        area = resource
+        registers, area = _Points.of(points).withdrawn, resource
         while area:
             if registers and area + FEEDER in feeder_meters:
                 found.setdefault(area + FEEDER, []).extend(registers)
@@ -125,8 +155,9 @@ def metered(
     rows = []
     for name, position in positions.items():
         points = meters.get(name, ())
-        energies = point_energies_wh(increase_wh, points, interval)
-        missing = len(points) - len(energies)
+        whole_wh = _Points.of(points).whole_wh(increase_wh, interval) if len(points) > 1 else None
+        energies = point_energies_wh(increase_wh, points, interval) if whole_wh is None else [whole_wh]
+        missing = len(points) - len(energies) if whole_wh is None else 0
         share = (interval.duration_s, missing, len(points))
         total = sum(energies) + (scheduled_wh(position.substitute_w, *share) if missing else 0)
         if not energies or not is_plausible(total, interval.duration_s):

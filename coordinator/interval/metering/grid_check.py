@@ -7,7 +7,7 @@ the result of this check, so it can use floats.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from functools import cached_property
@@ -27,6 +27,8 @@ from topology.dc import PowerTransferFactors
 from topology.grid import ELECTRICITY
 from topology.regions import Interconnection, RegionGrid
 
+MetersIn = Callable[[View], tuple[Meters, Collection[str]]]
+"""A function that returns the meters and the feeder meters in a state."""
 GRID = "grid"
 _HOUR_S = 3600
 _CHANCE, _CHANCE_OF_LOSSES = 0.3, 0.1
@@ -116,10 +118,10 @@ class GridCheck:
                 vars(self).pop(cached, None)
             self.read_meters(view)
 
-    def read_meters(self, view: View) -> None:
-        """Load the meters and resources from the region's chain."""
+    def read_meters(self, view: View, meters_in: MetersIn | None = None) -> None:
+        """Load the meters and resources from the region's chain. `meters_in` spares reading the meters again."""
         buses = {name: one.bus for name, one in RegionIntervals.of(view).resources().items()}
-        self.set_meters(buses, meters(view), feeders(view))
+        self.set_meters(buses, *((meters(view), feeders(view)) if meters_in is None else meters_in(view)))
 
     def set_meters(self, bus_of: Mapping[str, str], found: Meters, feeder_meters: Collection[str]) -> None:
         """Use these meters from now on. `bus_of` has the bus of each resource."""

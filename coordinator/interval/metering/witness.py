@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping, Sequence
 
 from coordinator.interval.chain.region import RESOURCES_PREFIX, RegionIntervals
-from coordinator.interval.metering.grid_check import GridCheck, Misfit
+from coordinator.interval.metering.grid_check import GridCheck, MetersIn, Misfit
 from coordinator.interval.statements.schedules import Metered
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.formats.records import DEVICE
@@ -50,19 +50,23 @@ class Witness:
             self._reported[interval] = set()
             self._due.add(interval)
 
-    def new_misfits(self, view: View, increases_wh: IncreasesWh) -> list[tuple[Interval, Misfit]]:
+    def new_misfits(
+        self, view: View, increases_wh: IncreasesWh, meters_in: MetersIn | None = None
+    ) -> list[tuple[Interval, Misfit]]:
         """Make the comparisons that are due. Return the misfits that no earlier call has returned."""
-        found = list(self._compare(self._check, view, increases_wh)) if self._check and self._due else []
+        found = list(self._compare(self._check, view, increases_wh, meters_in)) if self._check and self._due else []
         self._due.clear()
         for kept in (self._far_wh, self._reported):
             for interval in list(kept)[:-_INTERVALS_KEPT]:
                 del kept[interval]
         return found
 
-    def _compare(self, check: GridCheck, view: View, increases_wh: IncreasesWh) -> Iterator[tuple[Interval, Misfit]]:
+    def _compare(
+        self, check: GridCheck, view: View, increases_wh: IncreasesWh, meters_in: MetersIn | None
+    ) -> Iterator[tuple[Interval, Misfit]]:
         before, self._tree = self._tree, view.tree
         if before is None or not all(view.tree.shares(before, prefix) for prefix in (DEVICE, RESOURCES_PREFIX)):
-            check.read_meters(view)
+            check.read_meters(view, meters_in)
         for interval in sorted(self._due):
             check.use_grid(self._grid_in(view, interval), view)
             found = check.misfits(interval, increases_wh(check.devices, interval), self._far_wh.get(interval, {}))

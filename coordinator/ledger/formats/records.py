@@ -148,6 +148,11 @@ class Device(Record):
         return DEVICE + device.encode()
 
     @staticmethod
+    def owner_in(entry: bytes) -> str:
+        """Return the owner in an encoded record. Decoding all of it takes ten times as long."""
+        return entry[2 : 2 + int.from_bytes(entry[:2])].decode()
+
+    @staticmethod
     def start_of(owner: str) -> bytes:
         """Return the bytes with which the records of an owner's devices begin, and no others."""
         name = owner.encode()

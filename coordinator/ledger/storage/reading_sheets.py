@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import hashlib
 import json
+import marshal
 import sqlite3
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
@@ -30,13 +31,16 @@ FIRST_FROM = f"start_s >= :at_s - {DURATION_MAX_S} AND start_s + duration_s >= :
 """The two choices of `Sheets.nearest`: the last reading that ends by a time, and the first one that ends from then."""
 _LEAST_READINGS = 8
 _FAR_MS = 2**60
+_WRONG_ENTRIES = f"table reading_sheets: a sheet lacks entries, or has wrong ones; {REMEDY}"
 _NUMBERS_KEPT = 2**22
+_PLAIN_MARSHAL = 2
+"""In later versions, equal lists can have different encodings."""
 _SLOTS = np.arange(SHEET_METERS)
 _LIST = f"[{','.join(['%d'] * SHEET_METERS)}]"
-_SHEET = (
-    "json_array(json_array(page, start_s, duration_s, height, slots),"
-    " json(leaves), json(clocks_ms), json(registers_wh))"
-)
+_HEAD = ("page", "start_s", "duration_s", "height", "slots")
+_SHEET = "'[' || " + " || ',' || ".join(_HEAD) + " || ']' || leaves || clocks_ms || registers_wh"
+_PUNCTUATION = b"".join(b"[%b]" % (b"," * (size - 1)) for size in (len(_HEAD), *[SHEET_METERS] * 3))
+"""The text of a sheet without its numbers."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -83,7 +87,8 @@ class Sheets:
         numbers, found = self._numbers_of(devices), np.tile(np.array(NO_READING), (len(devices), 1))
         query = (
             f"SELECT group_concat((SELECT {_SHEET} FROM reading_sheets WHERE page = CAST(asked.key AS INTEGER)"
-            f" AND slots & asked.value AND +height <= :height AND {choice} LIMIT 1)) FROM json_each(:pages) AS asked"
+            f" AND slots & asked.value AND +height <= :height AND {choice} LIMIT 1), '')"
+            " FROM json_each(:pages) AS asked"
         )
         # Each round finds a sheet for each page. Meters that are missing there look further in the next round.
         left = np.flatnonzero(numbers >= 0)
@@ -103,14 +108,15 @@ class Sheets:
 
     def of_batch(self, height: int, place: int) -> tuple[list[str], IntArray]:
         """Return the devices of a batch's readings, and a row for each: its leaf, and the fields of `ReadingArrays`."""
-        query = f"SELECT group_concat({_SHEET}) FROM reading_sheets WHERE height = :height AND place = :place"
+        query = f"SELECT group_concat({_SHEET}, '') FROM reading_sheets WHERE height = :height AND place = :place"
         cells = self._cells(query, {"height": height, "place": place})
         return self._devices(cells.numbers), np.column_stack((cells.leaves, cells.readings))
 
     def histories(self) -> Iterator[tuple[str, list[list[int]]]]:
         """Yield each device with its readings in the order of time: the fields of `ReadingArrays`, and the height."""
+        query = f"SELECT group_concat({_SHEET}, '') FROM reading_sheets WHERE page = :page"
         for (page,) in self._connection.execute("SELECT DISTINCT page FROM reading_sheets").fetchall():
-            cells = self._cells(f"SELECT group_concat({_SHEET}) FROM reading_sheets WHERE page = :page", {"page": page})
+            cells = self._cells(query, {"page": page})
             order = np.lexsort((cells.readings[:, 0], cells.numbers))
             numbers, firsts = np.unique(cells.numbers[order], return_index=True)
             parts = np.split(np.column_stack((cells.readings, cells.heights))[order], firsts[1:])
@@ -141,10 +147,10 @@ class Sheets:
         if meters != self._meters:
             self._meters = meters
             self._numbers.clear()
-        asked = json.dumps(list(devices))
-        key = hashlib.sha256(asked.encode()).digest()
+        key = hashlib.sha256(marshal.dumps(list(devices), _PLAIN_MARSHAL)).digest()
         numbers = self._numbers.get(key)
         if numbers is None:
+            asked = json.dumps(list(devices))
             found = self._each("coalesce((SELECT number FROM meters WHERE device = asked.value), -1)", asked)
             numbers = np.array(found, np.int64)
             if 0 < len(numbers) <= _NUMBERS_KEPT:
@@ -165,12 +171,11 @@ class Sheets:
 
     def _cells(self, query: str, arguments: dict[str, object]) -> _Cells:
         """Return the readings of the sheets that a query concatenates. Raises StoreCorrupt."""
-        sheets = json.loads(f"[{self._connection.execute(query, arguments).fetchone()[0] or ''}]")
-        heads = np.array([sheet[0] for sheet in sheets], np.int64).reshape(-1, 5)
-        lists = _lists([sheet[1:] for sheet in sheets])
+        sheets = _parsed((self._connection.execute(query, arguments).fetchone()[0] or "").encode())
+        heads, lists = sheets[:, : len(_HEAD)], sheets[:, len(_HEAD) :].reshape(-1, 3, SHEET_METERS)
         is_used = (heads[:, -1:] >> _SLOTS & 1).astype(np.bool_)
-        if lists is None or lists.transpose(0, 2, 1)[~is_used].any() or (heads[:, -1] >> SHEET_METERS).any():
-            raise StoreCorrupt(f"table reading_sheets: a sheet lacks entries, or has wrong ones; {REMEDY}")
+        if lists.transpose(0, 2, 1)[~is_used].any() or (heads[:, -1] >> SHEET_METERS).any():
+            raise StoreCorrupt(_WRONG_ENTRIES)
         sheet, slot = np.nonzero(is_used)
         pages, starts_s, durations_s, heights, _ = heads[sheet].T
         leaves, offsets_ms, registers_wh = lists[sheet, :, slot].T
@@ -197,10 +202,14 @@ def _groups(keys: IntArray) -> tuple[IntArray, IntArray]:
     return keys[order[is_first]], places
 
 
-def _lists(sheets: Sequence[object]) -> IntArray | None:
-    """Return the three lists of each sheet, or None unless each has a 64-bit integer for every slot."""
+def _parsed(text: bytes) -> IntArray:
+    """Return a row of numbers for each sheet in a text. Raises StoreCorrupt. A JSON parser would be slower."""
+    punctuation = text.translate(None, b"-0123456789")
+    count = len(punctuation) // len(_PUNCTUATION)
+    if punctuation != _PUNCTUATION * count or bool(text) != bool(count):
+        raise StoreCorrupt(_WRONG_ENTRIES)
     try:
-        found = np.array(sheets) if sheets else np.zeros((0, 3, SHEET_METERS), np.int64)
+        found = np.loadtxt([text[1:-1].replace(b"][", b",")], np.int64, delimiter=",") if count else []
     except ValueError:
-        return None
-    return found if found.dtype == np.int64 and found.shape[1:] == (3, SHEET_METERS) else None
+        raise StoreCorrupt(_WRONG_ENTRIES) from None
+    return np.asarray(found, np.int64).reshape(count, len(_HEAD) + 3 * SHEET_METERS)

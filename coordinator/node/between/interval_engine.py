@@ -259,7 +259,7 @@ class IntervalEngine:
         )
         if bill is not None and bill.version == 1:
             seat.witness.on_first_bill(bill.interval)
-        for interval, misfit in seat.witness.new_misfits(region, billing.increases_wh):
+        for interval, misfit in seat.witness.new_misfits(region, billing.increases_wh, billing.meters):
             name = seat.side.host.genesis.name
             self._log.warning("meters do not fit", region=name, start_s=interval.start_s, **asdict(misfit))
         if bill is not None:

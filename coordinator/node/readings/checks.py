@@ -82,11 +82,13 @@ class Above:
 class _KnownMeters(MarketMeters):
     """Remembers the facts about meters, which hold for all states with the same `_FACTS`."""
 
-    def __init__(self, state: LedgerState, eventful: Collection[str] | None = None) -> None:
-        super().__init__(state.view)
-        self._eventful = (
-            {name for name, log in logs(self.view).items() if log.entries} if eventful is None else eventful
-        )
+    def __init__(self, state: LedgerState, earlier: _KnownMeters | None = None) -> None:
+        super().__init__(state.view, earlier)
+        self._eventful: Collection[str]
+        if earlier is not None and state.tree.shares(earlier.view.tree, METER_LOG):
+            self._eventful = earlier._eventful
+        else:
+            self._eventful = {name for name, log in logs(self.view).items() if log.entries}
 
     def eventful(self, devices: Sequence[str]) -> Collection[str]:
         return self._eventful
@@ -94,7 +96,7 @@ class _KnownMeters(MarketMeters):
     def following(self, state: LedgerState) -> _KnownMeters:
         """Return the facts in a state: this object if they are the same, or else a new one."""
         if not all(state.tree.shares(self.view.tree, prefix) for prefix in _FACTS):
-            return _KnownMeters(state, self._eventful if state.tree.shares(self.view.tree, METER_LOG) else None)
+            return _KnownMeters(state, self)
         self.view = state.view
         return self
 

@@ -12,6 +12,8 @@ import gc
 import time
 
 _LONG_S = 0.1
+_YOUNG_OBJECTS = 10_000
+"""New objects between two collections. At Python's 700, most objects of a block would be scanned before they are freed."""
 _TRIM_S = 10.0
 _M_TRIM_THRESHOLD, _M_MMAP_THRESHOLD = -1, -3
 _FREE_END_BYTES, _MAPPED_BYTES = 128 * 2**10, 32 * 2**20
@@ -41,6 +43,7 @@ def shorten_pauses() -> None:
         gc.callbacks.append(_FREEZER)
         # Imported modules are never freed, and scanning their objects takes as long as making several blocks.
         gc.freeze()
+        gc.set_threshold(_YOUNG_OBJECTS)
 
 
 async def return_free_memory() -> None:

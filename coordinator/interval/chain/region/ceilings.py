@@ -81,33 +81,47 @@ def _ceilings_w(resource: Resource, offered_w: int) -> tuple[int, int]:
     return ceiling_w(resource.highest_w or -resource.lowest_w), ceiling_w(-resource.lowest_w or resource.highest_w)
 
 
+class _Connections(dict[str, int]):
+    """Numbers the connections: each is a resource with a direction. Maps a device to its connection, or to 0."""
+
+    def __init__(self) -> None:
+        self.connections: list[tuple[str, int] | None] = [None]
+        self._numbers: dict[tuple[str, int] | None, int] = {None: 0}
+
+    def __missing__(self, device: str) -> int:
+        parsed = parse_register_name(device.removesuffix(CHECK))
+        connection = None if parsed is None else parsed[::2]
+        number = self[intern(device)] = self._numbers.setdefault(connection, len(self.connections))
+        if number == len(self.connections):
+            self.connections.append(connection)
+        return number
+
+
 class MarketMeters(MeterFacts):
     """The facts about meters in one state of a chain, with the ceilings of their resources."""
 
-    def __init__(self, view: View) -> None:
+    def __init__(self, view: View, earlier: MarketMeters | None = None) -> None:
+        """`earlier` lends what it knows about the names of devices. Use both objects in the same thread."""
         super().__init__(view)
         self._has_ceilings = in_force(view, VERSION_2)
-        self._of_device: dict[str, _Steps] = {}
-        self._of_resource: dict[tuple[str, int], _Steps] = {}
+        self._of_device: _Connections = _Connections() if earlier is None else earlier._of_device
+        self._of_connection: dict[int, _Steps] = {}
 
     def most_wh(self, device: str, from_s: int, until_s: int) -> int:
         """Return the ceiling between two times. The meters of tie-lines and feeders have none."""
-        return _most_wh(self._steps(device), from_s, until_s)
+        return _most_wh(self._steps(self._of_device[device]), from_s, until_s)
 
     def most_each_wh(self, devices: Sequence[str], from_s: int, until_s: int) -> Sequence[int]:
         """Return the ceiling of each device. The meters of a resource share theirs, so it is computed once."""
-        known = self._of_device
-        steps = [known.get(device) or self._steps(device) for device in devices]
-        most_wh = {one: min(_most_wh(one, from_s, until_s), INT64_MAX) for one in set(steps)}
-        return list(map(most_wh.__getitem__, steps))
+        numbers = list(map(self._of_device.__getitem__, devices))
+        most_wh = {one: min(_most_wh(self._steps(one), from_s, until_s), INT64_MAX) for one in set(numbers)}
+        return list(map(most_wh.__getitem__, numbers))
 
-    def _steps(self, device: str) -> _Steps:
-        if device not in self._of_device:
-            parsed = parse_register_name(device.removesuffix(CHECK)) if self._has_ceilings else None
-            if parsed is not None and parsed[::2] not in self._of_resource:
-                self._of_resource[parsed[::2]] = self._resource_steps(*parsed[::2])
-            self._of_device[intern(device)] = () if parsed is None else self._of_resource[parsed[::2]]
-        return self._of_device[device]
+    def _steps(self, number: int) -> _Steps:
+        if number not in self._of_connection:
+            connection = self._of_device.connections[number] if self._has_ceilings else None
+            self._of_connection[number] = () if connection is None else self._resource_steps(*connection)
+        return self._of_connection[number]
 
     def _resource_steps(self, name: str, sign: int) -> _Steps:
         steps = ceilings_of(self.view, name).steps
