@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hashlib
 from dataclasses import dataclass, field
+from functools import lru_cache
 
 from coordinator.consensus.wire import HASH_BYTES
 
@@ -77,3 +78,7 @@ class ValidatorSet:
     def index_of(self, public_key: bytes) -> int | None:
         """Return the index of a validator, or None for any other key."""
         return self._index.get(public_key)
+
+
+known_set = lru_cache(1024)(ValidatorSet)
+"""Returns a `ValidatorSet`, and remembers it. Every block and every statement needs the same few."""

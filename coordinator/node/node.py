@@ -18,6 +18,7 @@ import grpc
 from grpc_health.v1 import health, health_pb2, health_pb2_grpc
 from grpc_reflection.v1alpha import reflection
 
+from coordinator.consensus.signing import Ed25519Scheme
 from coordinator.escrow.ledger.registration import is_hub
 from coordinator.ledger.errors import GenesisError, StoreError
 from coordinator.ledger.machine.genesis import Genesis
@@ -44,6 +45,7 @@ from coordinator.node.setup.log import Log
 from coordinator.node.setup.members import validator_of
 from coordinator.node.setup.metrics import ChainMetrics, NodeMetrics, metrics_page
 from coordinator.node.setup.pauses import return_free_memory, shorten_pauses
+from coordinator.node.transactions.signatures import RememberedSignatures, RememberingSigner
 from protos.gridaccord.v1 import service_pb2 as pb
 
 _BLOCK_REPLY_BYTES = 8 * 2**20
@@ -56,6 +58,8 @@ transactions are executed in order, so its later transactions must wait until th
 _CONNECTIONS_MAX = 2_048
 _FILES_MIN = _CONNECTIONS_MAX + 512
 """Each connection uses one file descriptor; ledgers and streams to peers need some more."""
+_SHARED_SIGNATURES = 2**11
+"""The chains of a node share this many recent signatures. Each region checks the same certificates of the hub."""
 _WATCH_S = 1.0
 _GRACE_S = 1.0
 _SERVER_OPTIONS = (
@@ -94,7 +98,8 @@ class Node:
         self._settings = settings
         self._home = home
         self._log = (log or Log()).bind(node=settings.name)
-        self._signer = load_key(home.validator_key)
+        scheme = RememberedSignatures(Ed25519Scheme(), _SHARED_SIGNATURES)
+        self._signer = RememberingSigner(load_key(home.validator_key), scheme)
         self._trust = Trust(home)
         self._metrics = NodeMetrics()
         own = read_identity(self._trust.credentials.certificate, self._trust.credentials.authority)
@@ -122,6 +127,7 @@ class Node:
                 self._transport.post_batch_frame,
                 ChainMetrics(self._metrics, chain.name),
                 self._log,
+                scheme,
             )
             self._hosts[genesis.chain_id] = host
             participant = validator_of(settings.organization)
@@ -129,7 +135,7 @@ class Node:
             self._intakes[genesis.chain_id] = BatchIntake(settings.organization, host.batches, commitments)
             self._readers[genesis.chain_id] = Queries(host.writer, settings.name, self._signer)
         self._interregional = Interregional(
-            home, self._hosts, self._followed, self._signer, self._transport.post, self._log, self._absent
+            home, self._hosts, self._followed, self._signer, self._transport.post, self._log, self._absent, scheme
         )
         self._health = health.aio.HealthServicer()
         self._party_server: grpc.aio.Server | None = None
@@ -353,7 +359,7 @@ class Node:
         chains: dict[bytes, ChainHost | FollowedChain] = {**self._hosts, **self._followed}
         for chain_id, reader in self._interregional.readers.items():
             found = pb.ChainStatus()
-            await reader.fill_status(found, chains[chain_id].durable_state.header.digest)
+            await reader.fill_status(found, chains[chain_id].durable_state.header.state_root)
             metrics.set_settlements(chains[chain_id].genesis.name, found)
         self._interregional.show(metrics)
         await self._health.set("", serving if all(chain.is_healthy for chain in chains.values()) else failing)

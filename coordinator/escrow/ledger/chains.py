@@ -21,7 +21,7 @@ from coordinator.consensus.errors import ConflictingFinalizations, InvalidCertif
 from coordinator.consensus.header import decode_header
 from coordinator.consensus.light_client import LightClient
 from coordinator.consensus.signing import Scheme
-from coordinator.consensus.validators import MAX_VALIDATORS, ValidatorSet
+from coordinator.consensus.validators import MAX_VALIDATORS, ValidatorSet, known_set
 from coordinator.escrow.protocol.proofs import ProvenEvent, ProvenFork
 from coordinator.escrow.protocol.types import HASH_SIZE
 from coordinator.ledger.errors import InvalidProof, Rejected
@@ -99,7 +99,7 @@ class Chains:
                 f"the validators of epoch {epoch} are not known; relay the missing epoch boundaries, "
                 "or use a later block's certificate"
             )
-        return ValidatorSet(chain_id, epoch, found.public_keys)
+        return known_set(chain_id, epoch, found.public_keys)
 
     def advance(self, boundary: bytes) -> int:
         """Advance the light client of a chain to the next epoch, and return that epoch. Raises Rejected."""

@@ -228,8 +228,8 @@ def _end_region_step(books: HubIntervals, running: Running) -> None:
     received = books.received_from()
     missing = [number for number in books.taking_part(running) if number not in received]
     waited_ms = books.now.waited_ms(running.since)
-    overdue = tuple(number for number in missing if waited_ms >= 1000 * _patience_s(books, running, number))
-    if len(overdue) < len(missing) or not (received or overdue):
+    overdue = tuple(missing)
+    if any(waited_ms < 1000 * _patience_s(books, running, number) for number in missing) or not (received or overdue):
         return
     if running.waiting_for is Step.SCHEDULE:
         settle(books, running)

@@ -225,7 +225,8 @@ class Billing:
         self._held.discard(interval)
         if any(position.version == 0 for position in positions.values()):
             # Readings come in many batches. Computing all rows after each would take quadratic time.
-            is_behind = any(self.counting.is_behind(name, interval.end_s) for name in reversed(devices(own)))
+            names = (name for resource in reversed(own) for name in reversed(devices({resource: own[resource]})))
+            is_behind = any(self.counting.is_behind(name, interval.end_s) for name in names)
             if is_behind and self._waits(interval, books, time_ms, lacks_readings=True):
                 return None
             lacks_readings, rows = self.rows(books.context.view, interval, period, own, positions)

@@ -110,8 +110,11 @@ class Record:
 
         Raises DecodeError if they are malformed or if bytes are left over.
         """
-        is_short = type(data) is bytes and len(data) <= _REMEMBERED_BYTES
-        record: Self = (_remembered if is_short else _decoded)(cls, data)
+        size = len(data)
+        if type(data) is not bytes or size > _RECENT_BYTES:
+            record: Self = _decoded(cls, data)
+        else:
+            record = (_remembered if size <= _REMEMBERED_BYTES else _recent)(cls, data)
         return record
 
     @classmethod
@@ -143,6 +146,9 @@ def _decoded(kind: Any, data: bytes) -> Any:
 _REMEMBERED_BYTES = 256
 _remembered: Callable[[Any, bytes], Any] = lru_cache(2**13)(_decoded)
 """Records never change, and a node reads the same short ones in every block."""
+_RECENT_BYTES = 4096
+_recent: Callable[[Any, bytes], Any] = lru_cache(2**7)(_decoded)
+"""A statement is decoded when it arrives, while it waits, in its block, and by those who follow the chain."""
 
 
 class OneOf(Generic[_T]):

@@ -48,6 +48,7 @@ _PAGE_MIN, _PAGE_MAX = 16, 128
 """The number of entries in a page."""
 _PACKED_MIN, _PACKED_MAX = 4, 32
 """The number of entries in a packed subtree. A lookup decodes all of them."""
+_LOOKUPS_KEPT = 512
 
 Entry = tuple[bytes, bytes]
 LoadPage = Callable[[], "StateTree"]
@@ -144,17 +145,35 @@ class StateTree:
     All salts are derived from `secret`.
     """
 
-    __slots__ = ("_root", "secret")
+    __slots__ = ("_parts", "_root", "_values", "secret")
 
     def __init__(self, root: _Node | None = None, secret: bytes = b"") -> None:
         self._root = root
         self.secret = secret
+        self._values: dict[bytes, bytes | None] = {}
+        self._parts: dict[bytes, _Node] = {}
+        """The results of recent lookups. Each region of a node reads the same few entries after every block."""
 
     def get(self, key: bytes) -> bytes | None:
+        values = self._values
+        if key in values:
+            return values[key]
         node = self._root and _holder(self._root, key, DEPTH_MAX)
         if type(node) is _Packed:
             return node.entries().get(key)
-        return node.value if type(node) is _Leaf and node.key == key else None
+        value = node.value if type(node) is _Leaf and node.key == key else None
+        if len(values) < _LOOKUPS_KEPT:
+            values[key] = value
+        return value
+
+    def _under(self, root: _Node, prefix: bytes) -> _Node:
+        """Return the node that holds all entries under a prefix."""
+        node = self._parts.get(prefix)
+        if node is None:
+            node = _holder(root, prefix, len(prefix) * _BITS)
+            if len(self._parts) < _LOOKUPS_KEPT:
+                self._parts[prefix] = node
+        return node
 
     def get_each(self, keys: Iterable[bytes]) -> Iterator[bytes | None]:
         """Yield `get` of each key. This is much faster for packed entries whose keys come in their order."""
@@ -256,6 +275,7 @@ class StateTree:
             sizes[id(fork)] = size_of(fork.zero) + size_of(fork.one)
             if size_of(fork) > most:
                 fork.zero, fork.one = shrunk(fork.zero), shrunk(fork.one)
+        self._parts = {}
 
     def items(self, prefix: bytes = b"", after: bytes | None = None) -> Iterator[tuple[bytes, bytes]]:
         """Yield the entries whose key starts with a prefix, sorted by key.
@@ -264,7 +284,7 @@ class StateTree:
         """
         if self._root is None:
             return
-        stack = [_holder(self._root, prefix, len(prefix) * _BITS)] if after is None else _behind(self._root, after)
+        stack = [self._under(self._root, prefix)] if after is None else _behind(self._root, after)
         while stack:
             node = stack.pop()
             if type(node) is _Packed:
@@ -285,14 +305,14 @@ class StateTree:
 
         False means only that the entries might differ.
         """
-        return self.part(prefix) is other.part(prefix)
+        return self is other or self.part(prefix) is other.part(prefix)
 
     def part(self, prefix: bytes) -> object:
         """Return an object that stands for all entries under a prefix.
 
         If two trees return the same object, they have the same entries under that prefix.
         """
-        return self._root and _holder(self._root, prefix, len(prefix) * _BITS)
+        return self._root and self._under(self._root, prefix)
 
     @property
     def root(self) -> bytes:

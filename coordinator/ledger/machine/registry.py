@@ -11,7 +11,7 @@ import hashlib
 from dataclasses import dataclass, replace
 
 from coordinator.consensus.signing import Scheme
-from coordinator.consensus.validators import MAX_VALIDATORS, ValidatorSet
+from coordinator.consensus.validators import MAX_VALIDATORS, ValidatorSet, known_set
 from coordinator.ledger.errors import Rejected
 from coordinator.ledger.formats.codec import INT64_MAX, Hash, Height, Record
 from coordinator.ledger.formats.envelope import KeyClaim, possesses
@@ -117,7 +117,7 @@ def committee(view: View, slot: str) -> Committee:
 
 def validator_set(view: View, slot: str, chain_id: bytes, epoch: int) -> ValidatorSet:
     """Return a committee in the form that consensus uses."""
-    return ValidatorSet(chain_id, epoch, committee(view, slot).public_keys)
+    return known_set(chain_id, epoch, committee(view, slot).public_keys)
 
 
 def protocol(view: View) -> Protocol:

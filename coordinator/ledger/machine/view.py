@@ -137,6 +137,9 @@ class _NoScheme:
         return False
 
 
+_NO_BLOCK = BlockContext(b"", 0, 0, 0, 0, _NoScheme())
+
+
 def reading_context(view: View) -> Context:
     """Return a context for reading a state outside of a block, for use with functions that expect a `Context`."""
-    return Context(view, BlockContext(b"", 0, 0, 0, 0, _NoScheme()), Records(view, b""))
+    return Context(view, _NO_BLOCK, Records(view, b""))

@@ -208,8 +208,9 @@ def _parsed(text: bytes) -> IntArray:
     count = len(punctuation) // len(_PUNCTUATION)
     if punctuation != _PUNCTUATION * count or bool(text) != bool(count):
         raise StoreCorrupt(_WRONG_ENTRIES)
+    if not count:
+        return np.zeros((0, len(_HEAD) + 3 * SHEET_METERS), np.int64)
     try:
-        found = np.loadtxt([text[1:-1].replace(b"][", b",")], np.int64, delimiter=",") if count else []
+        return np.loadtxt([text[1:-1].replace(b"][", b",")], np.int64, delimiter=",").reshape(count, -1)
     except ValueError:
         raise StoreCorrupt(_WRONG_ENTRIES) from None
-    return np.asarray(found, np.int64).reshape(count, len(_HEAD) + 3 * SHEET_METERS)

@@ -37,6 +37,13 @@ _EACH_DEVICE = (
 
 Python's interpreter lock is released and taken again for every row of a result. That is slow if other threads are busy.
 """
+_DEVICES = (
+    "WITH RECURSIVE next(name) AS (SELECT min(device) FROM {rows} UNION ALL"
+    " SELECT (SELECT min(device) FROM {rows} WHERE device > name) FROM next WHERE name IS NOT NULL LIMIT ?)"
+    " SELECT json_group_array(name) FROM next WHERE name IS NOT NULL"
+)
+"""Lists a limited number of the devices that have rows. It jumps from one to the next, without reading their rows."""
+_SEARCHED_PER_LISTED = 8
 _ROWS_AT_ONCE = (256, 16, 1)
 """The numbers of rows in one INSERT. There are few, because SQLite keeps a compiled statement for each."""
 
@@ -117,16 +124,26 @@ class StoredReadings:
             found = self._sheets.nearest(devices, choice, at_s, height)
         else:
             found = np.tile(np.array(NO_READING), (len(devices), 1))
-        if self._connection.execute(f"SELECT 1 FROM {self._rows} LIMIT 1").fetchone():
+        places = self._with_rows(devices)
+        if len(places):
             query = _EACH_DEVICE.format(numbers=_NUMBERS, rows=self._rows, choice=choice)
-            asked = {"devices": json.dumps(list(devices)), "at_s": at_s, "height": height}
-            text = self._connection.execute(query, asked).fetchone()[0]
+            names = json.dumps([devices[place] for place in places.tolist()])
+            text = self._connection.execute(query, {"devices": names, "at_s": at_s, "height": height}).fetchone()[0]
             rows = np.array(json.loads(text), np.int64).reshape(-1, 1 + len(NO_READING))
+            rows[:, 0] = places[rows[:, 0]]
             rivals_s, sign = found[rows[:, 0], 0], -1 if choice == FIRST_FROM else 1
             # For the same interval, a row is a correction of the sheet's reading.
             nearer = rows[(rivals_s < 0) | (sign * rows[:, 1] >= sign * rivals_s)]
             found[nearer[:, 0]] = nearer[:, 1:]
         return reading_arrays(found)
+
+    def _with_rows(self, devices: Sequence[str]) -> IntArray:
+        """Return the places of the devices that may have rows. Usually, few devices in the whole ledger have any."""
+        most = len(devices) // _SEARCHED_PER_LISTED + 1
+        listed = json.loads(self._connection.execute(_DEVICES.format(rows=self._rows), (most,)).fetchone()[0])
+        if len(listed) == most:
+            return np.arange(len(devices))
+        return np.flatnonzero(list(map(set(listed).__contains__, devices)) if listed else [])
 
     # Batches.
 

@@ -69,8 +69,8 @@ class Store(ClosableFile):
         self._pages = StatePages(path.parent, ())
 
     @classmethod
-    def create(cls, path: Path, genesis: Genesis, machine: Machine) -> Store:
-        """Create a ledger that has only its genesis block. Raises GenesisError or StoreError."""
+    def create(cls, path: Path, genesis: Genesis, machine: Machine, *, dated: Collection[bytes] = ()) -> Store:
+        """Create a ledger that has only its genesis block. `dated` is as in `open`. Raises GenesisError, StoreError."""
         if path.exists():
             raise StoreError(f"{path}: there is a file already; open it, or choose another place")
         state, unfinished = start(genesis, machine), path.with_name(path.name + ".new")
@@ -82,7 +82,9 @@ class Store(ClosableFile):
             store._connection.executemany("INSERT INTO state VALUES (?, ?)", state.tree.items())
         unfinished.replace(path)
         sync_folder(path)
-        return cls(path, open_database(path), genesis, state)
+        store = cls(path, open_database(path), genesis, state)
+        store._pages = StatePages(path.parent, dated)
+        return store
 
     @classmethod
     def open(cls, path: Path, *, read_only: bool = False, dated: Collection[bytes] = ()) -> Store:

@@ -169,7 +169,7 @@ class LedgerService:
         reader = self._escrow_readers.get(found.chain_id)
         if reader is not None:
             chain = self._hosts.get(found.chain_id) or self._followed[found.chain_id]
-            await reader.fill_status(found, chain.durable_state.header.digest)
+            await reader.fill_status(found, chain.durable_state.header.state_root)
         return found
 
     async def settlement(self, request: pb.SettlementRequest, context: Any) -> Any:

@@ -29,7 +29,7 @@ class EscrowReader(StoreThread[EscrowIndex]):
     def __init__(self, ledger: Ledger) -> None:
         super().__init__(ledger, "prove", lambda store: EscrowIndex(store.path.with_name("escrow.sqlite")))
         self._settlements: tuple[bytes, pb.ChainStatus] | None = None
-        """A cache for `add_settlements`: the digest of a block, and the result for that block."""
+        """A cache for `add_settlements`: the root of a state, and the result for that state."""
 
     def _now(self) -> Store:
         store = super()._now()
@@ -89,9 +89,9 @@ class EscrowReader(StoreThread[EscrowIndex]):
         return closed_reply(decided.outcome)
 
     async def fill_status(self, status: pb.ChainStatus, tip: bytes) -> None:
-        """Call `add_settlements` from the event loop. `tip` is the digest of the chain's last durable block.
+        """Call `add_settlements` from the event loop. `tip` is the root of the chain's last durable state.
 
-        A node can have a hundred idle chains, so this wakes the thread only after a new block.
+        A node can have a hundred idle chains, so this wakes the thread only after a change.
         """
         known = self._settlements
         if known is not None and known[0] == tip:
@@ -100,10 +100,10 @@ class EscrowReader(StoreThread[EscrowIndex]):
             await asyncio.wrap_future(self.submit(self.add_settlements, status))
 
     def add_settlements(self, status: pb.ChainStatus) -> None:
-        """Add the settlements of the chain to `status`. The result is computed only once per block."""
+        """Add the settlements of the chain to `status`. The result is computed only once per state."""
         store = self._now()
-        if self._settlements is None or self._settlements[0] != store.state.header.digest:
+        if self._settlements is None or self._settlements[0] != store.state.header.state_root:
             found = pb.ChainStatus()
             add_settlements(found, store)
-            self._settlements = (store.state.header.digest, found)
+            self._settlements = (store.state.header.state_root, found)
         status.MergeFrom(self._settlements[1])

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Mapping
 
-from coordinator.consensus.signing import Signer
+from coordinator.consensus.signing import Scheme, Signer
 from coordinator.escrow.ledger.registration import is_hub, member_section, region_section
 from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.metering.witness import Witness
@@ -50,6 +50,7 @@ class Interregional:
         post: Post,
         log: Log,
         absent: Absent = frozenset,
+        scheme: Scheme | None = None,
     ) -> None:
         """The node validates the chains in `hosts`. It only follows the chains in `followed`.
 
@@ -60,6 +61,7 @@ class Interregional:
         self._signer = signer
         self._post = post
         self._absent = absent
+        self._scheme = scheme
         self._log = log
         self._name = me = validator_of(home.settings.organization)
         self._forwarded = {chain_id: ForwardedTransactions(chain, signer, me) for chain_id, chain in followed.items()}
@@ -111,7 +113,17 @@ class Interregional:
                 else TopDuty(GroupKnowledge(tree, genesis.name), transcript)
             )
         return IntervalEngine(
-            self._name, self._signer, hub, transcript, duty, seats, self._post, self._log, self._absent, above
+            self._name,
+            self._signer,
+            hub,
+            transcript,
+            duty,
+            seats,
+            self._post,
+            self._log,
+            self._absent,
+            above,
+            self._scheme,
         )
 
     def _above(self, hub: Genesis) -> HubBlocks | None:

@@ -15,11 +15,12 @@ from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import asdict, dataclass, field
 
-from coordinator.consensus.signing import Ed25519Scheme, Signer
+from coordinator.consensus.signing import Ed25519Scheme, Scheme, Signer
 from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.chain.hub_totals import unbilled_in
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.metering.billing import Billing
+from coordinator.interval.metering.recent_registers import RecentRegisters
 from coordinator.interval.metering.suspicion import SuspectSearch
 from coordinator.interval.metering.witness import Witness
 from coordinator.interval.party.hub_duty import HubDuty
@@ -69,10 +70,21 @@ class RegionSeat:
     """The skipped changes of the grid that the log has reported."""
     state: LedgerState = field(init=False)
     """The state after the last block that `billing` has processed. Bills use no readings from later blocks."""
+    _recent: RecentRegisters = field(init=False)
 
     def __post_init__(self) -> None:
-        self.billing = Billing(self._registers_wh, self._around_wh)
+        self._recent = RecentRegisters(self._registers_wh)
+        self.billing = Billing(self._recent.registers_wh, self._around_wh)
         self.search = SuspectSearch(lambda devices, at_s: self.billing.counting.unbroken_wh(devices, at_s))
+
+    def take_blocks(self) -> None:
+        """Pass the new final blocks to the billing."""
+        while self.blocks:
+            final = self.blocks.popleft()
+            for place in sorted(final.batches):
+                self._recent.add(final.batches[place].arrays)
+            self.billing.on_block(final)
+            self.state = final.applied.state
 
     def _registers_wh(self, devices: Sequence[str], at_s: int) -> Mapping[str, int]:
         reader = self.side.reader
@@ -107,6 +119,7 @@ class IntervalEngine:
         log: Log,
         absent: Absent = frozenset,
         above: HubBlocks | None = None,
+        scheme: Scheme | None = None,
     ) -> None:
         """`duty` computes the hub's statements; it is None if this node does not validate the hub.
 
@@ -120,6 +133,7 @@ class IntervalEngine:
         self.seats = tuple(seats)
         self._post = post
         self._absent = absent
+        self._scheme = scheme or Ed25519Scheme()
         self._log = log.bind(part="intervals")
         hub_id = self._hub.chain_id
         targets = {(hub_id, hub_id): hub} | ({} if above is None else {(hub_id, above.chain_id): above.side})
@@ -140,7 +154,7 @@ class IntervalEngine:
 
     def _statement_signer(self, signer: Signer, source: bytes, target: bytes, side: Side) -> StatementSigner:
         patience_s = _PATIENCE_DELAYS * side.host.pace.delay_ms / 1000
-        exchange = SignatureExchange(signer, Ed25519Scheme(), target)
+        exchange = SignatureExchange(signer, self._scheme, target)
         return StatementSigner(self._me, exchange, patience_s, to_hub=target != source or target == self._hub.chain_id)
 
     @property
@@ -200,7 +214,7 @@ class IntervalEngine:
             key = (message.chain_id, message.target)
             if key in self._signers:
                 self._signers[key].receive(peer, message)
-        outputs = {key: signer.work(self._now(*key)) for key, signer in self._signers.items()}
+        outputs = {key: signer.work(self._now(*key)) for key, signer in self._signers.items() if signer.has_work}
         return self._combined(outputs)
 
     def _pass_ties(self, statement: Statement) -> None:
@@ -237,10 +251,7 @@ class IntervalEngine:
             self._follow_member(self._hub.side, above, lambda: duty.upwards)
 
     def _follow_region(self, seat: RegionSeat) -> None:
-        while seat.blocks:
-            final = seat.blocks.popleft()
-            seat.billing.on_block(final)
-            seat.state = final.applied.state
+        seat.take_blocks()
         hub, state = self._hub.state.view, seat.state
         region = state.view
         seat.duty.advance(hub, region)

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections import deque
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from coordinator.node.between.signature_exchange import SignatureMessage, decode_signature_message
 from coordinator.node.network.transport import Chain
+from coordinator.node.network.waiting import Notice
 
 _MESSAGES_MAX, _MESSAGES_BYTES_MAX = 1_024, 16 * 2**20
 """Maximum number and total size of the queued messages from one peer."""
@@ -24,7 +24,7 @@ class Mailbox(Chain):
     """Signature messages that wait for the engine. If a peer sends too many at once, the later ones are dropped."""
 
     def __init__(self) -> None:
-        self.has_messages = asyncio.Event()
+        self.has_messages = Notice()
         self._waiting: dict[bytes, _Waiting] = {}
 
     async def receive(self, peer: bytes, data: bytes) -> None:

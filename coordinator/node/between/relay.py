@@ -93,6 +93,9 @@ class Relay:
         seen, self._seen = self._seen, (hub, region)
         if seen is None or _has_changed(seen[0], hub, ESCROW_HUB) or _has_changed(seen[1], region, self._module):
             self._missing = await asyncio.wrap_future(self._region.reader.submit(_compare, hub, region))
+        if not self._missing:
+            self._turns.update((), (), self._now())
+            return
         here, seated = {*committee(region.view, CURRENT).names}, {*committee(hub.view, CURRENT).names}
         is_known = participant_of(hub.view, self._own_name) is not None
         found = [item for item in self._missing if is_known or not item.to_hub]

@@ -106,7 +106,7 @@ class SignatureExchange:
 
     def _add_signature(self, peer: bytes, index: int, reply: SignatureReply) -> None:
         found = self._collections.get(reply.topic)
-        if found is None or digest_of(found.statement.message) != reply.digest:
+        if found is None or index in found.signatures or digest_of(found.statement.message) != reply.digest:
             return
         if self._scheme.verify(peer, found.statement.signed_bytes(self._target), reply.signature):
             found.signatures[index] = reply.signature

@@ -64,6 +64,11 @@ class StatementSigner:
         """The reason why a message that is due cannot be signed; empty if there is none."""
         return self._exchange.fault
 
+    @property
+    def has_work(self) -> bool:
+        """True if a statement is due."""
+        return self._agenda is not None and bool(self._agenda.due)
+
     def follow(self, agenda: Agenda, now: Moment) -> None:
         """Update the topics that need a statement. Call this after new blocks have arrived."""
         self._agenda = agenda

@@ -53,7 +53,7 @@ from coordinator.consensus.inputs import (
 )
 from coordinator.consensus.journal import FloorRecord
 from coordinator.consensus.messages import Message, Payload, Proposal, decode, encode
-from coordinator.consensus.signing import Ed25519Scheme, Signer
+from coordinator.consensus.signing import Ed25519Scheme, Scheme, Signer
 from coordinator.interval.chain.hub_books import NAME as HUB
 from coordinator.interval.chain.region import NAME as INTERVALS
 from coordinator.ledger.errors import InvalidTransaction
@@ -73,6 +73,7 @@ from coordinator.node.chain.intake import Intake
 from coordinator.node.chain.serve_store import serve_block, serve_range
 from coordinator.node.chain.writer import Writer
 from coordinator.node.network.frames import SMALL_BYTES
+from coordinator.node.network.waiting import Notice
 from coordinator.node.readings.batches import Batches
 from coordinator.node.readings.exchange import PostFrame, check_commitment
 from coordinator.node.setup.home import Pace
@@ -108,8 +109,9 @@ class ChainHost:
         post_batch_frame: PostFrame,
         metrics: ChainMetrics,
         log: Log,
+        scheme: Scheme | None = None,
     ) -> None:
-        """`spread` sends a transaction to all peers."""
+        """`spread` sends a transaction to all peers. The chains of a node can share a `scheme` that remembers."""
         self.genesis = genesis
         self.pace = pace
         self.metrics = metrics
@@ -117,12 +119,12 @@ class ChainHost:
         self._post = post
         self._spread = spread
         self._log = log.bind(chain=genesis.name)
-        self.scheme = RememberedSignatures(Ed25519Scheme())
+        self.scheme = RememberedSignatures(scheme or Ed25519Scheme())
         self.machine = machine_of(genesis, MODULES, self.scheme)
         self.writer = Writer(folder, genesis, self.machine, signer.public_key)
         self.mempool = Mempool(genesis.chain_id, self.scheme, self.machine.kinds, self._report_waiting)
         self.final_at = time.monotonic()
-        self.new_block = asyncio.Event()
+        self.new_block: asyncio.Event = Notice()
         self._config = pace.config(genesis.epoch_length, self.machine.versions)
         self._answers: deque[Input] = deque()
         self._payloads_stored: dict[bytes, None] = {}
@@ -144,7 +146,7 @@ class ChainHost:
         self._deliveries = Deliveries(self._commits, self.batches, self._spawn)
         self._now_ns = 0
         self._reported_waiting = False
-        self._lingering = Lingering(is_hub=genesis.has_module(HUB))
+        self._lingering = Lingering(is_hub=genesis.has_module(HUB), pace=pace)
         self._reminder: asyncio.TimerHandle | None = None
         self._tasks: set[asyncio.Task[None]] = set()
         self._seated: frozenset[bytes] = frozenset()
@@ -466,7 +468,7 @@ class ChainHost:
             follower(finalized)
         self.outcomes.notify(finalized)
         self.new_block.set()
-        self.new_block = asyncio.Event()
+        self.new_block = Notice()
 
     def _serve(self, to: bytes, serve: Callable[..., Message | None], *arguments: object) -> None:
         if self.serves(to):

@@ -200,9 +200,10 @@ class Writer:
     # In the disk thread.
 
     def _open_ledger(self, path: Path) -> None:
-        if not path.exists():
-            Store.create(path, self._genesis, self._machine).close()
-        self.store = Store.open(path, dated=self._machine.dated)
+        if path.exists():
+            self.store = Store.open(path, dated=self._machine.dated)
+        else:
+            self.store = Store.create(path, self._genesis, self._machine, dated=self._machine.dated)
         assert self.store.genesis.chain_id == self._genesis.chain_id, "the ledger belongs to another genesis"
         self.index = TransactionIndex(self.folder / "index.sqlite")
         self.index.catch_up(self.store)

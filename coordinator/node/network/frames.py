@@ -86,6 +86,9 @@ class Outbox:
             frame.messages.add(chain_id=chain_id, consensus=message)
             size += len(message)
         if size:
+            # Each frame costs a call to gRPC at both ends, so short transactions join the votes.
+            if not self._long:
+                self._take_transactions(frame, size, SMALL_BYTES)
             return frame
         if not (self._long or self._transactions or self._batch_frames):
             return None
@@ -94,7 +97,7 @@ class Outbox:
         if self._long:
             frame.chunk.CopyFrom(self._next_chunk())
         elif self._transactions:
-            self._take_transactions(frame)
+            self._take_transactions(frame, 0, CHUNK_BYTES)
         return frame
 
     def _next_chunk(self) -> pb.Chunk:
@@ -108,16 +111,19 @@ class Outbox:
             self._sent = 0
         return chunk
 
-    def _take_transactions(self, frame: pb.Frame) -> None:
-        chain_id, size = self._transactions[0][0], 0
-        entry = frame.messages.add(chain_id=chain_id)
-        while self._transactions and self._transactions[0][0] == chain_id:
-            if size and size + len(self._transactions[0][1]) > CHUNK_BYTES:
+    def _take_transactions(self, frame: pb.Frame, size: int, most_bytes: int) -> None:
+        """Add transactions to a frame with `size` bytes, up to `most_bytes`. An empty frame takes at least one."""
+        entry = None
+        while self._transactions and len(frame.messages) < _MESSAGES_PER_FRAME:
+            chain_id, transaction = self._transactions[0]
+            if size and size + len(transaction) > most_bytes:
                 break
-            _, transaction = self._transactions.popleft()
+            if entry is None or entry.chain_id != chain_id:
+                entry = frame.messages.add(chain_id=chain_id)
             entry.transactions.append(transaction)
+            self._transactions.popleft()
             size += len(transaction)
-        self._transaction_bytes -= size
+            self._transaction_bytes -= len(transaction)
 
 
 class Assembly:

@@ -4,16 +4,45 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Sequence
+from contextlib import ExitStack
+
+
+class Notice(asyncio.Event):
+    """An event for which `first_of` needs no task. A node waits for the blocks of many chains at once."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.listeners: set[asyncio.Future[None]] = set()
+
+    def set(self) -> None:
+        super().set()
+        for listener in self.listeners:
+            _wake(listener)
 
 
 async def first_of(events: Sequence[asyncio.Event], timeout_s: float | None) -> None:
     """Wait until one of the events is set or the timeout ends."""
-    tasks = [asyncio.ensure_future(event.wait()) for event in events]
-    try:
-        await asyncio.wait(tasks, timeout=timeout_s, return_when=asyncio.FIRST_COMPLETED)
-    finally:
-        for task in tasks:
-            task.cancel()
+    if any(event.is_set() for event in events):
+        return await asyncio.sleep(0)
+    loop = asyncio.get_running_loop()
+    woken: asyncio.Future[None] = loop.create_future()
+    with ExitStack() as stack:
+        if timeout_s is not None:
+            stack.callback(loop.call_later(timeout_s, _wake, woken).cancel)
+        for event in events:
+            if isinstance(event, Notice):
+                event.listeners.add(woken)
+                stack.callback(event.listeners.discard, woken)
+            else:
+                task = loop.create_task(event.wait())
+                task.add_done_callback(lambda _: _wake(woken))
+                stack.callback(task.cancel)
+        return await woken
+
+
+def _wake(future: asyncio.Future[None]) -> None:
+    if not future.done():
+        future.set_result(None)
 
 
 def first_error(error: BaseException) -> BaseException:

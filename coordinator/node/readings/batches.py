@@ -314,10 +314,11 @@ class Batches:
             is_here = await self._obtain(wanted, self._delivered, source, lambda: next(rounds, None) is not None)
         ahead.roots.discard(wanted.root)
         if is_here:
-            with suppress(InvalidReadings):
-                # Checking now saves time during the vote. Errors are ignored, because the batch may become valid once
-                # earlier readings have arrived.
-                await self.check_again(wanted)
+            # Checking now saves time during the vote, unless a block has the batch already. Errors are ignored, because
+            # the batch may become valid once earlier readings have arrived.
+            if not any(wanted.root in one.roots for one in self._above.values()):
+                with suppress(InvalidReadings):
+                    await self.check_again(wanted)
             self._release(lambda root: root == wanted.root)
 
     def _peers(self) -> list[bytes]:

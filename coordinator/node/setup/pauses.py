@@ -13,7 +13,7 @@ import time
 
 _LONG_S = 0.1
 _YOUNG_OBJECTS = 10_000
-"""New objects between two collections. At Python's 700, most objects of a block would be scanned before they are freed."""
+"""New objects between two collections. At Python's 700, most would be scanned just before they are freed."""
 _TRIM_S = 10.0
 _M_TRIM_THRESHOLD, _M_MMAP_THRESHOLD = -1, -3
 _FREE_END_BYTES, _MAPPED_BYTES = 128 * 2**10, 32 * 2**20

@@ -17,14 +17,21 @@ from collections.abc import Iterable
 
 from coordinator.consensus.errors import DecodeError
 from coordinator.interval.chain.hub_books import HubIntervals
+from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.statements.signed import STATEMENT, Statement
 from coordinator.interval.statements.topics import REGION_STEPS, SETTLEMENT_STEPS, Step, Topic
 from coordinator.ledger.formats.transaction import SignedTransaction, Transaction
 from coordinator.ledger.machine.registry import CURRENT, committee
 from coordinator.ledger.machine.view import View
+from coordinator.node.setup.home import Pace
 
 LINGER_S = 0.5
-"""The longest time for which a transaction waits for others."""
+"""The longest time for which a transaction waits for others, unless a statement is certain to follow."""
+PATIENT_DELAYS = 12
+"""If a statement is certain to follow, a transaction waits for the heartbeat, but at most this many network delays.
+
+That is half of the time that the shortest window of a settlement allows for a region's vote.
+"""
 CLEARING_S = 3.0
 """After each statement, the market is assumed to be clearing for this many seconds. Transactions linger only then."""
 _MARGIN_S = 3.0
@@ -36,13 +43,14 @@ _PROOFS = ("escrow_event", "escrow_receipt")
 class Lingering:
     """Decides how long one chain's transactions linger. `is_hub` is true for a market's hub. Times are UTC seconds."""
 
-    def __init__(self, *, is_hub: bool) -> None:
+    def __init__(self, *, is_hub: bool, pace: Pace | None = None) -> None:
         self._is_hub = is_hub
+        self._patient_s = 0.0 if pace is None else min(pace.heartbeat_ms, PATIENT_DELAYS * pace.delay_ms) / 1000
         self._statement_s = -math.inf
         self._since_s = math.inf
 
     def wait_s(self, view: View, waiting: Iterable[SignedTransaction], now_s: float) -> float | None:
-        """Return the seconds until the waiting transactions need a block, or None if there are none."""
+        """Return 0 if the waiting transactions need a block, or None if there are none. Otherwise ask again then."""
         steps: list[Step | None] = []
         for signed in waiting:
             self._since_s = min(self._since_s, now_s)
@@ -60,9 +68,19 @@ class Lingering:
             self._since_s = math.inf
             return None
         regions = sum(step in REGION_STEPS for step in steps)
-        if now_s - self._statement_s > CLEARING_S or (regions and regions >= _expected(HubIntervals.of(view), now_s)):
+        if regions and regions >= _expected(HubIntervals.of(view), now_s):
             return 0.0
-        return max(0.0, self._since_s + LINGER_S - now_s)
+        if now_s < self._since_s + self._patient_s and (regions or self._awaits_statement(view)):
+            return min(LINGER_S, self._since_s + self._patient_s - now_s)
+        return 0.0 if now_s - self._statement_s > CLEARING_S else max(0.0, self._since_s + LINGER_S - now_s)
+
+    def _awaits_statement(self, view: View) -> bool:
+        """Return True if the chain is in the middle of an interval, so that a statement will need a block."""
+        if self._is_hub:
+            return HubIntervals.of(view).running is not None
+        region = RegionIntervals.of(view)
+        scheduled = region.scheduled_topic
+        return max(filter(None, (region.gate, region.target)), default=None) != (scheduled and scheduled.interval)
 
     def _can_linger(self, kind: str, topic: Topic | None) -> bool:
         if topic is None:

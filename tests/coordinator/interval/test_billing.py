@@ -212,3 +212,11 @@ def test_new_readings_make_the_billing_look_up_only_their_own_meters() -> None:
     due = household.due()
     assert due is not None
     assert (due.rows[0], asked) == (Metered("load", -3600 - 7200 - 36000), {"load.withdrawn.h3"})
+
+
+def test_the_next_reading_of_a_meter_does_not_reopen_the_interval_before() -> None:
+    household = metered_household("h1")
+    household.due()
+    counting, name = household.billing.counting, "load.withdrawn.h1"
+    counting.newest_s[name] = FIRST.end_s
+    assert counting.add_marks([name], SECOND.end_s, SECOND.end_s) == (FIRST.end_s + 1, SECOND.end_s)

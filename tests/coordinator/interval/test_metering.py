@@ -83,3 +83,8 @@ def test_an_implausible_reading_counts_as_missing(register: str) -> None:
 def test_the_schedule_replaces_an_implausible_sum_of_plausible_points() -> None:
     increase_wh = {name: 2**40 if name.startswith("in") else 0 for name in ("in0", "out0", "in1", "out1")}
     assert row(5, points(2), increase_wh) == Metered("load", 5, True, 5)
+
+
+def test_implausible_points_are_left_out_even_if_they_cancel_each_other() -> None:
+    increase_wh = {"in0": 2**60, "out0": 0, "in1": 0, "out1": 2**60, "in2": 7, "out2": 0}
+    assert row(300, points(3), increase_wh) == Metered("load", 7 + 200, True, 200)

@@ -9,6 +9,7 @@ from pathlib import Path
 import numpy as np
 import pytest
 
+from coordinator.ledger.errors import StoreCorrupt
 from coordinator.ledger.formats.column import Column, SignedColumn
 from coordinator.ledger.formats.meter_batch import MeterBatch
 from coordinator.ledger.storage import database
@@ -108,3 +109,27 @@ def test_the_readings_of_one_device_are_found_without_a_scan(tmp_path: Path) -> 
         plan = " ".join(row[-1] for row in connection.execute(f"EXPLAIN QUERY PLAN {query}"))
         assert "SCAN" not in plan.replace("SCAN readings", "")
         assert "LIMIT" not in query or "B-TREE FOR ORDER BY" not in plan
+
+
+def one_interval(names, version=0):
+    columns = (Column(name, 0, 60, version, (60_000,), (100 + version,)) for name in names)
+    return MeterBatch(bytes(16), tuple(SignedColumn(column, bytes(64)) for column in columns))
+
+
+@pytest.mark.parametrize("corrected", [0, 1, 18, 19, 20, 150])
+def test_corrections_are_found_whether_few_or_many_devices_have_them(tmp_path, corrected):
+    stored = StoredReadings(database.create_database(tmp_path / "ledger.sqlite"))
+    stored.add(1, 0, one_interval(DEVICES))
+    if corrected:
+        stored.add(2, 0, one_interval(DEVICES[:corrected], version=1))
+    assert stored.registers_wh(DEVICES[::-1], 60) == {name: 100 + (at < corrected) for at, name in enumerate(DEVICES)}
+
+
+@pytest.mark.parametrize("entry", ["", "-", "1-2", "1.5", "1e3", "null", '"1"', "1,2", "[1]", str(2**63)])
+def test_a_sheet_with_a_damaged_entry_is_refused(tmp_path, entry):
+    connection = database.create_database(tmp_path / "ledger.sqlite")
+    stored = StoredReadings(connection)
+    stored.add(1, 0, one_interval(DEVICES[:60]))
+    connection.execute("UPDATE reading_sheets SET registers_wh = ?", (f"[{entry}{',100' * 59}]",))
+    with pytest.raises(StoreCorrupt, match="a sheet lacks entries, or has wrong ones"):
+        stored.registers_wh(DEVICES, 60)

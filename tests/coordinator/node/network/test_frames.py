@@ -93,3 +93,15 @@ def test_a_long_transaction_after_a_short_one_leaves_room_for_a_part_of_a_batch(
     assert max(frame.ByteSize() for frame in frames) + CHUNK_BYTES < STREAM_MESSAGE_BYTES
     assert [one for frame in frames for one in frame.messages[0].transactions] == transactions
     assert len(frames) == 3
+
+
+def test_short_transactions_of_all_chains_join_the_votes_but_long_ones_do_not() -> None:
+    outbox, other = Outbox(), bytes([1] * 32)
+    sent = [(CHAIN, b"a"), (CHAIN, b"b"), (other, b"c"), (CHAIN, bytes(SMALL_BYTES)), (other, b"d")]
+    for chain_id, transaction in sent:
+        outbox.put_transaction(chain_id, transaction)
+    outbox.put(CHAIN, b"vote")
+    frames = drain(outbox)
+    found = [[(one.chain_id, data) for one in frame.messages for data in one.transactions] for frame in frames]
+    assert found == [sent[:3], sent[3:]]
+    assert list(messages_of(frames[0], Assembly())) == [(CHAIN, b"vote")]

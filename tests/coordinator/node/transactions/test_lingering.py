@@ -9,12 +9,14 @@ import pytest
 
 from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.statements.signed import STATEMENT, Statement
-from coordinator.interval.statements.topics import HUB_STEPS, REGION_STEPS, Step
+from coordinator.interval.statements.topics import HUB_STEPS, REGION_STEPS, Step, Topic
 from coordinator.ledger.formats.block import decode_payload
 from coordinator.ledger.formats.transaction import SignedTransaction
 from coordinator.ledger.machine.state import LedgerState
+from coordinator.node.setup.home import Pace
 from coordinator.node.transactions.lingering import CLEARING_S, LINGER_S, Lingering
 from tests.coordinator.interval.interval_support import HUB_NUMBERS, IntervalNet
+from tests.coordinator.interval.test_interval_region import SECOND, scheduled_region, state
 from tests.coordinator.interval.test_intervals import net_of, offer_all
 
 
@@ -104,3 +106,21 @@ def test_no_statement_waits_for_a_region_that_was_silent_before() -> None:
         net.run(hour[0])
     assert HubIntervals.of(net.hub.state.view).absent == (2,)
     assert {at.wait_s(Lingering(is_hub=True), at.statements) for at in last_steps(net).values()} == {0}
+
+
+@pytest.mark.parametrize(("heartbeat_ms", "delay_ms", "longest_s"), [(2000, 250, 2), (9000, 250, 3), (2000, 10, 0.5)])
+def test_a_step_waits_for_the_heartbeat_unless_a_settlement_could_expire(steps, heartbeat_ms, delay_ms, longest_s):
+    at, rule = steps[Step.VOTE], Lingering(is_hub=True, pace=Pace(heartbeat_ms=heartbeat_ms, delay_ms=delay_ms))
+    waited_s = 0.0
+    while wait_s := at.wait_s(rule, at.statements[:1], waited_s):
+        assert wait_s <= LINGER_S, "the deadline of the step is checked again and again"
+        waited_s += wait_s
+    assert waited_s == pytest.approx(longest_s)
+
+
+def test_a_proof_waits_for_the_heartbeat_only_while_a_region_awaits_its_schedule(steps):
+    region, rule = scheduled_region(), Lingering(is_hub=False, pace=Pace())
+    proof = [steps[Step.VOTE].other("escrow_event")]
+    assert [rule.wait_s(region.state.view, waiting, 0) for waiting in (proof, [])] == [0, None]
+    state(region, Topic(SECOND, Step.GATE), b"")
+    assert [rule.wait_s(region.state.view, proof, at_s) for at_s in (0, 0.75, 1)] == [LINGER_S, 0.25, 0]

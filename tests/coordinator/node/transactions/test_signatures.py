@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from coordinator.node.transactions.signatures import RememberedSignatures
+from coordinator.consensus.signing import Ed25519Scheme, Ed25519Signer
+from coordinator.node.transactions.signatures import RememberedSignatures, RememberingSigner
 
 
 class Counting:
@@ -32,3 +33,14 @@ def test_a_busy_chain_remembers_a_limited_number_of_signatures() -> None:
     assert counting.verified == 12
     scheme.verify(b"key", b"\x03", b"\x03")
     assert counting.verified == 13
+
+
+def test_a_node_does_not_verify_its_own_signature_on_any_of_its_chains() -> None:
+    shared = RememberedSignatures(counting := Counting())
+    signer = RememberingSigner(Ed25519Signer(bytes(32)), shared)
+    signature = signer.sign(b"a")
+    assert Ed25519Scheme().verify(signer.public_key, b"a", signature)
+    assert RememberedSignatures(shared).verify(signer.public_key, b"a", signature)
+    assert counting.verified == 0
+    assert not shared.verify(signer.public_key, b"b", signature)
+    assert not shared.verify(bytes(32), b"a", signature)
