@@ -15,6 +15,7 @@ import threading
 import time
 from collections.abc import Mapping
 from dataclasses import asdict, dataclass, field
+from itertools import pairwise
 from pathlib import Path
 from typing import Any
 
@@ -38,7 +39,7 @@ CASE = Path(__file__).resolve().parent.parent / "examples" / "rts_gmlc" / "2020-
 PHASES = ("offers", "coupling", "dispatch", "readings")
 _HEARTBEAT_MS = 500
 """Time between empty blocks with three regions. More regions get longer, because they share four processes."""
-_PATIENT_S = 86_400
+PATIENT_S = 86_400
 """So long that no region is excluded: a slow machine must not change the result."""
 
 VERIFY, INTERVALS, CONSENSUS, LEDGER, NATIVE = "verify", "intervals", "consensus", "ledger", "native"
@@ -86,7 +87,7 @@ class Config:
             intervals=self.intervals,
             devices=Devices(meters=self.devices),
             pace=Pace(delay_ms=200, heartbeat_ms=_HEARTBEAT_MS * max(3, self.regions) // 3),
-            market=Market(step_s=_PATIENT_S, absent_s=_PATIENT_S),
+            market=Market(step_s=PATIENT_S, absent_s=PATIENT_S),
         )
 
 
@@ -100,8 +101,8 @@ class Observed:
     wall: list[Mapping[str, Value]] = field(default_factory=list)
     blocks: list[int] = field(default_factory=list)
     """Number of blocks of all chains, when each interval opened and when the last bills were ready."""
-    opened: list[Clocks] = field(default_factory=list)
-    ended: Clocks = field(default_factory=dict)
+    marks: list[tuple[float, Clocks]] = field(default_factory=list)
+    """The time and the CPU clocks when the first interval opened, and when each one ended. Intervals overlap."""
     billed: Clocks = field(default_factory=dict)
     names: dict[tuple[int, int], str] = field(default_factory=dict)
     peaks_mb: dict[Role, float] = field(default_factory=dict)
@@ -125,10 +126,10 @@ class _Observer:
             observed.start_s = float(str(fields["seconds"]))
         elif kind == "interval_opened":
             observed.blocks.append(self._blocks())
-            observed.opened.append(clocks(os.getpid()))
+            observed.marks = observed.marks or [(time.monotonic(), clocks(os.getpid()))]
         elif kind == "interval_ended":
             observed.wall.append(dict(fields))
-            observed.ended = clocks(os.getpid())
+            observed.marks.append((time.monotonic(), clocks(os.getpid())))
         elif kind == "bills_made":
             observed.blocks.append(self._blocks())
             observed.bills_s = float(str(fields["seconds"]))
@@ -182,18 +183,18 @@ def _observe(run: Run) -> Observed:
 
 def row_of(config: Config, observed: Observed) -> Row:
     """Return the medians over all intervals of wall and CPU seconds. Bills are those of the last interval."""
-    ends = [*observed.opened[1:], observed.billed]
-    work = [work_of(cpu_difference(*pair), observed.names) for pair in zip(observed.opened, ends, strict=True)]
+    times_s, used = zip(*observed.marks, strict=True)
+    work = [work_of(cpu_difference(*pair), observed.names) for pair in pairwise(used)]
     cpu = {f"cpu_{name}": statistics.median(one[name] for one in work) for name in WORK}
     phases = {f"{name}_s": statistics.median(_phase(one, name) for one in observed.wall) for name in PHASES}
-    bills_cpu = sum(work_of(cpu_difference(observed.ended, observed.billed), observed.names).values())
+    bills_cpu = sum(work_of(cpu_difference(used[-1], observed.billed), observed.names).values())
     return {
         "kind": KIND,
         "name": config.name,
         "devices": config.devices,
         "regions": config.regions,
         "intervals": config.intervals,
-        "interval_s": statistics.median(float(str(one["seconds"])) for one in observed.wall),
+        "interval_s": statistics.median(later - earlier for earlier, later in pairwise(times_s)),
         **phases,
         "blocks": round((observed.blocks[-1] - observed.blocks[0]) / config.intervals),
         "bills_s": observed.bills_s,

@@ -17,9 +17,9 @@ import typer
 
 from benchmarks.against import verified_run
 from benchmarks.cases import Column, Criterion, Row, case_path, conclude, print_table, progress
+from benchmarks.measured_run import PATIENT_S
 from benchmarks.tree import OBJECTIVE_LIMIT
 
-_PATIENT_S = 86_400
 _MS_PER_REGION = 200
 """All chains share the machine, so each further region makes them all slower, and lets them idle longer."""
 
@@ -45,7 +45,7 @@ def _scenario(case: str, regions: int, group_size: int | None, intervals: int) -
         "devices": {"meters": 2_000},
         "pace": {"delay_ms": idle_ms // 5, "heartbeat_ms": idle_ms},
         "hub_pace": {"delay_ms": idle_ms // 5, "heartbeat_ms": max(1_000, idle_ms // 5)},
-        "market": {"step_s": _PATIENT_S, "absent_s": _PATIENT_S},
+        "market": {"step_s": PATIENT_S, "absent_s": PATIENT_S},
     }
 
 

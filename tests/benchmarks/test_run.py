@@ -66,8 +66,7 @@ def observed() -> Observed:
         bills_s=0.5,
         wall=[ended(4.0, 2_000), ended(2.0, 1_000)],
         blocks=[10, 70, 140],
-        opened=[sample(1.0, 2.0, 0.0, 3.0), sample(3.0, 8.0, 1.0, 4.0)],
-        ended=sample(4.0, 12.0, 1.0, 5.0),
+        marks=[(7, sample(1.0, 2.0, 0.0, 3.0)), (11, sample(3.0, 8.0, 1.0, 4.0)), (12, sample(4.0, 12.0, 1.0, 5.0))],
         billed=sample(4.5, 12.0, 1.0, 5.0),
         names=NAMES,
         peaks_mb={Role.VALIDATORS: 300.0, Role.FLEET: 150.0},
@@ -90,13 +89,13 @@ def verdict(rows: list[Row], name: str) -> Criterion:
 
 def test_a_row_has_medians_by_phase_and_by_category_of_threads(observed: Observed) -> None:
     found = row_of(CONFIG, observed)
-    assert found["interval_s"] == 3.0
+    assert found["interval_s"] == 2.5, "the second interval began before the first one ended"
     assert (found["offers_s"], found["coupling_s"], found["readings_s"]) == (0.1, 0.5, pytest.approx(2.2))
-    assert found["cpu_consensus"] == pytest.approx(1.75)  # 2.0 in the first interval, 1.5 until the bills in the last
+    assert found["cpu_consensus"] == pytest.approx(1.5)
     assert found["cpu_verify"] == pytest.approx(5.0)
     assert found["cpu_native"] == pytest.approx(0.5)
     assert found["cpu_fleet"] == pytest.approx(1.0)
-    assert found["cpu_s"] == pytest.approx(8.25)
+    assert found["cpu_s"] == pytest.approx(8.0)
     assert found["bills_cpu_s"] == pytest.approx(0.5)
     assert (found["readings"], found["alone"]) == (1_000, 0)
     assert found["peak_validators_mb"] == 300.0
