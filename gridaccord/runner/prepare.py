@@ -11,6 +11,7 @@ from actors.fleet.devices import device_keys
 from actors.fleet.keys import PublicKeys
 from actors.fleet.plan import PER_MILLE, FleetPlan, PlannedTie, shards
 from actors.fleet.strategies import check_strategies
+from coordinator.interval.chain.hub_state import MEMBERS_TO_BEGIN
 from coordinator.market.tree.layout import Groups
 from coordinator.node.setup.errors import ConfigurationError
 from gridaccord.runner.day_ahead import make_plans, plans_for_chains, store_plans, stored_plans
@@ -28,8 +29,6 @@ from topology.case_files import read_case
 from topology.errors import suggestion
 from topology.grid import Branch, ControllableLink
 from topology.regions import tie_name
-
-_REGIONS_TO_BEGIN = 2
 
 
 def prepare(scenario: Scenario, folder: RunFolder, *, resume: bool) -> Run:
@@ -150,7 +149,7 @@ def _check_silence(scenario: Scenario, groups: Groups, regions: int, intervals: 
     silences = [fault for fault in scenario.faults if fault.kind is FaultKind.SILENT]
     for number in range(intervals):
         silent = {fault.region for fault in silences if fault.lasts(number)}
-        if silent and regions - len(silent) < _REGIONS_TO_BEGIN:
+        if silent and regions - len(silent) < MEMBERS_TO_BEGIN:
             problem = (
                 f"only {regions - len(silent)} of {regions} regions take part in interval {number}, and two are needed"
             )

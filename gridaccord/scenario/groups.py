@@ -5,14 +5,13 @@ from __future__ import annotations
 from collections.abc import Container, Mapping
 
 from coordinator.interval.chain.hub_books import HELD
+from coordinator.interval.chain.hub_state import MEMBERS_TO_BEGIN
 from coordinator.market.tree.layout import TOP, Groups, Tree, check_supported, grouped, named
 from coordinator.node.setup.errors import ConfigurationError
 from gridaccord.scenario.scenario import OUTAGES, Scenario, meters_ties
 from topology.dc import build_dc_network
 from topology.grid import Grid
 from topology.regions import cut_network
-
-_MEMBERS_TO_BEGIN = 2
 
 
 def _tree(scenario: Scenario) -> int | Tree | None:
@@ -53,4 +52,4 @@ def can_begin(groups: Groups, silent: Container[str | None], name: str = TOP) ->
     if name not in groups:
         return name not in silent
     begun = sum(can_begin(groups, silent, member) for member in groups[name])
-    return begun >= min(_MEMBERS_TO_BEGIN, len(groups[name]))
+    return begun >= min(MEMBERS_TO_BEGIN, len(groups[name]))

@@ -299,6 +299,10 @@ class RegionLedger:
     def credit_limit(self, account: bytes, asset: str) -> int:
         return accounts.account(self.context.view, account.decode(), asset).credit_limit
 
+    def can_take(self, account: bytes, asset: str, amount: int) -> bool:
+        """Return whether an account stays within its credit limit if it receives an amount, which may be negative."""
+        return self.free(account, asset) + self.credit_limit(account, asset) + amount >= 0
+
     def pending(self, account: bytes, asset: str) -> int:
         return money(self.records, money_key(_PENDING, account, asset))
 

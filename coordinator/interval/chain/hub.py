@@ -27,7 +27,7 @@ from coordinator.interval.chain.hub_agreement import check_agreement, end_interv
 from coordinator.interval.chain.hub_books import NAME, HubIntervals, Ready
 from coordinator.interval.chain.hub_genesis import initialize
 from coordinator.interval.chain.hub_grids import Stated
-from coordinator.interval.chain.hub_state import FOLLOWING, Running, Session
+from coordinator.interval.chain.hub_state import FOLLOWING, MEMBERS_TO_BEGIN, Running, Session
 from coordinator.interval.chain.tree import steps as in_tree
 from coordinator.interval.statements.changes import CouplingChange, changed
 from coordinator.interval.statements.decisions import (
@@ -51,7 +51,6 @@ from coordinator.ledger.machine.versions import VERSION_2, in_force
 from coordinator.ledger.machine.view import Context
 
 OUTAGE_EVENT = "tie_outage"
-_REGIONS_TO_BEGIN = 2
 _SPARE_ATTEMPTS = 3
 
 
@@ -190,7 +189,7 @@ def _on_first_commitment(books: HubIntervals, topic: Topic, number: int, message
         raise Rejected("again", f"{name} has already sent its COMMIT statement for this interval or a later one")
     books.put_ready(number, ready)
     agreeing = {k: other for k, other in books.ready().items() if other.interval == topic.interval}
-    if len(agreeing) >= min(_REGIONS_TO_BEGIN, len(parameters.regions)):
+    if len(agreeing) >= min(MEMBERS_TO_BEGIN, len(parameters.regions)):
         _begin(books, topic.interval, agreeing)
 
 

@@ -9,6 +9,9 @@ from coordinator.interval.statements.moment import Moment
 from coordinator.interval.statements.topics import REGION_STEPS, Interval, Step, Topic
 from coordinator.ledger.formats.codec import Hash, Height, Record, Uint32
 
+MEMBERS_TO_BEGIN = 2
+"""A hub begins an interval once this many members have committed to it, or all if it has fewer."""
+
 
 @dataclass(frozen=True, slots=True)
 class Running(Record):

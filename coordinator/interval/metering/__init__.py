@@ -1,13 +1,14 @@
 """Computes energy and bills from meter readings after an interval.
 
-energy          the energy of each resource and tie-line in an interval
-sieve           sorts out the readings that the chain would refuse, before they are sent
-counting        the energy that each meter counted in a period, across gaps and the events in its log
-state_estimate  weighted least squares, and the test for readings that do not fit
-recent_theft    uses a feeder's recent intervals to estimate the energy that slow meters hide
-grid_check      checks that the readings of one interval are consistent with each other
-witness         decides when a validator runs `grid_check`
-slow_meters     finds meters that show too little, by comparing them with the feeder meter of their bus
-suspicion       runs `slow_meters` once a day, and estimates how much energy to bill for a suspected meter
-billing         finds and computes a region's next bill
+energy            the energy of each resource and tie-line in an interval
+sieve             sorts out the readings that the chain would refuse, before they are sent
+recent_registers  keeps the newest registers in memory
+counting          the energy that each meter counted in a period, across gaps and the events in its log
+state_estimate    weighted least squares, and the test for readings that do not fit
+recent_theft      uses a feeder's recent intervals to estimate the energy that slow meters hide
+grid_check        checks that the readings of one interval are consistent with each other
+witness           decides when a validator runs `grid_check`
+slow_meters       finds meters that show too little, by comparing them with the feeder meter of their bus
+suspicion         runs `slow_meters` once a day, and estimates how much energy to bill for a suspected meter
+billing           finds and computes a region's next bill
 """

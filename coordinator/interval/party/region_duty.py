@@ -306,6 +306,4 @@ def _can_accept(here: RegionIntervals, topic: Topic, amount: int) -> bool:
 
     If the account could not pay, the region would later reject the settlement.
     """
-    escrow, asset = here.escrow, here.parameters.asset
-    covered = escrow.free(NEUTRAL, asset) + escrow.credit_limit(NEUTRAL, asset) + amount >= 0
-    return covered and here.accepted(topic) is None
+    return here.escrow.can_take(NEUTRAL, here.parameters.asset, amount) and here.accepted(topic) is None

@@ -217,5 +217,5 @@ class GroupDuty:
         amount, books, asset = amount_to_repay(above, self._place), TreeBooks(own).as_member, own.parameters.asset
         if books.expected_amount(repayment_nonce(own, topic), NEUTRAL, asset) == amount:
             return {}, {topic: Amount(amount).encode()}
-        can_pay = books.free(NEUTRAL, asset) + books.credit_limit(NEUTRAL, asset) + amount >= 0
+        can_pay = books.can_take(NEUTRAL, asset, amount)
         return ({topic: Computed(Amount(amount).encode()).encode()} if can_pay else {}), {}
