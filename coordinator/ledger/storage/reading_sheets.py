@@ -12,6 +12,7 @@ from __future__ import annotations
 import hashlib
 import json
 import marshal
+import re
 import sqlite3
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
@@ -41,6 +42,8 @@ _HEAD = ("page", "start_s", "duration_s", "height", "slots")
 _SHEET = "'[' || " + " || ',' || ".join(_HEAD) + " || ']' || leaves || clocks_ms || registers_wh"
 _PUNCTUATION = b"".join(b"[%b]" % (b"," * (size - 1)) for size in (len(_HEAD), *[SHEET_METERS] * 3))
 """The text of a sheet without its numbers."""
+_LEADING_ZERO = re.compile(rb",-?0[0-9]")
+"""NumPy would read such a number, but it is not JSON, so the views could not."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -206,11 +209,12 @@ def _parsed(text: bytes) -> IntArray:
     """Return a row of numbers for each sheet in a text. Raises StoreCorrupt. A JSON parser would be slower."""
     punctuation = text.translate(None, b"-0123456789")
     count = len(punctuation) // len(_PUNCTUATION)
-    if punctuation != _PUNCTUATION * count or bool(text) != bool(count):
+    numbers = text[1:-1].replace(b"][", b",")
+    if punctuation != _PUNCTUATION * count or bool(text) != bool(count) or _LEADING_ZERO.search(numbers):
         raise StoreCorrupt(_WRONG_ENTRIES)
     if not count:
         return np.zeros((0, len(_HEAD) + 3 * SHEET_METERS), np.int64)
     try:
-        return np.loadtxt([text[1:-1].replace(b"][", b",")], np.int64, delimiter=",").reshape(count, -1)
+        return np.loadtxt([numbers], np.int64, delimiter=",").reshape(count, -1)
     except ValueError:
         raise StoreCorrupt(_WRONG_ENTRIES) from None

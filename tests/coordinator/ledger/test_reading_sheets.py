@@ -125,7 +125,9 @@ def test_corrections_are_found_whether_few_or_many_devices_have_them(tmp_path, c
     assert stored.registers_wh(DEVICES[::-1], 60) == {name: 100 + (at < corrected) for at, name in enumerate(DEVICES)}
 
 
-@pytest.mark.parametrize("entry", ["", "-", "1-2", "1.5", "1e3", "null", '"1"', "1,2", "[1]", str(2**63)])
+@pytest.mark.parametrize(
+    "entry", ["", "-", "1-2", "0100", "-01", "1.5", "1e3", "null", '"1"', "1,2", "[1]", str(2**63)]
+)
 def test_a_sheet_with_a_damaged_entry_is_refused(tmp_path, entry):
     connection = database.create_database(tmp_path / "ledger.sqlite")
     stored = StoredReadings(connection)
