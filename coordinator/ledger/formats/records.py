@@ -149,7 +149,7 @@ class Device(Record):
 
     @staticmethod
     def owner_in(entry: bytes) -> str:
-        """Return the owner in an encoded record. Decoding all of it takes ten times as long."""
+        """Return the owner in an encoded record, without decoding the rest."""
         return entry[2 : 2 + int.from_bytes(entry[:2])].decode()
 
     @staticmethod

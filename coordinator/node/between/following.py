@@ -34,7 +34,7 @@ from coordinator.ledger.storage.store import Finalized
 from coordinator.node.between.followed_ledger import Claim, FollowedLedger, check_finality
 from coordinator.node.network.access import Trust
 from coordinator.node.network.client import Client
-from coordinator.node.network.waiting import first_error, first_of
+from coordinator.node.network.waiting import Notice, first_error, first_of
 from coordinator.node.setup.errors import CallFailed, PeerRefused, ServiceError
 from coordinator.node.setup.home import Pace, PeerSettings
 from coordinator.node.setup.identity import server_name
@@ -171,7 +171,7 @@ class FollowedChain:
         self.machine = machine_of(genesis, MODULES, RememberedSignatures(Ed25519Scheme(), _SIGNATURES_KEPT))
         self.ledger = FollowedLedger(folder, genesis, self.machine)
         self.outcomes = Outcomes()
-        self.new_block = asyncio.Event()
+        self.new_block: asyncio.Event = Notice()
         self.followers: list[Callable[[Sequence[Finalized]], None]] = []
         """Called with final blocks once they are durable, in order."""
         self.final_at = time.monotonic()
@@ -390,7 +390,7 @@ class FollowedChain:
             follower(finalized)
         self.outcomes.notify(finalized)
         self.new_block.set()
-        self.new_block = asyncio.Event()
+        self.new_block = Notice()
 
     async def submit(self, transaction: bytes) -> None:
         """Submit a transaction to all current sources. Raises CallFailed if none of them accepts it."""

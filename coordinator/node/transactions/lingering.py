@@ -50,7 +50,7 @@ class Lingering:
         self._since_s = math.inf
 
     def wait_s(self, view: View, waiting: Iterable[SignedTransaction], now_s: float) -> float | None:
-        """Return 0 if the waiting transactions need a block, or None if there are none. Otherwise ask again then."""
+        """Return the seconds until the next call: 0 if the transactions need a block now, or None if there are none."""
         steps: list[Step | None] = []
         for signed in waiting:
             self._since_s = min(self._since_s, now_s)
