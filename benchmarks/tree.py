@@ -7,14 +7,15 @@ neighbours in a lattice. Regions differ in demand, costs and ratings, so the num
 grid. From one interval to the next, each region's demand and each unit's prices change at random.
 
 The first interval is cold: it has no earlier prices and flowgates. CPU time covers all regions and groups, with the
-proof and the settlement. Smaller grids are repeated with other seeds, and the table has their means.
+proof and the settlement. Smaller grids are repeated with other seeds, and the table has their means. They run between
+the intervals of the largest grid, so a change in the machine's speed affects all sizes alike.
 The last interval of the first grid is compared with the B-theta program, and verified as one network.
 """
 
 from __future__ import annotations
 
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import asdict, dataclass, replace
 from math import isqrt
 from statistics import fmean
@@ -42,7 +43,6 @@ TIE_W, TIE_W_PER_RAD = 400_000_000, 1_200_000_000
 DEMAND, COSTS, RATINGS = (0.7, 0.95), (0.7, 1.3), (0.7, 1.0)
 """The ranges of the factors by which regions differ."""
 DEMAND_CHANGE, PRICE_CHANGE = 0.02, 0.01
-MOST_GRIDS = 10
 _HOUR_S = 3600
 
 
@@ -128,8 +128,10 @@ class Measured:
     central_s: float | None = None
 
 
-def measure(regions: int, seed: int, group_size: int | None, intervals: int) -> Measured:
-    """Couple one grid in groups of `group_size`, or without groups."""
+def measure(
+    regions: int, seed: int, group_size: int | None, intervals: int, between: Callable[[], None] = lambda: None
+) -> Measured:
+    """Couple one grid in groups of `group_size`, or without groups. Call `between` after each interval."""
     lattice = Lattice(regions, seed)
     cut, rules, started = lattice.cut, lattice.rules, time.process_time()
     session = CouplingSession(cut, rules) if group_size is None else TreeSession(cut, rules, group_size)
@@ -145,6 +147,7 @@ def measure(regions: int, seed: int, group_size: int | None, intervals: int) -> 
             progress(
                 f"{regions} regions, interval {number}: {outcome.rounds} rounds, {1e3 * seconds[-1]:.1f} ms a region"
             )
+        between()
     objective = outcome.agreement.objective_micro_per_h
     times = setup_s / regions, seconds[0], fmean(seconds[1:])
     method, gap = "flat" if group_size is None else "tree", outcome.agreement.gap_micro_per_h / objective
@@ -159,13 +162,22 @@ def measure(regions: int, seed: int, group_size: int | None, intervals: int) -> 
     return replace(row, difference=abs(objective / central - 1), central_s=(time.process_time() - started) / regions)
 
 
-def averaged(regions: int, grids: int, group_size: int | None, intervals: int) -> Measured:
+def interleaved(counts: Sequence[int], group_size: int, intervals: int) -> list[Measured]:
+    """Measure the last size once. After each of its intervals, measure one more grid of every other size."""
+    smaller: list[list[Measured]] = [[] for _ in counts[:-1]]
+
+    def measure_smaller() -> None:
+        for count, rows in zip(counts, smaller, strict=False):
+            rows.append(measure(count, len(rows), group_size, intervals))
+
+    largest = measure(counts[-1], 0, group_size, intervals, measure_smaller)
+    return [*map(averaged, smaller), largest]
+
+
+def averaged(rows: Sequence[Measured]) -> Measured:
     """Return the means of several grids of one size, with their largest gap."""
-    rows = [measure(regions, seed, group_size, intervals) for seed in range(grids)]
     means = {name: fmean(getattr(row, name) for row in rows) for name in list(asdict(rows[0]))[2:-3]}
-    row = replace(rows[0], gap=max(row.gap for row in rows), **means)  # type: ignore[arg-type]
-    progress(f"{row.method}, {regions} regions: {1e3 * row.warm_s:.1f} ms a region")
-    return row
+    return replace(rows[0], gap=max(row.gap for row in rows), **means)  # type: ignore[arg-type]
 
 
 COLUMNS = (
@@ -193,8 +205,8 @@ def main(
 ) -> None:
     """Measure how the coupling in a tree scales."""
     counts = [int(count) for count in regions.split(",")]
-    trees = [averaged(count, min(MOST_GRIDS, max(counts) // count), group_size, intervals) for count in counts]
-    flat = [averaged(count, 1, None, intervals) for count in counts if count <= flat_up_to]
+    trees = interleaved(counts, group_size, intervals)
+    flat = [measure(count, 0, None, intervals) for count in counts if count <= flat_up_to]
     print_table("Coupling in a tree", COLUMNS, [asdict(row) for row in (*trees, *flat)])
     worst, ratio = max(row.difference or 0.0 for row in trees), trees[-1].warm_s / trees[0].warm_s
     name = f"CPU for one of {counts[-1]:,} regions is within {CPU_RATIO_LIMIT} times that for one of {counts[0]:,}"

@@ -110,7 +110,7 @@ class FlowgateProgram:
     lower_w: FloatArray
     upper_w: FloatArray
     balance: ComponentBalance
-    factors: FloatArray | sp.csr_matrix
+    factors: FloatArray | sp.csr_matrix | sp.csc_matrix
     base_w: FloatArray
     gate_base_w: FloatArray
     gate_min_w: FloatArray
@@ -278,12 +278,22 @@ class _LazyProgram:
         lower, upper = self._gate_bounds(gates, shift)
         names = self._program.row_names[self._program.component_count :]
         penalty = self._line_price * np.where([names[gate].startswith(BUS_ROW) for gate in gates], _BUS_PRICE_FACTOR, 1)
-        factors, width = self._program.factors[gates], self._model.column_count
-        if isinstance(factors, sp.csr_matrix) or not np.array_equal(self._columns, np.arange(factors.shape[1])):
-            own = sp.csr_matrix(factors)[:, self._columns]
-            factors = sp.csr_matrix((own.data, self._places[own.indices], own.indptr), (len(gates), width))
-        self._model.add_elastic_rows(factors, lower, upper, penalty)
+        factors, width = self._program.factors, self._model.column_count
+        rows: FloatArray | sp.csr_matrix
+        if isinstance(factors, np.ndarray) and np.array_equal(self._columns, np.arange(factors.shape[1])):
+            rows = factors[gates]
+        else:
+            own = self._part(gates, self._columns)
+            rows = sp.csr_matrix((own.data, self._places[own.indices], own.indptr), (len(gates), width))
+        self._model.add_elastic_rows(rows, lower, upper, penalty)
         self._blocks.append((width, len(gates)))
+
+    def _part(self, gates: IntArray, columns: IntArray) -> sp.csr_matrix:
+        """Return some of the factors. The first selection follows the order in which the matrix is stored."""
+        factors = self._program.factors
+        if isinstance(factors, sp.csc_matrix):
+            return sp.csr_matrix(factors[:, columns][gates])
+        return sp.csr_matrix(factors[gates])[:, columns]
 
     def _add_useful_columns(self, solved: _LazySolution) -> bool:
         """Add the missing columns that would lower the cost most at these prices. Return False if none would."""
@@ -299,7 +309,7 @@ class _LazyProgram:
         new = useful[np.argsort(-gain[useful], kind="stable")[: max(_FEW_COLUMNS, len(self._columns) // 4)]]
         self._places = np.append(self._places, self._model.column_count + np.arange(len(new)))
         self._columns = np.append(self._columns, new)
-        matrix = sp.vstack([self._balances[:, new], sp.csr_matrix(program.factors[self._rows][:, new])])
+        matrix = sp.vstack([self._balances[:, new], self._part(self._rows, new)])
         bounds = program.lower_w[new] / POWER_UNIT_W, program.upper_w[new] / POWER_UNIT_W
         self._model.add_columns(program.price_micro_per_mwh[new] / MICRO, sp.csc_matrix(matrix), *bounds)
         return True

@@ -23,7 +23,7 @@ _LOG = logging.getLogger(__name__)
 _FEASIBILITY = 1e-9
 _SMALLEST_ENTRY = 1e-12
 _SEARCH_NODES = 200
-_DEVEX = 1
+_STEEPEST_EDGE = 2
 _INFEASIBLE = (highspy.HighsModelStatus.kInfeasible, highspy.HighsModelStatus.kUnboundedOrInfeasible)
 
 
@@ -140,9 +140,9 @@ class LinearProgram:
         )
 
     def expect_new_columns(self) -> None:
-        """Do without scaling and exact edge weights, which HiGHS would compute anew after each `add_columns`."""
+        """Do without scaling, which HiGHS would compute anew after each `add_columns`. Keep exact edge weights."""
         self._set("simplex_scale_strategy", 0)
-        self._set("simplex_dual_edge_weight_strategy", _DEVEX)
+        self._set("simplex_dual_edge_weight_strategy", _STEEPEST_EDGE)
 
     def add_columns(self, cost: FloatArray, matrix: sp.csc_matrix, lower: FloatArray, upper: FloatArray) -> None:
         """Append columns. `matrix` has their coefficients in all rows."""

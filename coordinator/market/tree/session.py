@@ -13,6 +13,7 @@ from dataclasses import dataclass, replace
 from typing import Any, TypeVar
 
 import numpy as np
+from threadpoolctl import ThreadpoolController
 
 from coordinator.market.coupling.agreement import Agreement
 from coordinator.market.coupling.congestion_rent import InterregionalSettlement
@@ -36,6 +37,8 @@ from topology.regions import RegionCut
 
 Member = MemberRegion | MemberGroup
 _T = TypeVar("_T")
+_BLAS = ThreadpoolController().select(user_api="blas")
+"""A tree has many small matrices. More threads do not speed them up, and use a core while they wait."""
 
 
 @dataclass(frozen=True)
@@ -74,7 +77,8 @@ class TreeSession:
         """The hub of each group, after those of its members."""
         self._traffic = self.setup_traffic = Traffic()
         self._ready_s: dict[str, float] = {}
-        self.top = TopGroup(self._network(TOP), rules, asset)
+        with _BLAS.limit(limits=1):
+            self.top = TopGroup(self._network(TOP), rules, asset)
         self.hubs.append(self.top)
         self.regions = [self._regions[name] for name in names]
 
@@ -154,6 +158,17 @@ class TreeSession:
 
         Raises RoundLimitError, CertificateError and SolverError.
         """
+        with _BLAS.limit(limits=1):
+            return self._couple(interval, steps, window, round_limit, beacon)
+
+    def _couple(
+        self,
+        interval: pb.Interval,
+        steps: Sequence[StepTable],
+        window: PublicationWindow,
+        round_limit: int,
+        beacon: bytes,
+    ) -> TreeOutcome:
         top, tables = self.top, {region.name: table for region, table in zip(self.regions, steps, strict=True)}
         self._traffic, self._ready_s, known = Traffic(), {}, len(top.gates)
         self._sent: dict[str, bytes] = {}

@@ -30,7 +30,7 @@ from topology.arrays import FloatArray, IntArray
 
 FEW_STEPS = 400
 """The solver begins with at least this many steps."""
-_STEPS_PER_ROW = 4
+_STEPS_PER_ROW = 8
 _PRICE_ROUNDING = 1 << PRICE_BITS
 """The prices of two solvers may differ by one micro-unit per MWh."""
 
@@ -148,14 +148,14 @@ class TopGroup(GroupHub):
         link_ends[(sign + 1) // 2, link] = [end.component for end in ends]
         by_link = pool.factors @ sp.csc_matrix((sign, (pool.link_site, link)), (sites, links))
         by_angle = sp.vstack([-network.laplacian, self._angle_rows], format="csc")[:, free] / POWER_UNIT_W
-        columns = sp.hstack([pool.factors[:, pool.step_site], by_angle, by_link], format="csc")
+        distinct = sp.csc_matrix(sp.hstack([pool.factors, by_angle, by_link], format="csc"))[self._rows]
         zero, in_no_balance = np.zeros(len(free)), np.full(len(free), components)
         return FlowgateProgram(
             price_micro_per_mwh=np.concatenate([pool.price_micro_per_mwh, zero, np.zeros(links)]),
             lower_w=np.concatenate([-assumed_w, zero - np.inf, lines.link_min_w]),
             upper_w=np.concatenate([pool.width_w - assumed_w, zero + np.inf, lines.link_max_w]),
             balance=ComponentBalance.of(components, np.append(pool.component, in_no_balance), *link_ends),
-            factors=sp.csr_matrix(columns)[self._rows],
+            factors=distinct[:, np.append(pool.step_site, np.arange(sites, distinct.shape[1]))],
             base_w=(pool.base_w + np.bincount(pool.component, assumed_w, components)).astype(np.float64),
             gate_base_w=(pool.fixed_w + pool.factors @ np.bincount(pool.step_site, assumed_w, sites))[self._rows],
             gate_min_w=np.append(zero, [gate.flow_min_w for gate in gates]),
