@@ -133,6 +133,11 @@ class HubLedger:
         epoch = self.chains.epoch(found.chain_id)
         return RegionEntry(name, found.chain_id, epoch, found.active, found.frozen, found.openers)
 
+    def region_with(self, chain_id: bytes) -> RegionEntry | None:
+        """Return the region whose chain has this id, or None. A chain cannot be registered under two names."""
+        keys = (key for key, value in self.records.items(REGION) if _Registered.decode(value).chain_id == chain_id)
+        return next((self.region(key.removeprefix(REGION).decode()) for key in keys), None)
+
     def put_region(self, entry: RegionEntry) -> None:
         """Add or change a region of the registry. The epoch is not stored, because the light client has it."""
         registered = _Registered(entry.chain_id, entry.active, entry.frozen, entry.openers)
@@ -218,8 +223,8 @@ class HubLedger:
         return record
 
     def _index(self, record: HubRecord) -> None:
-        entries = [self.region(name) for name in record.participants]
-        self.index.put(record, tuple(entry.name for entry in entries if entry is not None and entry.frozen))
+        entries = ((name, self.records.find(REGION + name.encode(), _Registered)) for name in record.participants)
+        self.index.put(record, tuple(name for name, entry in entries if entry is not None and entry.frozen))
 
     def _remove(self, sid: SettlementId) -> None:
         self.index.remove(self._existing(sid))

@@ -159,13 +159,12 @@ def _restart_with_topology(books: HubIntervals, running: Running, number: int) -
 
 
 def _number_of(books: HubIntervals, chain_id: bytes) -> int:
-    for number, name in enumerate(books.parameters.regions):
-        entry = books.escrow.region(name)
-        if entry is not None and entry.chain_id == chain_id:
-            if entry.frozen or not entry.active:
-                raise Rejected("frozen_region", f"{name} is frozen or not active, so it cannot take part in intervals")
-            return number
-    raise Rejected("unknown_region", f"chain {chain_id.hex()[:16]} does not belong to a region of this hub")
+    entry, regions = books.escrow.region_with(chain_id), books.parameters.regions
+    if entry is None or entry.name not in regions:
+        raise Rejected("unknown_region", f"chain {chain_id.hex()[:16]} does not belong to a region of this hub")
+    if entry.frozen or not entry.active:
+        raise Rejected("frozen_region", f"{entry.name} is frozen or not active, so it cannot take part in intervals")
+    return regions.index(entry.name)
 
 
 def _on_first_commitment(books: HubIntervals, topic: Topic, number: int, message: bytes) -> None:
@@ -215,7 +214,7 @@ def _check_expected(books: HubIntervals, running: Running, topic: Topic, number:
         raise Rejected("unexpected", f"{topic}: the hub is waiting for {running.topic}")
     if number in running.excluded:
         raise Rejected("excluded", f"{books.parameters.regions[number]} is excluded from this interval")
-    if number in books.received_from():
+    if books.has_received(number):
         raise Rejected("again", f"{topic}: {books.parameters.regions[number]} has already made this statement")
 
 

@@ -79,7 +79,7 @@ def settle(books: HubIntervals, running: Running) -> None:
     """
     agreed, parameters = books.agreement, books.parameters
     assert agreed is not None, "schedules follow an agreement"
-    missing = [parameters.regions[k] for k in range(len(parameters.regions)) if k not in books.received_from()]
+    missing = [name for number, name in enumerate(parameters.regions) if not books.has_received(number)]
     legs = without(_legs(parameters.asset, agreed), missing)
     escrow = books.escrow
     if legs:

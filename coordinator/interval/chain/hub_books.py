@@ -21,7 +21,7 @@ The last two entries exist only if the fallback rule for excluded regions is `he
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 
 from coordinator.escrow.ledger.books import HubLedger
 from coordinator.escrow.ledger.handlers import ESCROW_HUB
@@ -109,6 +109,11 @@ class HubIntervals:
     """The hub's entries about intervals. Anyone may read them; only the handlers in `hub` write them."""
 
     context: Context
+    records: Records = field(init=False, repr=False, compare=False)
+    """The entries of this module."""
+
+    def __post_init__(self) -> None:
+        object.__setattr__(self, "records", Records(self.context.view, PREFIX))
 
     @staticmethod
     def of(view: View) -> HubIntervals:
@@ -116,15 +121,9 @@ class HubIntervals:
         return HubIntervals(reading_context(view))
 
     @property
-    def records(self) -> Records:
-        """The entries of this module."""
-        return Records(self.context.view, PREFIX)
-
-    @property
     def escrow(self) -> HubLedger:
         """The books of the escrow protocol on the same chain."""
-        records = Records(self.context.view, ESCROW_HUB.prefix)
-        return HubLedger(replace(self.context, records=records))
+        return HubLedger(self.context.of_module(ESCROW_HUB.prefix))
 
     @property
     def now(self) -> Moment:
@@ -230,6 +229,10 @@ class HubIntervals:
         """Return the numbers of the regions that have made their statements in the current step."""
         return frozenset(int.from_bytes(key[len(_RECEIVED) :], "big") for key, _ in self.records.items(_RECEIVED))
 
+    def has_received(self, number: int) -> bool:
+        """Return whether a region has made its statement in the current step."""
+        return self.records.get(_RECEIVED + number.to_bytes(4, "big")) is not None
+
     def chains(self) -> tuple[bytes, ...]:
         """Return the chain id of each region. An id is empty if the region is not registered."""
         entries = [self.escrow.region(name) for name in self.parameters.regions]
@@ -237,7 +240,7 @@ class HubIntervals:
 
     def has_commitment(self, number: int, interval: Interval, digest: bytes) -> bool:
         """Return True if a member waits for the interval with the COMMIT statement that has this digest."""
-        ready = self.ready().get(number)
+        ready = self.records.find(_READY + number.to_bytes(4, "big"), Ready)
         return ready is not None and (ready.interval, ready.digest) == (interval, digest)
 
     def ready(self) -> dict[int, Ready]:

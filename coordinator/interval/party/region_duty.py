@@ -145,7 +145,7 @@ class RegionDuty:
         """
         if attempt != self._attempt:
             return True
-        return on_hub.ties_out(attempt.interval) != self._ties_out and self._number not in on_hub.received_from()
+        return on_hub.ties_out(attempt.interval) != self._ties_out and not on_hub.has_received(self._number)
 
     def _attempt_of(self, on_hub: HubIntervals, here: RegionIntervals) -> Topic | None:
         """Return the COMMIT topic of the hub's current attempt.
@@ -225,7 +225,7 @@ class RegionDuty:
         # SCHEDULE statement. The region must still send it.
         is_current = running.interval == here.gate or running.topic == here.scheduled_topic
         waits = running.topic.step in REGION_STEPS and is_current
-        is_done = self._number in running.excluded or self._number in on_hub.received_from()
+        is_done = self._number in running.excluded or on_hub.has_received(self._number)
         return running.topic if waits and not is_done else None
 
     # Statements on the hub.

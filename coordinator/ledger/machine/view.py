@@ -122,6 +122,10 @@ class Context:
     parties: tuple[str, ...] = ()
     events: list[Event] = field(default_factory=list)
 
+    def of_module(self, prefix: bytes) -> Context:
+        """Return the same context for the module whose entries have this prefix. Both emit to the same receipt."""
+        return Context(self.view, self.block, Records(self.view, prefix), self.signer, self.parties, self.events)
+
     def emit(self, kind: str, payload: bytes) -> None:
         """Add an event to the receipt. Anyone can prove the event to another chain (`verification/proofs.py`)."""
         if len(self.events) >= EVENTS_MAX or len(payload) > EVENT_PAYLOAD_MAX:

@@ -14,8 +14,10 @@ from collections import deque
 from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import asdict, dataclass, field
+from typing import NamedTuple
 
 from coordinator.consensus.signing import Ed25519Scheme, Scheme, Signer
+from coordinator.consensus.validators import ValidatorSet
 from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.chain.hub_totals import unbilled_in
 from coordinator.interval.chain.region import RegionIntervals
@@ -30,7 +32,7 @@ from coordinator.interval.party.tree.group_duty import GroupDuty
 from coordinator.interval.party.tree.top_duty import TopDuty
 from coordinator.interval.statements.schedules import Bill, TieMeters
 from coordinator.interval.statements.signed import STATEMENT, Statement
-from coordinator.interval.statements.topics import Step, Topic
+from coordinator.interval.statements.topics import Interval, Step, Topic
 from coordinator.ledger.errors import InvalidTransaction, Rejected
 from coordinator.ledger.formats.receipt import DONE
 from coordinator.ledger.machine.registry import CURRENT, committee, participant_of
@@ -56,6 +58,15 @@ Post = Callable[[bytes, bytes, bytes], None]
 """Sends a message to a peer. The arguments are the chain id, the peer's key and the data."""
 
 
+class _AtHome(NamedTuple):
+    """What follows from a region's own chain alone. `drafts` are the statements about its meters that are due."""
+
+    drafts: dict[Topic, bytes]
+    target: Interval | None
+    validators: ValidatorSet
+    names: Sequence[str]
+
+
 @dataclass(slots=True)
 class RegionSeat:
     """A region whose chain this node validates. `duty` computes the region's statements."""
@@ -71,6 +82,7 @@ class RegionSeat:
     state: LedgerState = field(init=False)
     """The state after the last block that `billing` has processed. Bills use no readings from later blocks."""
     _recent: RecentRegisters = field(init=False)
+    _at_home: tuple[LedgerState, _AtHome] | None = field(default=None, init=False)
 
     def __post_init__(self) -> None:
         self._recent = RecentRegisters(self._registers_wh)
@@ -85,6 +97,22 @@ class RegionSeat:
                 self._recent.add(final.batches[place].arrays)
             self.billing.on_block(final)
             self.state = final.applied.state
+
+    def at_home(self) -> _AtHome:
+        """Return what follows from `state`. Most blocks are the hub's, so this is computed once for each state."""
+        state = self.state
+        if self._at_home is None or self._at_home[0] is not state:
+            region, time_ms, drafts = state.view, state.header.time_ms, {}
+            if (bill := self.billing.due(region, time_ms)) is not None:
+                topic = Topic(bill.interval, Step.METERED, 0, bill.version)
+                drafts[topic] = Bill(state.header.height, tuple(bill.rows)).encode()
+                if bill.version == 1:
+                    self.witness.on_first_bill(bill.interval)
+            if (found := self.search.due(region, time_ms)) is not None:
+                drafts[Topic(found[0], Step.SUSPECTS)] = found[1].encode()
+            validators, names = state.epoch_configs()[0].validators, committee(region, CURRENT).names
+            self._at_home = state, _AtHome(drafts, RegionIntervals.of(region).due(time_ms), validators, names)
+        return self._at_home[1]
 
     def _registers_wh(self, devices: Sequence[str], at_s: int) -> Mapping[str, int]:
         reader = self.side.reader
@@ -258,29 +286,21 @@ class IntervalEngine:
         for reason in (one for one in seat.duty.skipped if one not in seat.skipped):
             self._log.warning("change of the grid skipped", region=seat.side.host.genesis.name, reason=reason)
         seat.skipped = seat.duty.skipped
-        bill, billing = seat.billing.due(region, state.header.time_ms), seat.billing
-        target = RegionIntervals.of(region).due(state.header.time_ms)
+        home, billing = seat.at_home(), seat.billing
         drafts = seat.duty.for_region(
             hub,
             region,
-            target,
+            home.target,
             billing.recent,
             lambda interval, urgent: billing.tie_rows(interval, is_urgent=urgent),
             state.header.time_ms,
         )
-        if bill is not None and bill.version == 1:
-            seat.witness.on_first_bill(bill.interval)
+        drafts |= home.drafts
         for interval, misfit in seat.witness.new_misfits(region, billing.increases_wh, billing.meters):
             name = seat.side.host.genesis.name
             self._log.warning("meters do not fit", region=name, start_s=interval.start_s, **asdict(misfit))
-        if bill is not None:
-            drafts[Topic(bill.interval, Step.METERED, 0, bill.version)] = Bill(
-                state.header.height, tuple(bill.rows)
-            ).encode()
-        if (found := seat.search.due(region, state.header.time_ms)) is not None:
-            drafts[Topic(found[0], Step.SUSPECTS)] = found[1].encode()
-        validators, names = state.epoch_configs()[0].validators, committee(region, CURRENT).names
-        self._follow(seat.chain_id, seat.chain_id, Agenda(seat.duty.drafts(drafts), drafts.keys(), validators, names))
+        agenda = Agenda(seat.duty.drafts(drafts), drafts.keys(), home.validators, home.names)
+        self._follow(seat.chain_id, seat.chain_id, agenda)
         durable = seat.side.host.durable_state.view
         self._follow_member(
             seat.side, self._hub, lambda: seat.duty.drafts(seat.duty.for_hub(hub, durable, billing.recent))

@@ -7,6 +7,9 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field, replace
 
+import pytest
+
+from coordinator.escrow.ledger.finalized import hub_books
 from coordinator.escrow.ledger.handlers import ESCROW_HUB, ESCROW_REGION, NewRegion
 from coordinator.escrow.protocol.types import HUB, Decided, Opened, Outcome, Receipt
 from coordinator.interval.chain.hub import END_EVENT, INTERVAL_HUB
@@ -25,6 +28,7 @@ from coordinator.interval.statements.decisions import (
 from coordinator.interval.statements.schedules import Curve, Offers, Schedule, Scheduled
 from coordinator.interval.statements.signed import Statement
 from coordinator.interval.statements.topics import Interval, Step, Topic
+from coordinator.ledger.errors import Rejected
 from coordinator.ledger.machine.handlers import CORE
 from coordinator.ledger.machine.invariants import check_books
 from coordinator.ledger.machine.state import Module
@@ -230,6 +234,26 @@ def test_a_statement_needs_a_quorum_of_valid_signatures_for_this_chain() -> None
     assert submit(chain_id=bytes(32)) == "unknown_chain"
     assert net.hub.block(region.statement(commit, ROOT)) == ["bad_signature"], "it was signed for the region's chain"
     assert submit() == ""
+
+
+def test_only_a_region_of_the_market_that_is_not_frozen_can_make_a_statement():
+    net = Net()
+    net.close_gates()
+    state, commit = net.hub.state, Topic(HOUR, Step.COMMIT)
+    books = HubIntervals(hub_books(state, net.hub.scheme).context)
+    books.put_parameters(replace(books.parameters, regions=("C", "B")))
+    books.escrow.put_region(replace(books.escrow.region("C"), frozen=True))
+
+    def state_as(name):
+        kind, content = net.regions[name].statement(commit, ROOT, net.hub)
+        INTERVAL_HUB.handlers[kind](books.context, content)
+
+    for name, code in (("A", "unknown_region"), ("C", "frozen_region")):
+        with pytest.raises(Rejected) as refusal:
+            state_as(name)
+        assert refusal.value.code == code
+    state_as("B")
+    assert [*books.ready()] == [1]
 
 
 def test_a_silent_region_is_excluded_and_the_hub_waits_less_for_it_next_time() -> None:

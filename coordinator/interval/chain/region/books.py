@@ -19,7 +19,7 @@ owed/<owner> 0x00 <asset>        what the region still owes the owner (16 bytes)
 
 from __future__ import annotations
 
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field
 
 from coordinator.escrow.ledger.books import RegionLedger
 from coordinator.escrow.ledger.handlers import ESCROW_REGION
@@ -129,6 +129,11 @@ class RegionIntervals:
     """The region's entries about intervals. Anyone may read them; only the handlers of this package write them."""
 
     context: Context
+    records: Records = field(init=False, repr=False, compare=False)
+    """The entries of this module."""
+
+    def __post_init__(self) -> None:
+        object.__setattr__(self, "records", Records(self.context.view, PREFIX))
 
     @staticmethod
     def of(view: View) -> RegionIntervals:
@@ -136,14 +141,9 @@ class RegionIntervals:
         return RegionIntervals(reading_context(view))
 
     @property
-    def records(self) -> Records:
-        """The entries of this module."""
-        return Records(self.context.view, PREFIX)
-
-    @property
     def escrow(self) -> RegionLedger:
         """The books of the escrow protocol on the same chain."""
-        return RegionLedger(replace(self.context, records=Records(self.context.view, ESCROW_REGION.prefix)))
+        return RegionLedger(self.context.of_module(ESCROW_REGION.prefix))
 
     @property
     def parameters(self) -> Parameters:
