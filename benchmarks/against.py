@@ -97,7 +97,9 @@ def verified_run(scenario: Mapping[str, Any], folder: Path, tree: Path = _ROOT) 
     events = [json.loads(line) for line in (run / "events.jsonl").read_text(encoding="utf-8").splitlines()]
     # Intervals can overlap, so their pace is the time from the end of one to the end of the next.
     ends_s = [one["elapsed_s"] for one in events if one["kind"] == "interval_ended"]
-    if len(ends_s) == 1:
+    if len(ends_s) > 2:
+        ends_s.pop()  # The last readings have the machine to themselves.
+    elif len(ends_s) == 1:
         ends_s.insert(0, next(one["elapsed_s"] for one in events if one["kind"] == "interval_opened"))
     return {
         _WHOLE: seconds,
