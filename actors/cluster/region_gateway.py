@@ -342,11 +342,14 @@ class RegionGateway:
                 return
             await asyncio.sleep(_LOOK_S)
 
-    async def deliver(self, batches: Sequence[bytes], from_height: int) -> Delivered:
+    async def deliver(self, batches: Sequence[bytes], from_height: int, offers_first: bool = False) -> Delivered:
         """Deliver the readings that `trade` has returned, with the height of its schedule.
 
-        Raises IntervalRefused, CallFailed.
+        Set `offers_first` if the next interval trades at the same time. Its sealed offers then get the next block, and
+        the readings share a later one with its other steps. Raises IntervalRefused, CallFailed.
         """
+        if offers_first:
+            await anext(self._calls.blocks(from_height + 1))
         return await self._delivery.deliver(batches, from_height)
 
 

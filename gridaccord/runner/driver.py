@@ -136,10 +136,12 @@ class Driver:
 
     async def _end(self, number: int, traded: Sequence[RegionInterval], started: float) -> None:
         """Deliver the readings that are left. Only then is the interval saved, so a resumed run loses none."""
+        offers_first = not self._pace_s() and number + 1 < len(self._run.intervals)
 
         async def delivered(one: RegionInterval) -> RegionInterval:
-            region = self._regions[one.region]
-            return one.after(await region.deliver(one.undelivered, one.height)) if one.undelivered else one
+            if not one.undelivered:
+                return one
+            return one.after(await self._regions[one.region].deliver(one.undelivered, one.height, offers_first))
 
         with _started(map(delivered, traded)) as work:
             done = await asyncio.gather(*work)

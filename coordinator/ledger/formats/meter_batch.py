@@ -15,13 +15,14 @@ from coordinator.ledger.formats.column_arrays import ColumnArrays
 from coordinator.ledger.formats.envelope import SIGNATURE_SIZE, SignedType, checked_envelope
 from coordinator.ledger.formats.merkle import SALT_SIZE, MerkleTree, SaltTree, leaf_hash
 from coordinator.ledger.formats.messages import parse, refuse_unknown
-from coordinator.ledger.formats.transaction import NAME_MAX
+from coordinator.ledger.formats.transaction import NAME_MAX, Transaction
 from protos.gridaccord.v1 import ledger_pb2 as pb
 
 BATCH_MAX = 64 * 2**20
 BATCH_READINGS_MAX = 2**20
 BATCH_COLUMNS_MAX = 2**16
 _SUMMARY = ("root", "size", "columns", "start_s", "end_s", "corrections")
+_COMMITMENT_MAX = 256
 
 
 @dataclass(frozen=True, slots=True)
@@ -122,6 +123,11 @@ def _columns_of(message: pb.MeterBatch) -> ColumnArrays:
             refuse_unknown(part)
             checked_envelope(part, SignedType.READINGS)
     return ColumnArrays.decode([part.payload for part in parts], signatures)
+
+
+def commitment_of(transaction: Transaction) -> pb.ReadingsCommitment:
+    """Return the commitment in a transaction of kind `readings`. Raises DecodeError."""
+    return parse(pb.ReadingsCommitment, transaction.content, _COMMITMENT_MAX)
 
 
 def same_readings(one: pb.ReadingsCommitment, other: pb.ReadingsCommitment) -> bool:

@@ -24,7 +24,7 @@ from coordinator.consensus.errors import DecodeError
 from coordinator.consensus.header import Header
 from coordinator.ledger.errors import InvalidReadings
 from coordinator.ledger.formats.block import Block
-from coordinator.ledger.formats.meter_batch import BATCH_READINGS_MAX, MeterBatch
+from coordinator.ledger.formats.meter_batch import BATCH_READINGS_MAX, MeterBatch, commitment_of
 from coordinator.ledger.formats.receipt import Receipt
 from coordinator.ledger.formats.transaction import SignedTransaction
 from coordinator.ledger.machine.block_readings import committed_batches
@@ -34,7 +34,7 @@ from coordinator.ledger.machine.registry import CURRENT, committee, participant_
 from coordinator.ledger.machine.state import Applied, LedgerState
 from coordinator.ledger.storage.store import Finalized, Store
 from coordinator.node.readings.checks import Above, BatchChecks
-from coordinator.node.readings.exchange import BatchNotFound, Fetches, PostFrame, Wanted, commitment_of
+from coordinator.node.readings.exchange import BatchNotFound, Fetches, PostFrame, Wanted
 from coordinator.node.readings.serving import Serving
 from coordinator.node.setup.log import Log
 from coordinator.node.transactions.mempool import Mempool

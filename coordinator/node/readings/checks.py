@@ -27,6 +27,7 @@ from coordinator.ledger.formats.meter_batch import (
     BATCH_COLUMNS_MAX,
     BATCH_READINGS_MAX,
     MeterBatch,
+    commitment_of,
     decode_batch_arrays,
     same_readings,
 )
@@ -48,7 +49,7 @@ from coordinator.ledger.machine.readings import (
 from coordinator.ledger.machine.state import Applied, LedgerState
 from coordinator.ledger.storage.database import open_database, snapshot
 from coordinator.ledger.storage.store import Store
-from coordinator.node.readings.exchange import Wanted, commitment_of
+from coordinator.node.readings.exchange import Wanted
 from coordinator.node.readings.file import BatchFile
 
 _ANOTHER = "the batch does not match the commitment in the transaction"

@@ -13,8 +13,7 @@ from dataclasses import dataclass
 
 from coordinator.consensus.errors import DecodeError
 from coordinator.ledger.errors import InvalidTransaction
-from coordinator.ledger.formats.messages import parse
-from coordinator.ledger.formats.meter_batch import BATCH_MAX, BATCH_READINGS_MAX
+from coordinator.ledger.formats.meter_batch import BATCH_MAX, BATCH_READINGS_MAX, commitment_of
 from coordinator.ledger.formats.transaction import Transaction
 from coordinator.ledger.machine.handlers import READINGS
 from coordinator.node.network.frames import CHUNK_BYTES
@@ -25,7 +24,6 @@ from protos.gridaccord.v1 import service_pb2 as pb
 WINDOW_BYTES = 16 * CHUNK_BYTES
 _WINDOW_S = 10.0
 _COLUMN_BYTES, _READING_BYTES = 512, 16
-_COMMITMENT_MAX = 256
 _ROOT_SIZE = 32
 
 PostFrame = Callable[[bytes, pb.Frame], bool]
@@ -50,11 +48,6 @@ class Wanted:
         """Upper limit for the encoded size of a batch with this commitment."""
         commitment = self.commitment
         return min(BATCH_MAX, _READING_BYTES * commitment.size + _COLUMN_BYTES * (commitment.columns + 1))
-
-
-def commitment_of(transaction: Transaction) -> ledger_pb2.ReadingsCommitment:
-    """Return the commitment in a transaction of kind `readings`. Raises DecodeError."""
-    return parse(ledger_pb2.ReadingsCommitment, transaction.content, _COMMITMENT_MAX)
 
 
 def check_commitment(transaction: Transaction) -> None:

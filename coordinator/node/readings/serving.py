@@ -10,11 +10,12 @@ from typing import Any
 
 from coordinator.consensus.errors import DecodeError
 from coordinator.ledger.formats.block import decode_payload
+from coordinator.ledger.formats.meter_batch import commitment_of
 from coordinator.ledger.machine.handlers import READINGS
 from coordinator.ledger.storage.database import open_database, snapshot
 from coordinator.ledger.storage.store import Store
 from coordinator.node.network.frames import CHUNK_BYTES
-from coordinator.node.readings.exchange import WINDOW_BYTES, PostFrame, commitment_of
+from coordinator.node.readings.exchange import WINDOW_BYTES, PostFrame
 from coordinator.node.readings.file import BatchFile
 from protos.gridaccord.v1 import service_pb2 as pb
 

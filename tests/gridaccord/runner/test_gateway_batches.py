@@ -6,12 +6,12 @@ from dataclasses import replace
 from pathlib import Path
 
 from coordinator.ledger.formats.block import decode_payload
+from coordinator.ledger.formats.meter_batch import commitment_of
 from coordinator.ledger.machine.block_readings import device_keys
 from coordinator.ledger.machine.gateway_batches import binds_signatures
 from coordinator.ledger.machine.handlers import READINGS
 from coordinator.ledger.storage.store import Store
 from coordinator.node.network.reading_intake import BatchMaker
-from coordinator.node.readings.exchange import commitment_of
 from tests.gridaccord.runner.support import of_kind, run, scenario_file
 
 

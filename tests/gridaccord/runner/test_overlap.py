@@ -9,6 +9,7 @@ import pytest
 
 import gridaccord
 from actors.cluster.region_gateway import RegionGateway
+from coordinator.node.network.node_calls import NodeCalls
 from gridaccord.results.checks import audits
 from gridaccord.runner import audit_worker
 from gridaccord.runner.run_folder import RunFolder
@@ -36,11 +37,11 @@ def test_slow_readings_hold_up_no_market_and_survive_an_interruption(
         last_heights[self.region].append(traded.height)
         return traded
 
-    async def after_the_next_schedule(self, batches, from_height):
+    async def after_the_next_schedule(self, batches, from_height, offers_first):
         async with asyncio.timeout(120):
             while last_heights[self.region][-1] == from_height:
                 await asyncio.sleep(0.05)
-        return await deliver(self, batches, from_height)
+        return await deliver(self, batches, from_height, offers_first)
 
     def lose_the_second(self, number, *more):
         if number == 1:
@@ -65,3 +66,18 @@ def test_slow_readings_hold_up_no_market_and_survive_an_interruption(
     assert not any(file.stat().st_size for file in result.folder.rglob("*-wal"))
     assert modes[0] == audit_worker.FOLLOW
     assert all(proof.blocks == proof.height for proof in result.verification.chains)
+
+
+@pytest.mark.slow
+def test_readings_leave_the_block_after_a_schedule_to_the_next_offers(tmp_path, monkeypatch):
+    deliver, blocks_since = NodeCalls.deliver, []
+
+    async def noting(self, batch, from_height):
+        blocks_since.append(await self.last_height() - from_height)
+        return await deliver(self, batch, from_height)
+
+    monkeypatch.setattr(NodeCalls, "deliver", noting)
+    scenario = scenario_file(tmp_path, intervals=4, devices={"meters": 40})
+    assert gridaccord.run(scenario, tmp_path / "run", in_process=True).verified
+    assert len(blocks_since) == 8
+    assert min(blocks_since[:6]) >= 1

@@ -7,14 +7,19 @@ from dataclasses import dataclass, replace
 
 import pytest
 
+from coordinator.escrow.protocol.types import Decided, Opened, decode_event
 from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.statements.signed import STATEMENT, Statement
 from coordinator.interval.statements.topics import HUB_STEPS, REGION_STEPS, Step, Topic
 from coordinator.ledger.formats.block import decode_payload
+from coordinator.ledger.formats.receipt import Receipt
 from coordinator.ledger.formats.transaction import SignedTransaction
+from coordinator.ledger.machine.handlers import READINGS
 from coordinator.ledger.machine.state import LedgerState
+from coordinator.ledger.verification.proofs import decode_event_proof
 from coordinator.node.setup.home import Pace
-from coordinator.node.transactions.lingering import CLEARING_S, LINGER_S, Lingering
+from coordinator.node.transactions.lingering import CLEARING_S, FEW_READINGS, LINGER_S, Lingering
+from protos.gridaccord.v1.ledger_pb2 import ReadingsCommitment
 from tests.coordinator.interval.interval_support import HUB_NUMBERS, IntervalNet
 from tests.coordinator.interval.test_interval_region import SECOND, scheduled_region, state
 from tests.coordinator.interval.test_intervals import net_of, offer_all
@@ -47,11 +52,31 @@ def last_steps(net: IntervalNet) -> dict[Step, HubStep]:
 
 
 @pytest.fixture(scope="module")
-def steps() -> dict[Step, HubStep]:
+def net() -> IntervalNet:
     net, (hour,) = net_of(1)
     offer_all(net, hour)
     net.run(hour[0])
+    for _ in range(3):
+        net.step()
+    return net
+
+
+@pytest.fixture(scope="module")
+def steps(net: IntervalNet) -> dict[Step, HubStep]:
     return last_steps(net)
+
+
+def whole_wait_s(rule: Lingering, view, waiting: Sequence[SignedTransaction]) -> float:
+    total_s = 0.0
+    while wait_s := rule.wait_s(view, waiting, total_s):
+        total_s += wait_s
+    return total_s
+
+
+def trading_region():
+    region = scheduled_region()
+    state(region, Topic(SECOND, Step.GATE), b"")
+    return region.state.view
 
 
 @pytest.mark.parametrize("step", REGION_STEPS)
@@ -65,6 +90,13 @@ def test_later_transactions_do_not_extend_the_wait(steps: dict[Step, HubStep]) -
     assert at.wait_s(rule, at.statements[:1]) == LINGER_S
     assert at.wait_s(rule, at.statements[:2], LINGER_S / 2) == LINGER_S / 2
     assert at.wait_s(rule, at.statements[:2], LINGER_S) == 0
+
+
+def test_a_transaction_that_missed_a_block_waits_anew(steps):
+    at, rule = steps[Step.VOTE], Lingering(is_hub=True)
+    assert at.wait_s(rule, at.statements[:1]) == LINGER_S
+    assert at.wait_s(rule, at.statements[:2], LINGER_S) == 0
+    assert at.wait_s(rule, at.statements[1:2], LINGER_S) == LINGER_S
 
 
 def test_no_statement_waits_close_to_its_deadline(steps: dict[Step, HubStep]) -> None:
@@ -124,3 +156,25 @@ def test_a_proof_waits_for_the_heartbeat_only_while_a_region_awaits_its_schedule
     assert [rule.wait_s(region.state.view, waiting, 0) for waiting in (proof, [])] == [0, None]
     state(region, Topic(SECOND, Step.GATE), b"")
     assert [rule.wait_s(region.state.view, proof, at_s) for at_s in (0, 0.75, 1)] == [LINGER_S, 0.25, 0]
+
+
+def test_only_a_small_batch_of_readings_waits_and_only_for_a_certain_statement(steps):
+    few, many = (
+        [steps[Step.VOTE].other(READINGS, content=ReadingsCommitment(size=size).SerializeToString())]
+        for size in (FEW_READINGS, FEW_READINGS + 1)
+    )
+    trading, scheduled = trading_region(), scheduled_region().state.view
+    cases = (trading, few), (trading, many), (scheduled, few)
+    assert [whole_wait_s(Lingering(is_hub=False, pace=Pace()), *case) for case in cases] == [1, 0, 0]
+
+
+def test_a_decision_waits_longer_than_a_settlement_that_needs_a_vote(net, steps):
+    proofs = {}
+    for signed in (one for final in net.regions[0].blocks for one in decode_payload(final.block.payload)):
+        if signed.transaction.kind == "escrow_event":
+            proof = decode_event_proof(signed.transaction.content)
+            proofs[type(decode_event(Receipt.decode(proof.receipt).events[proof.event].payload))] = signed
+    damaged, view = steps[Step.VOTE].other("escrow_event", content=b"no proof"), trading_region()
+    cases = [proofs[Decided]], [proofs[Opened]], [proofs[Decided], proofs[Opened]], [damaged]
+    pace = Pace(heartbeat_ms=9000, delay_ms=250)
+    assert [whole_wait_s(Lingering(is_hub=False, pace=pace), view, waiting) for waiting in cases] == [6.25, 3, 3, 3]
