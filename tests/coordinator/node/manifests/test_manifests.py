@@ -126,18 +126,18 @@ def test_an_extra_micro_unit_is_detected(copied: Past) -> None:
 
 
 def test_a_region_that_has_not_applied_a_settlement_is_detected(copied: Past) -> None:
-    """The test removes blocks from a ledger until its last settlement is no longer applied."""
+    """The test removes blocks from a ledger until a settlement is no longer applied. They apply in any order."""
     _, consortium, _ = copied
     settlements = settlements_of(consortium.ledger("gamma", HUB))
     check_region(consortium, "gamma", "north", settlements)
-    last = max(sid for sid, settlement in settlements.items() if "north" in settlement.participants)
+    own = [sid for sid, settlement in settlements.items() if "north" in settlement.participants]
     for height in range(consortium.state("gamma", "north").header.height, 0, -1):
         for table in ("receipts", "blocks"):
             change(consortium, "gamma", "north", f"DELETE FROM {table} WHERE height = ?", height)
         try:
             check_region(consortium, "gamma", "north", settlements)
         except AssertionError as error:
-            assert f"to {last}: " in str(error)
+            assert any(f"to {sid}: " in str(error) for sid in own)
             return
     raise AssertionError("found in no block")
 
