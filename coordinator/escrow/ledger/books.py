@@ -126,8 +126,11 @@ class HubLedger:
     def last_sid(self) -> SettlementId | None:
         return self.records.find(_LAST, SettlementId)
 
+    def _registered(self, name: str) -> _Registered | None:
+        return self.records.find(REGION + name.encode(), _Registered)
+
     def region(self, name: str) -> RegionEntry | None:
-        found = self.records.find(REGION + name.encode(), _Registered)
+        found = self._registered(name)
         if found is None:
             return None
         epoch = self.chains.epoch(found.chain_id)
@@ -223,7 +226,7 @@ class HubLedger:
         return record
 
     def _index(self, record: HubRecord) -> None:
-        entries = ((name, self.records.find(REGION + name.encode(), _Registered)) for name in record.participants)
+        entries = ((name, self._registered(name)) for name in record.participants)
         self.index.put(record, tuple(name for name, entry in entries if entry is not None and entry.frozen))
 
     def _remove(self, sid: SettlementId) -> None:

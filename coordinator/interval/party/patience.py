@@ -42,6 +42,6 @@ class Patience:
         if running is None or running.interval != gate or self._number in running.excluded:
             return min(rules.absent_s, closure_s // 2) if closure_s >= _SHORTEST_CLOSURE_S else rules.step_s
         # After its vote, the other regions may rely on this region's exchange.
-        has_voted = running.waiting_for is Step.VOTE and self._number in on_hub.received_from()
+        has_voted = running.waiting_for is Step.VOTE and on_hub.has_received(self._number)
         is_bound = has_voted or running.waiting_for in (Step.DECISION, Step.SCHEDULE)
         return None if is_bound or closure_s <= rules.step_s else rules.absent_s

@@ -59,7 +59,7 @@ Post = Callable[[bytes, bytes, bytes], None]
 
 
 class _AtHome(NamedTuple):
-    """What follows from a region's own chain alone. `drafts` are the statements about its meters that are due."""
+    """These facts depend only on a region's own chain. `drafts` are the due statements about its meters."""
 
     drafts: dict[Topic, bytes]
     target: Interval | None

@@ -8,7 +8,7 @@ share/<member>               Share: the last agreement in which a group took par
 
 from __future__ import annotations
 
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
 from coordinator.escrow.ledger.books import RegionLedger
 from coordinator.escrow.ledger.handlers import ESCROW_GROUP
@@ -16,7 +16,6 @@ from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.statements.groups import Watched
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.formats.codec import Int64, Record
-from coordinator.ledger.machine.view import Records
 
 OWN = 2**32 - 1
 _WATCHED, _OBJECTED, _SHARE = b"watched/", b"objected/", b"share/"
@@ -43,7 +42,7 @@ class TreeBooks:
     def as_member(self) -> RegionLedger:
         """The books that a group keeps as a member of the hub above it."""
         context = self.hub.context
-        return RegionLedger(replace(context, records=Records(context.view, ESCROW_GROUP.prefix)))
+        return RegionLedger(context.of_module(ESCROW_GROUP.prefix))
 
     def watched(self, member: int) -> Watched:
         """Return the first flowgates of a member in the current interval. They are final after the COMMIT step."""

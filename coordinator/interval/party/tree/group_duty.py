@@ -192,7 +192,7 @@ class GroupDuty:
 
     def _for_above(self, own: HubIntervals, above: HubIntervals) -> dict[Topic, bytes]:
         there, running, step = above.running, own.running, self._step
-        if there is not None and (self._place in there.excluded or self._place in above.received_from()):
+        if there is not None and (self._place in there.excluded or above.has_received(self._place)):
             return {}
         if there is not None and there.waiting_for is Step.SCHEDULE:
             is_settling = running is not None and running.topic == there.topic
