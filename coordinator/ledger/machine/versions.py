@@ -16,8 +16,8 @@ from __future__ import annotations
 from coordinator.ledger.machine.registry import protocol
 from coordinator.ledger.machine.view import View
 
-VERSION_1, VERSION_2 = 1, 2
-SUPPORTED_VERSIONS = (VERSION_1, VERSION_2)
+VERSION_1, VERSION_2, VERSION_3 = 1, 2, 3
+SUPPORTED_VERSIONS = (VERSION_1, VERSION_2, VERSION_3)
 NEWEST_VERSION = SUPPORTED_VERSIONS[-1]
 """The version with which new chains start."""
 
