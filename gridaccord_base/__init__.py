@@ -1,6 +1,7 @@
 """The few things that every package of GridAccord needs. This package imports none of the others.
 
 errors      the base class of all errors
+release     the version and the hash of the source
 moved       the table of import paths that earlier releases had
 aliases     makes those paths work
 stamps      the format of each stored file
