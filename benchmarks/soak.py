@@ -170,7 +170,7 @@ class Soak:
         with self._admitted(second):
             progress("echo votes with new keys")
             for name in MEMBERS:
-                gridaccord("dismiss", self.home(name), "echo")
+                gridaccord("member", "dismiss", self.home(name), "echo")
             self.wait_until(lambda: not any(self._seats(second)))
 
     def _seats(self, home: Path) -> Iterator[bool]:
@@ -182,13 +182,13 @@ class Soak:
     def _admitted(self, home: Path) -> Iterator[None]:
         """Admit new keys and start a node with them. Enter the block when the node votes on all chains."""
         member, files, certificates = home / "member.yaml", home.with_name("files"), home.with_name("tls.pem")
-        gridaccord("keys", home, "--address", f"127.0.0.1:{free_ports(1)[0]}")
-        gridaccord("certify", self.run / "consortium", member, "-o", certificates)
-        gridaccord("admit", self.home("alpha"), member, "-o", files)
+        gridaccord("member", "keys", home, "--address", f"127.0.0.1:{free_ports(1)[0]}")
+        gridaccord("tls", "certify", self.run / "consortium", member, "-o", certificates)
+        gridaccord("member", "admit", self.home("alpha"), member, "-o", files)
         for name in MEMBERS[1:]:
-            gridaccord("admit", self.home(name), member)
-        gridaccord("join", home, files)
-        gridaccord("install", home, certificates)
+            gridaccord("member", "admit", self.home(name), member)
+        gridaccord("member", "join", home, files)
+        gridaccord("tls", "install", home, certificates)
         with _started(home.with_suffix(".log"), "serve", home):
             self.wait_until(lambda: all(self._seats(home)))
             self.wait_until(lambda: all(chain["may_vote"] for chain in _chains(home)))
@@ -196,7 +196,7 @@ class Soak:
 
     def renew(self) -> None:
         for name in MEMBERS:
-            gridaccord("renew", self.run / "consortium", name)
+            gridaccord("tls", "renew", self.run / "consortium", name)
 
     def pay_twice(self) -> None:
         payment = json.dumps({"to": "bravo", "asset": "EUR", "amount": 1})

@@ -108,7 +108,7 @@ def test_no_module_reads_private_state_of_others() -> None:
 
 
 def test_commands_of_operators_load_no_solver() -> None:
-    commands = ("admit", "renew", "pay", "bills", "contract", "origin", "prove", "audit")
+    commands = ("member", "tls", "pay", "bills", "contract", "origin", "prove", "audit")
     loaded = modules_after_import(*(COMMANDS[name][1] for name in commands))
     assert not loaded & {"networkx", "scipy"}, "each command then needs a second more to start"
 

@@ -106,7 +106,7 @@ class Node:
         try:
             self._trust.check(own)
         except PeerRefused as error:
-            raise ConfigurationError(f"{error}; run `gridaccord request` to renew it, or check the clock") from None
+            raise ConfigurationError(f"{error}; run `gridaccord tls request` to renew it, or check the clock") from None
         if own.public_key != self._signer.public_key:
             raise ConfigurationError(f"{home.path}: the certificate does not match keys/validator.key; renew it")
         self._gate = Gate(self._trust, self._metrics, self._log)

@@ -22,13 +22,15 @@ def commands() -> str:
 def _section(name: str, command: Any) -> str:
     arguments = [one for one in command.params if one.param_type_name == "argument"]
     options = [one for one in command.params if one.param_type_name == "option" and one.name != "help"]
-    usage = " ".join(["gridaccord", name, *map(_place, arguments), "[OPTIONS]"])
-    parts = [f"## {name}", f"```text\n{usage}\n```", inline(command.help or "")]
+    inside = getattr(command, "commands", {})
+    usage = " ".join(["gridaccord", name, *map(_place, arguments), "COMMAND" if inside else "[OPTIONS]"])
+    parts = [f"{'###' if ' ' in name else '##'} {name}", f"```text\n{usage}\n```", inline(command.help or "")]
     if arguments:
         parts.append(table(["argument", "meaning"], ([f"`{_place(one)}`", _meaning(one)] for one in arguments)))
     if options:
         rows = ([_names(one), _default(one), _meaning(one)] for one in options)
         parts.append(table(["option", "default", "meaning"], rows))
+    parts += [_section(f"{name} {word}", inner) for word, inner in inside.items()]
     return "\n\n".join(parts)
 
 

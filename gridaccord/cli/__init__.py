@@ -8,7 +8,7 @@ consortium/  commands that create and operate a consortium
 accounts/    commands for payments, bills and contracts
 proofs/      commands that check a ledger, or prove a fact in it
 example      `gridaccord example`
-simulate     `gridaccord simulate`
+simulate     `gridaccord simulate-faults`
 plan         `gridaccord plan`
 run          `gridaccord run`
 __main__     `python -m gridaccord.cli`
@@ -32,7 +32,7 @@ from typer.main import get_command
 from gridaccord_base.errors import GridAccordError
 
 PLAN, RESEARCH, OPERATE = "Plan a grid", "Research", "Operate a consortium"
-MEMBERS, TLS, DEVICES = "Change the members", "Manage TLS certificates", "Connect meters and devices"
+GOVERN, DEVICES = "Change members, rules and certificates", "Connect meters and devices"
 ACCOUNTS, PROOFS = "Bills, payments and contracts", "Prove and audit"
 COMMANDS = {
     "example": (PLAN, "gridaccord.cli.example"),
@@ -44,7 +44,7 @@ COMMANDS = {
     "report": (PLAN, "gridaccord.report.command"),
     "sweep": (RESEARCH, "gridaccord.sweep.command"),
     "compare": (RESEARCH, "gridaccord.compare.command"),
-    "simulate": (RESEARCH, "gridaccord.cli.simulate"),
+    "simulate-faults": (RESEARCH, "gridaccord.cli.simulate"),
     "init": (OPERATE, "gridaccord.cli.consortium.serve"),
     "serve": (OPERATE, "gridaccord.cli.consortium.serve"),
     "status": (OPERATE, "gridaccord.cli.consortium.serve"),
@@ -53,18 +53,9 @@ COMMANDS = {
     "backup": (OPERATE, "gridaccord.backup.command"),
     "restore": (OPERATE, "gridaccord.backup.command"),
     "migrate": (OPERATE, "gridaccord.cli.consortium.migrate"),
-    "keys": (MEMBERS, "gridaccord.cli.consortium.members"),
-    "admit": (MEMBERS, "gridaccord.cli.consortium.members"),
-    "join": (MEMBERS, "gridaccord.cli.consortium.members"),
-    "rotate": (MEMBERS, "gridaccord.cli.consortium.members"),
-    "dismiss": (MEMBERS, "gridaccord.cli.consortium.members"),
-    "signal": (MEMBERS, "gridaccord.cli.consortium.members"),
-    "renew": (TLS, "gridaccord.cli.consortium.certificates"),
-    "request": (TLS, "gridaccord.cli.consortium.certificates"),
-    "certify": (TLS, "gridaccord.cli.consortium.certificates"),
-    "install": (TLS, "gridaccord.cli.consortium.certificates"),
-    "revoke": (TLS, "gridaccord.cli.consortium.certificates"),
-    "extend": (TLS, "gridaccord.cli.consortium.certificates"),
+    "member": (GOVERN, "gridaccord.cli.consortium.members"),
+    "signal": (GOVERN, "gridaccord.cli.consortium.members"),
+    "tls": (GOVERN, "gridaccord.cli.consortium.certificates"),
     "gateway": (DEVICES, "gridaccord.gateway.command"),
     "readings": (DEVICES, "gridaccord.readings.command"),
     "openadr": (DEVICES, "gridaccord.openadr.command"),
@@ -83,7 +74,13 @@ COMMANDS = {
     "trace": (PROOFS, "gridaccord.cli.proofs.trace"),
     "audit": (PROOFS, "gridaccord.cli.proofs.audit"),
 }
-"""Maps each command to its help group and its module. The module has a function named after the command."""
+"""Maps each command to its help group and its module. The module has a function named after its first word."""
+OLD_NAMES = {
+    "simulate": "simulate-faults",
+    **dict.fromkeys(("keys", "admit", "join", "rotate", "dismiss"), "member"),
+    **dict.fromkeys(("renew", "request", "certify", "install", "revoke", "extend"), "tls"),
+}
+"""Maps the commands of earlier releases to today's command, or to the one that contains them. The help hides them."""
 WELCOME = """GridAccord clears one electricity market among regions that do not trust each other.
 
 To begin, in any folder:
@@ -98,18 +95,24 @@ app = typer.Typer(
 )
 
 
+def _place(name: str) -> tuple[str, str, str]:
+    """Return a command's help group, its module, and the name of its function."""
+    return *COMMANDS[OLD_NAMES.get(name, name)], name.partition("-")[0]
+
+
 def load(name: str) -> Any:
     """Import a command, and return it with its options."""
-    group, module = COMMANDS[name]
+    group, module, function_name = _place(name)
     found = import_module(module)
-    if hasattr(found, "commands"):
+    function = getattr(found, function_name)
+    if hasattr(found, "commands") and found.commands.info.callback is function:
         for command in found.commands.registered_commands:
             command.callback = readable_errors()(command.callback)
         loaded: Any = get_command(found.commands)
         loaded.rich_help_panel = group
         return loaded
     alone = typer.Typer(add_completion=False, pretty_exceptions_enable=False)
-    alone.command(name, rich_help_panel=group)(readable_errors()(getattr(found, name)))
+    alone.command(name, rich_help_panel=group)(readable_errors()(function))
     return get_command(alone)
 
 
@@ -126,8 +129,8 @@ class _Listed(TyperCommand):
     """A command's entry in the help. To keep the help fast, the module is imported only when the command runs."""
 
     def __init__(self, name: str) -> None:
-        group, module = COMMANDS[name]
-        super().__init__(name, help=_docstring(module, name), rich_help_panel=group)
+        group, module, function = _place(name)
+        super().__init__(name, help=_docstring(module, function), rich_help_panel=group, hidden=name in OLD_NAMES)
 
     def make_context(self, info_name: str | None, args: list[str], parent: Any = None, **extra: Any) -> Any:
         """Import the command, and read its options."""
@@ -142,10 +145,10 @@ class _Commands(TyperGroup):
         super().format_help(ctx, formatter)
 
     def list_commands(self, ctx: Any) -> list[str]:
-        return list(COMMANDS)
+        return [*COMMANDS, *OLD_NAMES]
 
     def get_command(self, ctx: Any, cmd_name: str) -> Any:
-        return _Listed(cmd_name) if cmd_name in COMMANDS else None
+        return _Listed(cmd_name) if cmd_name in self.list_commands(ctx) else None
 
 
 def _docstring(module: str, function: str) -> str | None:

@@ -1,4 +1,4 @@
-"""`gridaccord simulate`: run simulated chains under faults, with many seeds."""
+"""`gridaccord simulate-faults`: run simulated chains under faults, with many seeds."""
 
 from __future__ import annotations
 
@@ -236,7 +236,9 @@ def _trace(settings: Settings, seed: int) -> None:
     """Print the command that repeats the seed, a legend, and a line for each event."""
     validators = "" if settings.validators is None else f" --validators {settings.validators}"
     faults = ",".join(fault.value for fault in settings.faults) or "none"
-    typer.echo(f"# gridaccord simulate --regions {settings.regions}{validators} --faults {faults} --trace {seed}")
+    typer.echo(
+        f"# gridaccord simulate-faults --regions {settings.regions}{validators} --faults {faults} --trace {seed}"
+    )
     for line in LEGEND.splitlines():
         typer.echo(f"# {line}")
     outcome = settings.trace(seed)

@@ -44,7 +44,7 @@ def module_options(module: str) -> set[str]:
 def unknown(commands: str) -> Iterator[str]:
     """Yield the commands, options, targets, modules and example files in a script that do not exist."""
     text = re.sub(r"'[^']*'|\s#.*|\\\n|\$\((?!gridaccord)[^()]*\)", " ", commands)
-    for name, arguments in re.findall(rf"\bgridaccord ([a-z]+){ARGUMENTS}", text):
+    for name, arguments in re.findall(rf"\bgridaccord ([a-z][a-z-]*){ARGUMENTS}", text):
         command = load(name) if name in cli.COMMANDS else None
         if command and hasattr(command, "commands") and arguments.split():
             command = command.commands.get(arguments.split()[0])

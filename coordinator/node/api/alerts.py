@@ -82,8 +82,8 @@ class AlertReporter:
 
 def certificate_alerts(own: Credentials, now: datetime.datetime) -> Iterator[Alert]:
     """Yield alerts if the certificate of the node or of the authority expires soon."""
-    request = "run `gridaccord request`, and send the file to the certificate authority"
-    extend = "ask the holder of its key to run `gridaccord extend`; then copy authority.pem to the tls folder"
+    request = "run `gridaccord tls request`, and send the file to the certificate authority"
+    extend = "ask the holder of its key to run `gridaccord tls extend`; then copy authority.pem to the tls folder"
     for name, certificate, early, urgent, remedy in (
         ("the certificate", own.certificate, Kind.CERTIFICATE, Kind.CERTIFICATE_URGENT, request),
         ("the certificate authority", own.authority, Kind.AUTHORITY, Kind.AUTHORITY_URGENT, extend),

@@ -151,7 +151,7 @@ def certify_all(
     revoked = Home.read_revoked(output / AUTHORITY / "revoked.pem", trusted)
     blocks = [match[0] for match in _PEM.finditer(requests)]
     if not blocks or len(blocks) % 2:
-        raise ConfigurationError("the file has no requests; write it with `gridaccord request`")
+        raise ConfigurationError("the file has no requests; write it with `gridaccord tls request`")
     certificates, identities = [], []
     for present, wanted in zip(blocks[::2], blocks[1::2], strict=True):
         holder = read_identity(present, trusted)
@@ -207,7 +207,7 @@ def install(home: Home, certificates: bytes) -> list[str]:
         store_credentials(home.path, holder, Credentials(key.read_bytes(), certificate, authority))
         installed.append(holder)
     if not installed:
-        raise ConfigurationError("the file has no certificates; write it with `gridaccord certify`")
+        raise ConfigurationError("the file has no certificates; write it with `gridaccord tls certify`")
     return installed
 
 

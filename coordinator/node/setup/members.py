@@ -8,7 +8,7 @@ An organization makes its keys itself. The file `member.yaml` in its folder cont
     validator_proof, participant_proof   signatures, which prove that the organization has both keys
     requests                             requests for TLS certificates
 
-A consortium file lists such files under `members`, and `gridaccord admit` adds a member to a running consortium.
+A consortium file lists such files under `members`, and `gridaccord member admit` adds a member to a running consortium.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""`gridaccord renew`, `revoke`, `extend`, `request`, `certify` and `install`: the commands for TLS certificates."""
+"""`gridaccord tls`: the commands for TLS certificates."""
 
 from __future__ import annotations
 
@@ -21,6 +21,14 @@ Days = Annotated[int, typer.Option(min=1, max=3650, help="Days for which the new
 Output = Annotated[Path, typer.Option("-o", "--output", metavar="FILE", help="The file to write.")]
 
 
+def tls() -> None:
+    """Issue, install, renew and revoke the TLS certificates of nodes."""
+
+
+commands = typer.Typer(callback=tls, no_args_is_help=True, add_completion=False)
+
+
+@commands.command()
 def renew(
     folder: ConsortiumFolder,
     organization: Annotated[str, typer.Argument(help="The organization that needs new certificates.")],
@@ -31,6 +39,7 @@ def renew(
     typer.echo(f"{folder / organization / 'tls'}: renewed for {days} days")
 
 
+@commands.command()
 def revoke(
     folder: ConsortiumFolder,
     file: Annotated[
@@ -46,12 +55,14 @@ def revoke(
     typer.echo(f"{revoked}: copy it to the folder tls of every node")
 
 
+@commands.command()
 def extend(folder: ConsortiumFolder, days: Days = certificates.AUTHORITY_DAYS) -> None:
     """Renew the certificate authority's own certificate. Then copy `authority.pem` to every node's `tls` folder."""
     path = certificates.extend(folder, datetime.datetime.now(datetime.UTC), days)
     typer.echo(f"{path}: valid for {days} days; copy it to the folder tls of every node")
 
 
+@commands.command()
 def request(home: HomePath, output: Output = Path("requests.pem")) -> None:
     """Create new TLS keys for a node, and write certificate signing requests for them to a file.
 
@@ -61,11 +72,12 @@ def request(home: HomePath, output: Output = Path("requests.pem")) -> None:
     typer.echo(f"{output}: send it to the certificate authority")
 
 
+@commands.command()
 def certify(
     folder: ConsortiumFolder,
     requests: Annotated[
         Path,
-        typer.Argument(metavar="REQUESTS", help="The file from `gridaccord request`, or a new member's member.yaml."),
+        typer.Argument(metavar="REQUESTS", help="The file from `tls request`, or a new member's member.yaml."),
     ],
     output: Output = Path("certificates.pem"),
     days: Days = 398,
@@ -75,7 +87,7 @@ def certify(
 ) -> None:
     """Issue the requested TLS certificates, signed with the certificate authority's key.
 
-    An existing member proves its identity with its current certificates, which `gridaccord request` includes in the
+    An existing member proves its identity with its current certificates, which `tls request` includes in the
     file. A new member has no certificates yet, so make sure that member.yaml really comes from that organization.
     """
     now = datetime.datetime.now(datetime.UTC)
@@ -94,9 +106,10 @@ def certify(
     typer.echo(f"{output}: certificates of {', '.join(names)}, valid for {days} days; send the file back")
 
 
+@commands.command()
 def install(
     home: HomePath,
-    file: Annotated[Path, typer.Argument(metavar="CERTIFICATES", help="The file that `gridaccord certify` wrote.")],
+    file: Annotated[Path, typer.Argument(metavar="CERTIFICATES", help="The file that `gridaccord tls certify` wrote.")],
 ) -> None:
     """Install new certificates in a node's folder. A running node loads them automatically."""
     holders = certificates.install(Home(home), file.read_bytes())

@@ -1,4 +1,4 @@
-"""`gridaccord keys`, `admit`, `join`, `rotate`, `dismiss` and `signal`: the commands for members, keys and changes.
+"""`gridaccord member` and `gridaccord signal`: the commands for members, keys and changes.
 
 An organization signals a change by submitting a transaction that requests the change. The chain makes the
 change when a quorum has signalled it.
@@ -61,12 +61,20 @@ from protos.gridaccord.v1 import service_pb2 as service_pb
 if TYPE_CHECKING:
     from google.protobuf.message import Message
 
-MemberFile = Annotated[Path, typer.Argument(metavar="MEMBER", help="The member.yaml that `gridaccord keys` wrote.")]
+MemberFile = Annotated[Path, typer.Argument(metavar="MEMBER", help="The file that `gridaccord member keys` wrote.")]
 Chains = Annotated[
     list[str] | None, typer.Option("--chain", help="A chain. Default: all chains on which this node votes.")
 ]
 
 
+def member() -> None:
+    """Create an organization's keys, admit or dismiss it, and replace its keys."""
+
+
+commands = typer.Typer(callback=member, no_args_is_help=True, add_completion=False)
+
+
+@commands.command()
 def keys(
     home: Annotated[Path, typer.Argument(metavar="HOME", help="A new folder, named after the organization.")],
     address: Annotated[str, typer.Option(metavar="HOST:PORT", help="The address at which other nodes reach the node.")],
@@ -87,6 +95,7 @@ def keys(
     typer.echo(f"{home / MEMBER}: send this file to the other organizations")
 
 
+@commands.command()
 def admit(
     home: HomePath,
     member: MemberFile,
@@ -142,9 +151,10 @@ def admit(
         typer.echo(f"{output}: send this folder to {new.name}")
 
 
+@commands.command()
 def join(
     home: HomePath,
-    folders: Annotated[list[Path], typer.Argument(metavar="DIR...", help="The folders from `gridaccord admit -o`.")],
+    folders: Annotated[list[Path], typer.Argument(metavar="DIR...", help="The folders from `member admit -o`.")],
     quiet: Annotated[bool, typer.Option("--quiet", help="Show no progress.")] = False,
 ) -> None:
     """Set up your node's folder with the files that other members created for you with `admit`.
@@ -159,6 +169,7 @@ def join(
             typer.echo(f"{settings.name} {verb} {', '.join(chain.name for chain in chains)}")
 
 
+@commands.command()
 def rotate(home: HomePath, address: Address = "") -> None:
     """Replace the key that signs your organization's transactions, on your node's chains and in all regions.
 
@@ -251,6 +262,7 @@ async def _rotate_on(client: Client, home: Home, chain_id: bytes, new: Signer) -
     return f"{name} has the new key"
 
 
+@commands.command()
 def dismiss(
     home: HomePath,
     organization: Annotated[str, typer.Argument(help="The organization that loses its seat.")],

@@ -301,14 +301,14 @@ def test_status_warns_before_a_certificate_ends(running: Cluster) -> None:
         return found
 
     assert alerts() == []
-    gridaccord("renew", running.folder, "delta", "--days", "30")
+    gridaccord("tls", "renew", running.folder, "delta", "--days", "30")
     deadline = time.monotonic() + 20.0
     while not alerts() and time.monotonic() < deadline:
         time.sleep(0.5)
     (alert,) = alerts()
-    assert re.fullmatch(r"the certificate expires on \S+, in (29|30) days: run `gridaccord request`, .*", alert)
+    assert re.fullmatch(r"the certificate expires on \S+, in (29|30) days: run `gridaccord tls request`, .*", alert)
     assert "ALERT: the certificate expires" in gridaccord("status", home).stdout
-    gridaccord("renew", running.folder, "delta")
+    gridaccord("tls", "renew", running.folder, "delta")
 
 
 def test_a_node_exits_cleanly_on_sigterm(running: Cluster) -> None:

@@ -90,22 +90,22 @@ def test_an_interrupted_rotation_ends_with_one_key_on_all_chains(running: Consor
             await client.call("GetBlock", pb.BlockRequest(chain_id=running.genesis["north"].chain_id, height=1))
 
     freeze("true")
-    assert "repeat the command to finish the rotation" in gridaccord("rotate", home).err
+    assert "repeat the command to finish the rotation" in gridaccord("member", "rotate", home).err
     old, new = load_key(key).public_key, load_key(home / NEXT_KEY).public_key
     assert registered() == {old, new}
     freeze("false")
-    succeed("rotate", home)
+    succeed("member", "rotate", home)
     assert registered() == {load_key(key).public_key} == {new}
     assert [load_key(file).public_key for file in home.glob("keys/retired-*.key")] == [old]
     create_key(home / NEXT_KEY)
     finish_rotation(Home(home))
-    succeed("rotate", home)
+    succeed("member", "rotate", home)
     assert registered() == {load_key(key).public_key}, "chains that missed a rotation accept the retired key"
     assert "commit" in pay(running, "--wait").out
     with pytest.raises(CallFailed, match="is not registered to beta"):
         asyncio.run(read_region())
-    succeed("certify", running.folder, home / MEMBER, "-o", tmp_path / "tls.pem")
-    succeed("install", home, tmp_path / "tls.pem")
+    succeed("tls", "certify", running.folder, home / MEMBER, "-o", tmp_path / "tls.pem")
+    succeed("tls", "install", home, tmp_path / "tls.pem")
     asyncio.run(read_region())
 
 
@@ -121,20 +121,32 @@ def test_a_version_is_signalled_on_all_own_chains(running: Consortium) -> None:
 def test_a_newcomer_gets_seats_from_different_members(running: Consortium, tmp_path: Path) -> None:
     home, seats = running.home("epsilon"), ("north", "south")
     (running.ports["epsilon"],) = free_ports(1)
-    succeed("keys", home, "--address", f"127.0.0.1:{running.ports['epsilon']}")
-    assert "there is no chain nroth" in gridaccord("admit", running.home("beta"), home / MEMBER, "--chain=nroth").err
+    succeed("member", "keys", home, "--address", f"127.0.0.1:{running.ports['epsilon']}")
+    assert (
+        "there is no chain nroth"
+        in gridaccord("member", "admit", running.home("beta"), home / MEMBER, "--chain=nroth").err
+    )
     for name in MEMBERS:
-        succeed("admit", running.home(name), home / MEMBER, "--chain=north", "--chain=south", "-o", tmp_path / name)
+        succeed(
+            "member",
+            "admit",
+            running.home(name),
+            home / MEMBER,
+            "--chain=north",
+            "--chain=south",
+            "-o",
+            tmp_path / name,
+        )
     assert registry.participant_of(running.state("alpha", HUB).view, "epsilon-validator")
     folders, forged = (tmp_path / "beta", tmp_path / "gamma"), tmp_path / "forged"
     shutil.copytree(folders[0], forged)
     (forged / "chains" / HUB / "genesis.json").write_text("{}")
-    assert "genesis.json: differs from" in gridaccord("join", home, *folders, forged).err
-    assert "these files are for epsilon" in gridaccord("join", running.home("alpha"), *folders).err
-    assert succeed("join", home, *folders).out == f"epsilon validates north, south\nepsilon follows {HUB}\n"
+    assert "genesis.json: differs from" in gridaccord("member", "join", home, *folders, forged).err
+    assert "these files are for epsilon" in gridaccord("member", "join", running.home("alpha"), *folders).err
+    assert succeed("member", "join", home, *folders).out == f"epsilon validates north, south\nepsilon follows {HUB}\n"
     assert not (home / "chains" / "west").exists()
-    succeed("certify", running.folder, home / MEMBER, "-o", tmp_path / "tls.pem")
-    succeed("install", home, tmp_path / "tls.pem")
+    succeed("tls", "certify", running.folder, home / MEMBER, "-o", tmp_path / "tls.pem")
+    succeed("tls", "install", home, tmp_path / "tls.pem")
     running.start("epsilon", "2", "3", program=SCRIPT)
 
     async def takes_part() -> bool:

@@ -63,7 +63,7 @@ def check_refusal(home, files):
     with closing(sqlite3.connect(snapshot)) as connection, connection:
         for table in ("state", "snapshot_state"):
             connection.execute(f"DELETE FROM {table} WHERE key = (SELECT max(key) FROM {table})")
-    refused = gridaccord("join", home, files, "--quiet")
+    refused = gridaccord("member", "join", home, files, "--quiet")
     assert (refused.code, len(refused.err.splitlines())) == (1, 1)
     assert f"{snapshot}: refused: table snapshot_state" in refused.err
     assert not [*(home / "chains" / HUB).glob("ledger*")]
@@ -76,19 +76,19 @@ def test_a_member_joins_from_snapshots(tmp_path):
         asyncio.run(first_hour(market))
         home, (consortium.ports[NEW],) = consortium.home(NEW), free_ports(1)
         member = home / "member.yaml"
-        succeeds("keys", home, "--address", f"127.0.0.1:{consortium.ports[NEW]}")
-        succeeds("certify", consortium.folder, member, "-o", certificates)
-        assert "add -o DIR" in gridaccord("admit", consortium.home("alpha"), member, "--snapshot").err
-        succeeds("admit", consortium.home("alpha"), member, "-o", files, "--snapshot")
+        succeeds("member", "keys", home, "--address", f"127.0.0.1:{consortium.ports[NEW]}")
+        succeeds("tls", "certify", consortium.folder, member, "-o", certificates)
+        assert "add -o DIR" in gridaccord("member", "admit", consortium.home("alpha"), member, "--snapshot").err
+        succeeds("member", "admit", consortium.home("alpha"), member, "-o", files, "--snapshot")
         for name in ORGANIZATIONS[1:]:
-            succeeds("admit", consortium.home(name), member)
+            succeeds("member", "admit", consortium.home(name), member)
         check_refusal(home, files)
-        assert succeeds("join", home, files).count("the snapshot is valid") == 4
-        succeeds("install", home, certificates)
+        assert succeeds("member", "join", home, files).count("the snapshot is valid") == 4
+        succeeds("tls", "install", home, certificates)
         consortium.seats = {chain: (*seats, NEW) for chain, seats in consortium.seats.items()}
         consortium.start(NEW)
         asyncio.run(consortium.ready([NEW]))
-        assert succeeds("join", home, files).count("the snapshot is not used") == 4
+        assert succeeds("member", "join", home, files).count("the snapshot is not used") == 4
         consortium.kill("delta")  # From here on, every block and every bill needs the new node.
         asyncio.run(second_hour(market))
         consortium.kill(NEW, number=signal.SIGTERM)

@@ -65,7 +65,7 @@ def test_the_log_warns_60_and_14_days_ahead(own_days: int, authority_days: int, 
     assert (early["kind"], urgent["kind"]) == (kind, f"{kind}_urgent")
     assert "expires on 2030-03-12, in 59 days" in early["reason"]
     assert "in 13 days" in urgent["reason"]
-    assert f"`gridaccord {command}`" in urgent["reason"]
+    assert f"`gridaccord tls {command}`" in urgent["reason"]
 
 
 def test_one_alert_does_not_hide_another() -> None:

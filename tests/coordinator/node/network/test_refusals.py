@@ -179,7 +179,7 @@ def test_a_renewed_certificate_is_used_without_a_restart(node: Cluster) -> None:
     tls = node.home("alpha") / "tls"
     before = (tls / "node.pem").read_bytes()
     port = node.ports["alpha"]
-    gridaccord("renew", node.folder, "alpha")
+    gridaccord("tls", "renew", node.folder, "alpha")
     fresh = Home(node.home("alpha")).credentials()
     assert fresh.certificate != before
 
@@ -238,7 +238,7 @@ def test_a_node_that_cannot_start_logs_the_reason_as_json(node: Cluster, tmp_pat
     for name in ("authority", "beta"):
         shutil.copytree(node.folder / name, tmp_path / name)
     renew(tmp_path, "beta", NOW - datetime.timedelta(days=9), 1)
-    for name, remedy in (("missing", "check the path"), ("beta", "run `gridaccord request`")):
+    for name, remedy in (("missing", "check the path"), ("beta", "run `gridaccord tls request`")):
         ended = gridaccord("serve", tmp_path / name, check=False)
         line = json.loads(ended.stderr)
         assert (ended.returncode, line["event"]) == (1, "failed")
