@@ -20,7 +20,6 @@ import ast
 from collections.abc import Iterator
 from contextlib import contextmanager
 from importlib import import_module
-from importlib.metadata import version
 from importlib.util import find_spec
 from pathlib import Path
 from typing import Annotated, Any
@@ -30,6 +29,7 @@ from typer.core import TyperCommand, TyperGroup
 from typer.main import get_command
 
 from gridaccord_base.errors import GridAccordError
+from gridaccord_base.release import release
 
 PLAN, RESEARCH, OPERATE = "Plan a grid", "Research", "Operate a consortium"
 GOVERN, DEVICES = "Change members, rules and certificates", "Connect meters and devices"
@@ -179,7 +179,7 @@ def _one_line(error: BaseException) -> str:
 
 def _show_version(wanted: bool) -> None:
     if wanted:
-        typer.echo(f"gridaccord {version('gridaccord')}")
+        typer.echo(f"gridaccord {release()}")
         raise typer.Exit
 
 
@@ -187,7 +187,7 @@ def _show_version(wanted: bool) -> None:
 def options(
     context: typer.Context,
     show_version: Annotated[
-        bool, typer.Option("--version", callback=_show_version, is_eager=True, help="Print the version.")
+        bool, typer.Option("--version", callback=_show_version, is_eager=True, help="Print the release.")
     ] = False,
 ) -> None:
     """Clear one electricity market among regions that do not trust each other."""
