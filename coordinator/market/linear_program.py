@@ -48,6 +48,19 @@ class ProgramArrays(NamedTuple):
     column_upper: FloatArray
 
 
+def run_solver(highs: highspy.Highs) -> None:
+    """Run HiGHS, whatever else the calling program does with it.
+
+    HiGHS keeps one pool of workers for each calling thread, and refuses a run that asks for another number of them.
+    Ending the pool before and after a run takes microseconds, and lets both sides choose their own number.
+    """
+    highspy.Highs.resetGlobalScheduler(True)
+    try:
+        highs.run()
+    finally:
+        highspy.Highs.resetGlobalScheduler(True)
+
+
 class LinearProgram:
     """Minimize cost @ x subject to row and column bounds. The solver keeps its basis, which makes the next solve fast.
 
@@ -173,7 +186,7 @@ class LinearProgram:
         tried: list[str] = []
         for algorithm in (self._algorithm, other):
             self._set("solver", algorithm)
-            self._highs.run()
+            run_solver(self._highs)
             status = self._highs.getModelStatus()
             if status == highspy.HighsModelStatus.kOptimal:
                 return self._solution()
@@ -190,7 +203,7 @@ class LinearProgram:
         self._highs.changeColsIntegrality(count, np.arange(count, dtype=np.int32), whole)
         self._set("mip_max_nodes", _SEARCH_NODES)
         self._set("mip_heuristic_run_feasibility_jump", False)
-        self._highs.run()
+        run_solver(self._highs)
         if self._highs.getInfo().primal_solution_status != highspy.SolutionStatus.kSolutionStatusFeasible.value:
             return None
         return np.rint(self._solution().columns[:count]).astype(np.int64)
