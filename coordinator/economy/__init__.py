@@ -12,4 +12,5 @@ matching     the share of an owner's consumption that certificates of origin cov
 sites        the carriers at the buses and converters of a region
 origin       the ledger module for certificates of origin
 contracts/   the ledger module that begins, pays and ends contracts
+supply/      the ledger module for the customers of suppliers: tariffs, communities and invoices
 """

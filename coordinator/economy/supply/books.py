@@ -1,0 +1,113 @@
+"""The entries about supply on a chain. 0x00 separates the parts of a key. Numbers in keys are big-endian.
+
+Key                                        entry
+prices/<supplier> <from_s>                 PriceList
+community/<name> <from_s>                  Community
+shares/<community> <from_s><meter>         HourlyShares
+connection/<meter>                         Connection
+invoice/<supplier> <customer> <number>     Invoice: an invoice or a credit note. One proof covers all that it shows
+payment/<supplier> <customer> <hash>       Payment, by the hash of its reference
+account/<supplier> <customer>              CustomerAccount
+valid/<supplier> <month> <customer>        the number of the invoice that no credit note has cancelled, in 4 bytes
+"""
+
+from __future__ import annotations
+
+import hashlib
+from dataclasses import dataclass
+
+from coordinator.economy.supply.records import (
+    FOREVER_S,
+    Community,
+    Connection,
+    CustomerAccount,
+    HourlyShares,
+    Invoice,
+    Payment,
+    PriceList,
+    Supply,
+)
+from coordinator.ledger.machine.view import Records, View
+
+NAME = "supply"
+PREFIX = NAME.encode() + b"/"
+PRICES, COMMUNITY, SHARES, CONNECTION = b"prices/", b"community/", b"shares/", b"connection/"
+INVOICE, PAYMENT, ACCOUNT, VALID = b"invoice/", b"payment/", b"account/", b"valid/"
+
+
+def key_of(kind: bytes, *names: str) -> bytes:
+    """Return the key of the entries that belong to these names, or the start of their keys. It lacks `PREFIX`."""
+    return kind + b"".join(name.encode() + b"\0" for name in names)
+
+
+def dated_key(kind: bytes, name: str, from_s: int) -> bytes:
+    return key_of(kind, name) + from_s.to_bytes(8)
+
+
+def invoice_key(supplier: str, customer: str, number: int) -> bytes:
+    return key_of(INVOICE, supplier, customer) + number.to_bytes(4)
+
+
+def payment_key(supplier: str, payment: Payment) -> bytes:
+    return key_of(PAYMENT, supplier, payment.customer) + hashlib.sha256(payment.reference.encode()).digest()[:16]
+
+
+@dataclass(frozen=True, slots=True)
+class SupplyBooks:
+    """Reads the entries about supply."""
+
+    records: Records
+
+    @staticmethod
+    def of(view: View) -> SupplyBooks:
+        return SupplyBooks(Records(view, PREFIX))
+
+    def price_list(self, supplier: str, at_s: int = FOREVER_S) -> PriceList | None:
+        """Return the prices of the month that begins at a time, or None. By default, return the newest ones."""
+        found = self._in_force(PRICES, supplier, at_s)
+        return None if found is None else PriceList.decode(found)
+
+    def community(self, name: str, at_s: int = FOREVER_S) -> Community | None:
+        """Return a community in the month that begins at a time, or None. By default, return its newest terms."""
+        found = self._in_force(COMMUNITY, name, at_s)
+        return None if found is None else Community.decode(found)
+
+    def _in_force(self, kind: bytes, name: str, at_s: int) -> bytes | None:
+        last = dated_key(kind, name, at_s)
+        return max((one for one in self.records.items(key_of(kind, name)) if one[0] <= last), default=(b"", None))[1]
+
+    def hourly_shares(self, community: str, meter: str, from_s: int) -> HourlyShares | None:
+        """Return a member's shares in the month that begins at a time, or None."""
+        return self.records.find(dated_key(SHARES, community, from_s) + meter.encode(), HourlyShares)
+
+    def connection(self, meter: str) -> Connection:
+        """Return a connection. An unknown one has no contracts."""
+        return self.records.find(key_of(CONNECTION, meter), Connection) or Connection(meter, ())
+
+    def supplies(self) -> list[tuple[str, Supply]]:
+        """Return all contracts, each after its meter, in the order of meters and time."""
+        connections = (Connection.decode(value) for _, value in self.records.items(CONNECTION))
+        return [(one.meter, supply) for one in connections for supply in one.supplies]
+
+    def invoice(self, supplier: str, customer: str, number: int) -> Invoice | None:
+        """Return an invoice or credit note, or None."""
+        return self.records.find(invoice_key(supplier, customer, number), Invoice)
+
+    def invoices(self, supplier: str, *customer: str) -> list[Invoice]:
+        """Return the invoices and credit notes of one customer or of all, in the order of their numbers."""
+        found = (Invoice.decode(value) for _, value in self.records.items(key_of(INVOICE, supplier, *customer)))
+        return sorted(found, key=lambda invoice: invoice.number)
+
+    def valid_numbers(self, supplier: str, month: str) -> dict[str, int]:
+        """Return the number of each customer's invoice for a month. Cancelled invoices do not count."""
+        start = key_of(VALID, supplier, month)
+        return {key[len(start) : -1].decode(): int.from_bytes(value) for key, value in self.records.items(start)}
+
+    def payments(self, supplier: str, *customer: str) -> list[Payment]:
+        """Return the payments of one customer or of all, oldest first."""
+        found = (Payment.decode(value) for _, value in self.records.items(key_of(PAYMENT, supplier, *customer)))
+        return sorted(found, key=lambda payment: (payment.paid_s, payment.reference))
+
+    def account(self, supplier: str, customer: str) -> CustomerAccount:
+        """Return a customer's account. One that was never used is empty."""
+        return self.records.find(key_of(ACCOUNT, supplier, customer), CustomerAccount) or CustomerAccount()

@@ -1,0 +1,326 @@
+"""The records of supply: tariffs, communities, connections, invoices and payments.
+
+Money is in micro-units, and prices are in micro-units per kWh or per day: 0.31 EUR is 310000. A positive amount is one
+that the customer owes. A customer is known by the supplier's id for it, and needs no key. Names and addresses of
+customers never reach the chain.
+"""
+
+from __future__ import annotations
+
+import re
+from dataclasses import dataclass, replace
+from enum import IntEnum
+from itertools import pairwise
+from typing import Annotated
+
+from coordinator.consensus.errors import DecodeError
+from coordinator.economy.terms import LAST_S, PPM, Offset
+from coordinator.ledger.formats.codec import Height, Int64, Int128, Record, Size, Uint32, check_ascending
+
+STEP_S, HOUR_S, DAY_S, DAY_MINUTES = 900, 3600, 86_400, 1440
+"""Energy is shared and priced in steps of a quarter of an hour."""
+WEEKDAYS = ("mon", "tue", "wed", "thu", "fri", "sat", "sun")
+EVERY_DAY = 2 ** len(WEEKDAYS) - 1
+FOREVER_S = LAST_S
+ID_BYTES, METER_BYTES, TEXT_BYTES, PRICE_MAX = 40, 38, 400, 10**12
+MONTH = re.compile(r"\d{4}-(0[1-9]|1[0-2])", re.ASCII)
+
+Id = Annotated[str, Size(1, ID_BYTES)]
+MeterName = Annotated[str, Size(1, METER_BYTES)]
+"""The name of a connection. Its registers are the devices `<name>.withdrawn` and `<name>.injected`."""
+Text = Annotated[str, Size(0, TEXT_BYTES)]
+
+
+def _check_ids(*ids: str) -> None:
+    for one in ids:
+        if not one.isprintable():
+            raise DecodeError(f"{one!r} has a control character; remove it")
+
+
+def _check_prices(*prices: int) -> None:
+    if any(abs(price) > PRICE_MAX for price in prices):
+        raise DecodeError(f"a price is beyond {PRICE_MAX} micro-units; check its unit")
+
+
+@dataclass(frozen=True, slots=True)
+class Rate(Record):
+    """The price of a kWh at some local times. The times may span midnight. Bit 0 of `weekdays` is Monday."""
+
+    price: Int64
+    from_minute: Uint32 = 0
+    until_minute: Uint32 = DAY_MINUTES
+    weekdays: Uint32 = EVERY_DAY
+
+    @property
+    def when(self) -> str:
+        """The times as text, such as `mon, tue 07:00-22:00`. It is empty if the rate has no limits."""
+        days = [day for bit, day in enumerate(WEEKDAYS) if self.weekdays >> bit & 1 and self.weekdays != EVERY_DAY]
+        hours = "-".join(f"{minute // 60:02}:{minute % 60:02}" for minute in (self.from_minute, self.until_minute))
+        return f"{', '.join(days)} {'' if hours == '00:00-24:00' else hours}".strip()
+
+    def applies(self, weekday: int, minute: int) -> bool:
+        """Return whether the rate covers a local time. Monday is 0."""
+        has_begun, has_ended = minute >= self.from_minute, minute >= self.until_minute
+        is_within = has_begun and not has_ended if self.from_minute < self.until_minute else has_begun or not has_ended
+        return is_within and bool(self.weekdays >> weekday & 1)
+
+    def check(self) -> None:
+        _check_prices(self.price)
+        minutes = self.from_minute, self.until_minute
+        if any(one > DAY_MINUTES or one * 60 % STEP_S for one in minutes) or len({*minutes}) == 1:
+            raise DecodeError("a rate must begin and end at two different quarters of an hour")
+        if not 0 < self.weekdays <= EVERY_DAY:
+            raise DecodeError("a rate must apply on at least one of the seven weekdays")
+
+
+@dataclass(frozen=True, slots=True)
+class Tariff(Record):
+    """The prices of energy from and to the grid. The first rate that covers a time applies."""
+
+    name: Id
+    rates: Annotated[tuple[Rate, ...], Size(1, 96)]
+    feed_in_price: Int64 = 0
+    daily_price: Int64 = 0
+
+    def rate_at(self, weekday: int, minute: int) -> int | None:
+        """Return the place of the rate that applies at a local time, or None."""
+        return next((place for place, rate in enumerate(self.rates) if rate.applies(weekday, minute)), None)
+
+    def week(self) -> list[int | None]:
+        """Return `rate_at` for each step of a week, from Monday on."""
+        return [self.rate_at(day, minute) for day in range(7) for minute in range(0, DAY_MINUTES, STEP_S // 60)]
+
+    def check(self) -> None:
+        _check_ids(self.name)
+        _check_prices(self.feed_in_price, self.daily_price)
+
+
+@dataclass(frozen=True, slots=True)
+class PriceList(Record):
+    """A supplier's tariffs, for the months that begin at `from_s` or later.
+
+    Amounts are rounded to multiples of `rounding`. `sender` is the supplier's name and address, as invoices show them.
+    """
+
+    from_s: Height
+    currency: Annotated[str, Size(1, 16)]
+    time_zone: Annotated[str, Size(1, 64)]
+    vat_ppm: Uint32
+    tariffs: Annotated[tuple[Tariff, ...], Size(1, 64)]
+    rounding: Uint32 = 10_000
+    sender: Text = ""
+
+    def tariff(self, name: str) -> Tariff | None:
+        return next((one for one in self.tariffs if one.name == name), None)
+
+    def check(self) -> None:
+        check_ascending([one.name for one in self.tariffs], "the names of tariffs")
+        if self.vat_ppm > PPM or not self.rounding:
+            raise DecodeError("VAT may be at most 100 %, and amounts must be rounded to at least one micro-unit")
+
+
+class SharingKey(IntEnum):
+    """How a community divides its members' exports. Nobody gets more than it uses in the same step."""
+
+    BY_USE = 1
+    """In proportion to each member's use."""
+    FIXED = 2
+    """By `Supply.share_ppm`. An unused share goes to the grid."""
+    BY_HOUR = 3
+    """Like FIXED, but by `HourlyShares`."""
+
+
+@dataclass(frozen=True, slots=True)
+class Community(Record):
+    """An energy community, for the months that begin at `from_s` or later. Its members name it in their `Supply`."""
+
+    name: Id
+    manager: str
+    from_s: Height
+    key: SharingKey
+    buy_price: Int64
+    sell_price: Int64
+
+    def check(self) -> None:
+        _check_ids(self.name)
+        _check_prices(self.buy_price, self.sell_price)
+
+
+@dataclass(frozen=True, slots=True)
+class HourlyShares(Record):
+    """A member's share of its community's exports, in each hour of the month that begins at `from_s`."""
+
+    community: Id
+    meter: MeterName
+    from_s: Height
+    shares_ppm: Annotated[tuple[Uint32, ...], Size(1, 32 * 24)]
+
+    def check(self) -> None:
+        if max(self.shares_ppm) > PPM:
+            raise DecodeError(f"a share is more than the whole; use at most {PPM} ppm")
+
+
+@dataclass(frozen=True, slots=True)
+class Supply(Record):
+    """The contract of a connection for a period. `operator` is the participant who delivers its readings."""
+
+    from_s: Height
+    until_s: Height
+    customer: Id
+    supplier: str
+    operator: str
+    tariff: Id
+    community: Annotated[str, Size(0, ID_BYTES)] = ""
+    share_ppm: Uint32 = 0
+
+    def overlaps(self, from_s: int, until_s: int) -> bool:
+        return self.from_s < until_s and from_s < self.until_s
+
+    def is_part_of(self, other: Supply) -> bool:
+        """Return whether another contract has the same terms, and covers all of this period."""
+        is_within = other.from_s <= self.from_s and self.until_s <= other.until_s
+        return is_within and replace(self, from_s=other.from_s, until_s=other.until_s) == other
+
+    def check(self) -> None:
+        _check_ids(self.customer, self.tariff, self.community)
+        if not self.from_s < self.until_s <= FOREVER_S or self.from_s % STEP_S or self.until_s % STEP_S:
+            raise DecodeError("a supply must end after it begins, and both times must be quarters of an hour")
+        if self.share_ppm > PPM:
+            raise DecodeError(f"share_ppm: {self.share_ppm} is more than the whole; use at most {PPM}")
+
+
+@dataclass(frozen=True, slots=True)
+class Connection(Record):
+    """A connection to the grid, with its contracts in the order of time."""
+
+    meter: MeterName
+    supplies: Annotated[tuple[Supply, ...], Size(0, 1024)]
+
+    def check(self) -> None:
+        if any(earlier.until_s > later.from_s for earlier, later in pairwise(self.supplies)):
+            raise DecodeError(f"{self.meter}: two contracts overlap; end one before the next begins")
+
+
+class Item(IntEnum):
+    """What a line of an invoice is for. Its quantity is in Wh, except for DAYS."""
+
+    FROM_GRID = 1
+    FROM_COMMUNITY = 2
+    DAYS = 3
+    TO_COMMUNITY = 4
+    TO_GRID = 5
+
+    @property
+    def is_charge(self) -> bool:
+        """True if the customer buys this item, and pays VAT on it."""
+        return self <= Item.DAYS
+
+
+@dataclass(frozen=True, slots=True)
+class Line(Record):
+    """A line of an invoice, before VAT. `price` and `amount` are negative for energy that the customer sells.
+
+    `terms` is the name of the tariff or community, and `when` is `Rate.when`. `estimated_wh` is a part of `quantity`.
+    """
+
+    item: Item
+    meter: str
+    terms: str
+    when: str
+    quantity: Int64
+    estimated_wh: Int64
+    price: Int64
+    amount: Int64
+
+
+@dataclass(frozen=True, slots=True)
+class Day(Record):
+    """A customer's energy on one local day."""
+
+    from_grid_wh: Int64 = 0
+    from_community_wh: Int64 = 0
+    to_community_wh: Int64 = 0
+    to_grid_wh: Int64 = 0
+    is_estimated: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class Invoice(Record):
+    """A final invoice or credit note. It never changes. Each supplier numbers both in one series, from 1 on.
+
+    `from_s` to `until_s` is the part of `month` in which the customer was supplied. `days` has every day of the month.
+    `total` is the sum of the lines and `vat`. The energy follows from the readings up to the block `readings_height`.
+
+    A correction is a credit note and a new invoice. The credit note `cancels` the old invoice, whose quantities and
+    amounts it repeats with the opposite sign. The new invoice `replaces` the old one. Both fields are 0 otherwise.
+    """
+
+    number: Uint32
+    supplier: str
+    customer: str
+    month: str
+    from_s: Height
+    until_s: Height
+    issued_s: Height
+    readings_height: Height
+    cancels: Uint32
+    replaces: Uint32
+    sender: str
+    currency: str
+    time_zone: str
+    vat_ppm: Uint32
+    vat: Int64
+    total: Int64
+    lines: tuple[Line, ...]
+    days: tuple[Day, ...]
+
+    @property
+    def is_estimated(self) -> bool:
+        return any(day.is_estimated for day in self.days)
+
+
+@dataclass(frozen=True, slots=True)
+class Payment(Record):
+    """Money that a customer has paid outside the chain, on the day of `paid_s`. A refund is negative."""
+
+    customer: Id
+    reference: Annotated[str, Size(1, 140)]
+    paid_s: Height
+    amount: Int64
+
+    def check(self) -> None:
+        _check_ids(self.customer, self.reference)
+        if self.paid_s >= LAST_S:
+            raise DecodeError("paid_s: the time must be before the year 9999")
+
+
+@dataclass(frozen=True, slots=True)
+class CustomerAccount(Record):
+    """The sum of a customer's invoices and credit notes, and the sum of its payments."""
+
+    invoiced: Int128 = 0
+    paid: Int128 = 0
+
+    @property
+    def owed(self) -> int:
+        """What the customer owes. It is negative if the supplier owes money."""
+        return self.invoiced - self.paid
+
+
+@dataclass(frozen=True, slots=True)
+class Month(Record):
+    """A local month, such as 2026-10. It has its own offsets from UTC, so that no node needs a database of zones."""
+
+    name: str
+    from_s: Height
+    until_s: Height
+    offsets: Annotated[tuple[Offset, ...], Size(1, 4)]
+
+    def check(self) -> None:
+        times_s = self.from_s, self.until_s, *(one.offset_s for one in self.offsets)
+        has_length = 27 * DAY_S <= self.until_s - self.from_s <= 32 * DAY_S and self.until_s < LAST_S
+        if not MONTH.fullmatch(self.name) or not has_length or any(one % STEP_S for one in times_s):
+            raise DecodeError("a month needs a name such as 2030-01, and must begin and end at a quarter of an hour")
+        check_ascending([one.from_s for one in self.offsets], "the times of offsets")
+        if self.offsets[0].from_s != self.from_s or any(abs(one.offset_s) > DAY_S for one in self.offsets):
+            raise DecodeError("offsets: the first must begin with the month, and none may be more than a day")
