@@ -40,6 +40,7 @@ const Proof = (() => {
   const POSITION = "power:i8 price:i8 owner:t _:8 version:u4 energy:i8 estimated:u1 credited:i8 _:12 spread:i8";
   const CONTRACT = "name:t payer:t payee:t resources:[t] start:u8 until:u8 formula:t values:[t,i8] covers:u4 _:[16] payerDeposit:i8 payeeDeposit:i8"
     + " notice:u4 baseline:u4 noticed:u8 bus:t from_bus:t payer_region:t payee_region:t currency:t ended:u8 _:8 owed:i16 _:8 problem:t";
+  const READING = "_:16 meter:t start:i8 duration:u4 version:u4 _:8 register:i8";
   const ACCOUNT = "balance:i8 limit:i8", MATCHED = "used:i16 claimed:i16", REGION = "interval_region/";
 
   function record(data, layout) {
@@ -160,6 +161,19 @@ const Proof = (() => {
       current = await (side === "left" ? digest([1], sibling, current) : digest([1], current, sibling));
     }
     return current;
+  }
+
+  // Return the readings of the range that a proven receipt has as its content.
+  async function readings({ events, content, content_path }) {
+    const { leaves, edges } = record(content, "leaves:[y] edges:[y,y]"), event = events.find(([name]) => name === "readings_committed");
+    let nodes = await Promise.all(leaves.map(([leaf]) => digest([0], leaf)));
+    for (const [left, right] of edges) {
+      const level = [left, ...nodes, right].filter((node) => node.length);
+      need(level.length > 1 && level.every((node) => node.length === 32), "content: its range is malformed");
+      nodes = await Promise.all(level.flatMap((node, at) => (at % 2 ? [] : [level[at + 1] ? digest([1], node, level[at + 1]) : node])));
+    }
+    need(leaves.length && !content_path.length && nodes.length === 1 && same(nodes[0], event[1]), "content: its range does not lead to the receipt's root");
+    return leaves.map(([leaf]) => record(leaf, READING));
   }
 
   async function merkleRoot(leaves) {
@@ -305,7 +319,7 @@ const Proof = (() => {
         return `${about}${transfer ? ` of ${money(transfer[3] ?? 0n, utf8(transfer[2]))} to ${utf8(transfer[1])}` : ""}, was carried out`;
       },
       reading(meter, when) {
-        const one = leaf("readings_committed", 0, "_:16 meter:t start:i8 duration:u4 version:u4 _:8 register:i8");
+        const one = leaf("readings_committed", 0, READING);
         need(one.meter === meter && one.start === startOf(when), "subject: another reading");
         return `meter ${meter} showed ${decimal(one.register)} MWh at ${time(one.start + one.duration)}${one.version ? ` (correction ${one.version})` : ""}`;
       },
@@ -328,6 +342,12 @@ const Proof = (() => {
       matching_score(owner, month) {
         startOf(`${month}-01T00:00Z`);
         return matched(owner, ["origin/month/", uint(month.slice(0, 4) * 12 + (month.slice(5) - 1), 4)], `in the month ${month} (UTC)`);
+      },
+      async readings(meter, when, lastWhen) {
+        const series = await readings(receipt()), ends = [series[0], series.at(-1)];
+        need(series.every((one) => one.meter === meter) && ends[0].start === startOf(when) && ends[1].start === startOf(lastWhen), "subject: other readings");
+        const [begin, end] = ends.map((one) => `${decimal(one.register)} MWh at ${time(one.start + one.duration)}`);
+        return `meter ${meter} showed a series of ${series.length} from ${begin} to ${end}`;
       },
       instruction(resource, when) {
         const one = leaf("dispatch", 16, "start:u8 duration:u4 run:u4 resource:t power:i8 _:24");
@@ -397,7 +417,7 @@ const Proof = (() => {
   };
 
   return {
-    Invalid, need, FILE_MAX, verify: guarded(verify), evidence: guarded(evidence), write: guarded(write), checkpointOf, merkleRoot,
+    Invalid, need, FILE_MAX, verify: guarded(verify), evidence: guarded(evidence), write: guarded(write), readings: guarded(readings), checkpointOf, merkleRoot,
     record, layouts: { PARAMETERS, POSITION, CONTRACT, ACCOUNT, MATCHED }, hex, unhex, utf8, join, uint, sized, same, abs, time,
   };
 })();

@@ -37,6 +37,7 @@ POSITION = "_:16s owner:t _:q version:I energy:q estimated:? credited:q _:20s"
 CONTRACT = "name:t payer:t payee:t resources:[t] start:Q until:Q formula:t values:[t,q] covers:I _:[16s]"
 CONTRACT += " payer_deposit:q payee_deposit:q notice:I baseline:I noticed:Q bus:t from_bus:t payer_region:t"
 CONTRACT += " payee_region:t currency:t ended:Q _:32s _:t"
+READING = "_:16s meter:t start:q duration:I version:I _:q register:q"
 REGION = b"interval_region/"
 
 
@@ -145,6 +146,18 @@ def climb(leaf: bytes, path: Any) -> bytes:
         need(side in ("left", "right") and len(sibling) == 32, "path: a step is malformed")
         current = digest(b"\1", sibling, current) if side == "left" else digest(b"\1", current, sibling)
     return current
+
+
+def leaves_of(content: bytes, root: bytes | None) -> list[bytes]:
+    """Return the leaves of a range, if they lead to this root."""
+    found = record(content, "leaves:[y] edges:[y,y]")
+    nodes = [digest(b"\0", leaf) for (leaf,) in found.leaves]
+    for left, right in found.edges:
+        nodes = [node for node in (left, *nodes, right) if node]
+        need(len(nodes) > 1 and {*map(len, nodes)} == {32}, "content: its range is malformed")
+        nodes = [digest(b"\1", *pair) for pair in zip(nodes[::2], nodes[1::2], strict=False)] + nodes[len(nodes) & ~1 :]
+    need(found.leaves and nodes == [root], "content: its range does not lead to the receipt's root")
+    return [leaf for (leaf,) in found.leaves]
 
 
 def final_header(chain: Any, finality: Any, checkpoint: re.Match[str] | None) -> Any:
@@ -320,10 +333,17 @@ def about_receipt(kind: str, subject: list[str], outcome: Any, header: Any) -> s
             return f"{resource} was instructed to {power} {during(one.start, one.duration)}"
         case "reading", meter, when:
             need(events.get("readings_committed") == root, "content: its path does not lead to the receipt's root")
-            one = record(outcome.content, "_:16s meter:t start:q duration:I version:I _:q register:q")
+            one = record(outcome.content, READING)
             need((one.meter, one.start) == (meter, start_of(when)), "subject: another reading")
             correction = f" (correction {one.version})" if one.version else ""
             return f"meter {meter} showed {decimal(one.register)} MWh at {time(one.start + one.duration)}{correction}"
+        case "readings", meter, when, last_when if not outcome.content_path:
+            series = [record(leaf, READING) for leaf in leaves_of(outcome.content, events.get("readings_committed"))]
+            is_in_period = (series[0].start, series[-1].start) == (start_of(when), start_of(last_when))
+            need(is_in_period and {one.meter for one in series} == {meter}, "subject: other readings")
+            ends = (series[0], series[-1])
+            begin, end = (f"{decimal(one.register)} MWh at {time(one.start + one.duration)}" for one in ends)
+            return f"meter {meter} showed a series of {len(series)} from {begin} to {end}"
     raise Invalid("kind: unknown, or with the wrong subject")
 
 

@@ -36,6 +36,7 @@ class SignedType(IntEnum):
     KEY_POSSESSION = 3
     PARTY_REQUEST = 4
     GATEWAY_BATCH = 5
+    CONSENT = 6
 
 
 @dataclass(frozen=True, slots=True)

@@ -5,7 +5,7 @@
     3. The last set signs a header. The fact is in that header's block, or in an earlier block of the chain.
     4. The evidence for the fact is either a receipt or entries of the state. Merkle paths link it to its block.
     5. A receipt contains the hash of its transaction, and so proves that transaction. A receipt may also contain the
-       root of another Merkle tree, such as a batch of readings. One more path then proves a single reading.
+       root of another Merkle tree, such as a batch of readings. One more path then proves one reading, or a `Range`.
 
 The file is JSON with bytes in hexadecimal. `kind` and `subject` say what the proof is about. The caller of `verified`
 supplies a function that turns the proven data into a sentence. That sentence must equal the file's `statement`.
@@ -30,7 +30,7 @@ from coordinator.ledger.errors import InvalidProof, OpeningError
 from coordinator.ledger.formats.block import Block, decode_payload
 from coordinator.ledger.formats.codec import Record
 from coordinator.ledger.formats.history import prove_leaf
-from coordinator.ledger.formats.merkle import leaf_hash, node_hash
+from coordinator.ledger.formats.merkle import MerkleTree, leaf_hash, node_hash
 from coordinator.ledger.formats.messages import parse_json
 from coordinator.ledger.formats.receipt import Receipt
 from coordinator.ledger.formats.state_tree import NO_SALT, StateProof, StateTree, value_hash, verify_state
@@ -88,12 +88,45 @@ class Entry(Record):
 
 @dataclass(frozen=True, slots=True)
 class Outcome(Record):
-    """A receipt and the `content` that it proves: either the signed part of the transaction or a Merkle leaf."""
+    """A receipt and the `content` that it proves: the signed part of the transaction, a leaf, or a `Range`."""
 
     receipt: bytes
     path: Steps
     content: bytes
     content_path: Steps
+
+
+@dataclass(frozen=True, slots=True)
+class Range(Record):
+    """Neighbouring leaves of a Merkle tree.
+
+    `edges` has a pair for each level, from the leaves up: the hashes that the range lacks on its left and on its right.
+    Either may be empty. Levels on which the range is one node without a sibling are left out.
+    """
+
+    leaves: tuple[bytes, ...]
+    edges: tuple[tuple[bytes, bytes], ...]
+
+    @classmethod
+    def of(cls, leaves: Sequence[bytes], first: int, count: int) -> Range:
+        """Return a range of the tree with these leaves."""
+        hashes = iter(MerkleTree(list(map(leaf_hash, leaves))).open(range(first, first + count)))
+        edges, low, high, width = [], first, first + count - 1, len(leaves)
+        while width > 1:
+            edge = (next(hashes) if low & 1 else b"", next(hashes) if high < high | 1 < width else b"")
+            if low < high or any(edge):
+                edges.append(edge)
+            low, high, width = low // 2, high // 2, (width + 1) // 2
+        return cls(tuple(leaves[first : first + count]), tuple(edges))
+
+    def leads_to(self, root: bytes) -> bool:
+        nodes = list(map(leaf_hash, self.leaves))
+        for left, right in self.edges:
+            nodes = [node for node in (left, *nodes, right) if node]
+            if len(nodes) < 2 or {*map(len, nodes)} != {len(root)}:
+                return False
+            nodes = [*map(node_hash, nodes[::2], nodes[1::2]), *nodes[len(nodes) & ~1 :]]
+        return bool(self.leaves) and nodes == [root]
 
 
 @dataclass(frozen=True, slots=True)
@@ -162,6 +195,13 @@ class Shown:
         if climb(self._outcome.content, self._outcome.content_path) != root:
             raise InvalidProof("content: its path does not lead to the root in the receipt")
         return self._outcome.content
+
+    def leaves(self, root: bytes) -> tuple[bytes, ...]:
+        """Return the leaves of a proven range, like `leaf`."""
+        found = Range.decode(self._outcome.content)
+        if self._outcome.content_path or not found.leads_to(root):
+            raise InvalidProof("content: its range does not lead to the root in the receipt")
+        return found.leaves
 
     @property
     def _outcome(self) -> Outcome:
@@ -316,12 +356,13 @@ class Found:
     """The receipt that a proof needs, and the location of the content to prove.
 
     `leaves` holds all leaves of the Merkle tree that contains the content. If the content is the transaction itself,
-    `leaves` is empty.
+    `leaves` is empty. With a `count`, the content is the range of so many leaves from `place` on.
     """
 
     receipt: Receipt
     place: int = 0
     leaves: Sequence[bytes] = ()
+    count: int = 0
 
 
 def prove(
@@ -373,6 +414,8 @@ def _outcome(store: Store, found: Found) -> Outcome:
     receipt = found.receipt
     receipts = [one.encode() for one in store.receipts(receipt.height)]
     path = _path(receipts, receipt.place)
+    if found.count:
+        return Outcome(receipt.encode(), path, Range.of(found.leaves, found.place, found.count).encode(), ())
     if found.leaves:
         return Outcome(receipt.encode(), path, found.leaves[found.place], _path(found.leaves, found.place))
     return Outcome(receipt.encode(), path, transaction_of(store, receipt).envelope.payload, ())

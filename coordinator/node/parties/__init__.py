@@ -6,6 +6,7 @@ The party needs no certificate and no ledger, and checks every answer against th
 requests  what a party signs, and how a node finds out who signed it
 entries   selects what a party may read
 excerpts  a party's entries with their proofs, page by page
+series    the evidence for many readings of one meter
 service   the node's side: two methods, and a port that needs no client certificate
 remote    the party's side
 folder    a party's key, and the card that says where to call

@@ -1,8 +1,8 @@
 """Selects the entries of a region's state that a party may read. Nothing else decides what a party gets to see.
 
-They are the market's parameters and last gate, and the party's registration, account, schedules, bills, contracts with
-their payments, certificates of origin, and the proposals that need its consent. A bill belongs to whoever owned the
-resource in that interval.
+They are the market's parameters and last gate, and the party's registration, account, debt, schedules, bills, contracts
+with their payments, certificates of origin, and the proposals that need its consent. A bill belongs to whoever owned
+the resource in that interval.
 """
 
 from __future__ import annotations
@@ -12,6 +12,7 @@ from collections.abc import Iterator
 from coordinator.economy.contracts import books as contracts
 from coordinator.economy.origin import Certificates
 from coordinator.economy.terms import RENT
+from coordinator.escrow.ledger.money import money_key
 from coordinator.interval.chain.region import books as region
 from coordinator.interval.chain.region_records import Position
 from coordinator.interval.statements.topics import Interval
@@ -37,7 +38,8 @@ def own_keys(view: View, party: str, last: int, first_part: int = 0) -> Iterator
         public = [region.PREFIX + region.PARAMETERS_KEY, region.PREFIX + region.GATE_KEY]
         waiting = _mentioning(view, AGREEMENT, names)
         proposed = [key for key, value in waiting if names & {*Proposal.decode(value).agreement.parties}]
-        own = [Participant.key(party), Account.key(party, parameters.asset), *agreed, *proposed]
+        owed = region.PREFIX + money_key(region.OWED_KEY, party.encode(), parameters.asset)
+        own = [Participant.key(party), Account.key(party, parameters.asset), owed, *agreed, *proposed]
         yield [key for key in (*public, *own) if view.get(key) is not None]
     intervals = list(_scheduled(view))[-last:] if last else []
     for interval in intervals[max(0, first_part - 1) :]:

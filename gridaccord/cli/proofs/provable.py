@@ -33,6 +33,7 @@ from coordinator.ledger.verification.proof_file import Found, ProofFile, Shown, 
 from coordinator.ledger.verification.trusted import TrustedCheckpoint
 from coordinator.market.offers import MICRO
 from coordinator.node.parties.excerpts import Excerpt
+from coordinator.node.parties.series import ranges_of
 from gridaccord.cli.accounts.contract import described, printable
 from protos.gridaccord.v1 import ledger_pb2 as pb
 
@@ -103,7 +104,7 @@ def _sentence(kind: Kind, shown: Shown, subject: Sequence[str]) -> str:
 
 def _exact(view: View, name: str, text: str) -> str:
     """Normalize an argument for the proof: convert a time to UTC, and expand an abbreviated contract id."""
-    if name == "TIME":
+    if name in ("TIME", "LAST"):
         return _time(seconds_of(text))
     if name == "ID":
         found = [one.hex() for one in RegionContracts.of(view).all() if one.hex().startswith(text)]
@@ -310,6 +311,31 @@ def _find_reading(store: Store, meter: str, time: str) -> Found:
     return Found(store.receipts(height)[place], leaf, list(batch.leaves()))
 
 
+def readings_in(shown: Shown) -> list[Reading]:
+    """Return the readings in a proof of the kind `readings`."""
+    return [Reading.of_leaf(leaf) for leaf in shown.leaves(_event(shown.receipt, READINGS_COMMITTED).payload)]
+
+
+def _readings(shown: Shown, meter: str, time: str, last_time: str) -> str:
+    readings = readings_in(shown)
+    first, last = readings[0], readings[-1]
+    if {one.device for one in readings} != {meter} or (_time(first.start_s), _time(last.start_s)) != (time, last_time):
+        raise InvalidProof("subject: the readings are for a different meter or period")
+    begin, end = (f"{decimal(one.register_wh)} MWh at {_time(one.end_s)}" for one in (first, last))
+    return f"meter {meter} showed a series of {len(readings)} from {begin} to {end}"
+
+
+def _find_readings(store: Store, meter: str, time: str, last_time: str) -> Found:
+    readings = store.readings.between(meter, seconds_of(time), seconds_of(last_time) + 1)
+    if not readings or (_time(readings[0].start_s), _time(readings[-1].start_s)) != (time, last_time):
+        raise InvalidProof(f"{meter} needs a reading for {time} and one for {last_time}, in this order")
+    found = next(ranges_of(store, readings))
+    if found.count < len(readings):
+        last = _time(readings[found.count - 1].start_s)
+        raise InvalidProof(f"one proof covers only readings that were delivered together; end this one at {last}")
+    return found
+
+
 def _event(receipt: Receipt, kind: str) -> Event:
     return _existing(next((event for event in receipt.events if event.kind == kind), None), f"receipt: no event {kind}")
 
@@ -322,10 +348,11 @@ KINDS: Mapping[str, Kind] = {
     "resource_score": Kind(("RESOURCE",), _resource_score, module=REGION),
     "instruction": Kind(("RESOURCE", "TIME"), _instruction, _find_instruction, REGION),
     "reading": Kind(("METER", "TIME"), _reading, _find_reading),
+    "readings": Kind(("METER", "TIME", "LAST"), _readings, _find_readings),
     "contract": Kind(("ID",), _contract, module=CONTRACTS),
     "payment": Kind(("ID", "TIME"), _payment, module=CONTRACTS),
     "defaults": Kind(("OWNER",), _defaults, module=CONTRACTS),
     "matching": Kind(("OWNER", "TIME"), _matching, module=origin.NAME),
     "matching_score": Kind(("OWNER", "MONTH"), _matching_score, module=origin.NAME),
 }
-"""The kinds of proofs by name. A TIME is the start of an interval."""
+"""The kinds of proofs by name. A TIME is the start of an interval, and LAST that of a later one."""
