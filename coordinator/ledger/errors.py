@@ -120,6 +120,10 @@ class StoreFull(StoreError):
     """The disk is full, or the file has reached its size limit. None of the new data was stored."""
 
 
+class UnsupportedSystem(StoreError):
+    """This machine lacks something that stored files need. It says nothing about the files themselves."""
+
+
 class SigningRefused(GridAccordError, RuntimeError):
     """The sign guard refuses a vote that is too old or conflicts with an earlier vote by the same key."""
 

@@ -13,7 +13,6 @@ reading is final. If the node refuses the reading, the field holds the reason.
 from __future__ import annotations
 
 import os
-import sqlite3
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import closing
 from pathlib import Path
@@ -22,7 +21,7 @@ from typing import Any
 from coordinator.interval.statements.sealed import OpenedOffers
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.formats.column import Column, SignedColumn
-from coordinator.ledger.storage.database import transaction, translate_errors
+from coordinator.ledger.storage.database import open_sqlite, transaction, translate_errors
 from gridaccord_base.stamps import Format
 
 _FORMAT = Format("gateway")
@@ -49,7 +48,7 @@ def refused_readings(path: Path) -> list[tuple[Column, str]]:
     """Return the readings that a gateway has set aside, each with the reason. The gateway may run meanwhile."""
     if not path.exists():
         return []
-    with translate_errors(path), closing(sqlite3.connect(f"{path.resolve().as_uri()}?mode=ro", uri=True)) as connection:
+    with translate_errors(path), closing(open_sqlite(path, "mode=ro")) as connection:
         rows = connection.execute("SELECT column, refusal FROM readings WHERE refusal != ?", (_WAITING,))
         return [(Column.decode(column), reason) for column, reason in rows]
 
@@ -62,7 +61,7 @@ class Store:
         self._path = path
         os.close(os.open(path, os.O_CREAT | os.O_RDWR, 0o600))
         with translate_errors(path):
-            self._connection = sqlite3.connect(path, isolation_level=None)
+            self._connection = open_sqlite(path)
             _FORMAT.stamp_database(self._connection, path)
             self._connection.execute("PRAGMA journal_mode = WAL")
             self._connection.execute("PRAGMA synchronous = FULL")

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from importlib.metadata import version
 from pathlib import Path
 
 import pyarrow as pa
 import pyarrow.parquet as pq
+
+from gridaccord_base.release import release
 
 FOLDER = "tables"
 Cell = str | int | float | bool | list[str] | None
@@ -43,7 +44,7 @@ class Table:
             pa.field(column.name, column.type, metadata={"unit": column.unit, "description": column.meaning})
             for column in self.columns
         ]
-        return pa.schema(fields, metadata={"description": f"a row for {self.row}", "gridaccord": version("gridaccord")})
+        return pa.schema(fields, metadata={"description": f"a row for {self.row}", "gridaccord": release()})
 
 
 _INTERVAL = Column("interval", _TIME, "UTC", "start of the market interval")

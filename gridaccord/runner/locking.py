@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import fcntl
 import os
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from datetime import UTC, datetime
 from pathlib import Path
 
+from coordinator.ledger.storage.files import lock_file
 from coordinator.node.setup.errors import ConfigurationError
 
 
@@ -37,7 +37,7 @@ def locked_folder(folder: Path, *, create: bool = False) -> Iterator[None]:
 
 def _lock(handle: int, folder: Path) -> None:
     try:
-        fcntl.flock(handle, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        lock_file(handle)
     except BlockingIOError:
         remedy = "stop that process or wait until it ends, and then resume"
         raise ConfigurationError(f"{folder}: another process is writing there; {remedy}") from None

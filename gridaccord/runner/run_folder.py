@@ -1,7 +1,7 @@
 """The folder of a run, with everything that is needed to continue the run later.
 
 scenario.yaml    the scenario with every default written out
-manifest.json    versions, hash of the scenario, seed, times, and the state: running or complete
+manifest.json    releases, versions, hash of the scenario, seed, times, and the state: running or complete
 market.json      the convention, the regions, and where quadratic costs have their narrowest steps
 stores.json      the limits of each store, so that a report never has to run user-defined classes
 consortium/      each organization's folder with its ledgers. All results are computed from these ledgers
@@ -32,12 +32,19 @@ from coordinator.node.setup.consortium import unfinished
 from coordinator.node.setup.errors import ConfigurationError
 from gridaccord.runner.locking import now_iso
 from gridaccord.scenario.scenario import Scenario
+from gridaccord_base.release import release
 from gridaccord_base.stamps import Format, FormatError
 
 RUNNING, COMPLETE = "running", "complete"
 FORMAT = Format("run")
 """The stamp of the manifest. It also covers the scenario, the stores, the events and the tables."""
 _PROGRESS = Format("progress")
+
+
+def releases_of(manifest: Mapping[str, object]) -> list[str]:
+    """Return the releases that have worked on a run, the earliest first. Releases before 0.4.0 named only the last."""
+    listed = manifest.get("releases")
+    return [str(one) for one in (listed if isinstance(listed, list) else [manifest.get("gridaccord")]) if one]
 
 
 @dataclass(frozen=True, slots=True)
@@ -127,23 +134,27 @@ class RunFolder:
             raise ConfigurationError(f"{path}: {error}; give the folder of a run") from None
 
     def complete(self, scenario: Scenario) -> None:
-        """Mark the run as complete."""
-        self.write_manifest(scenario, COMPLETE, ended=now_iso())
+        """Mark the run as complete. A run that was complete before keeps the versions that made it."""
+        if self.manifest().get("state") != COMPLETE:
+            self.write_manifest(scenario, COMPLETE, ended=now_iso())
 
     def write_manifest(self, scenario: Scenario, state: str, **more: object) -> None:
         """Update the manifest. Keys that are not given keep their values."""
         before = self.manifest() if (self.path / "manifest.json").exists() else {}
+        self._write_manifest(
+            before, scenario=scenario.name, config_hash=scenario.config_hash, seed=scenario.seed, state=state, **more
+        )
+
+    def _write_manifest(self, before: Mapping[str, object], **changes: object) -> None:
+        """Write the manifest with today's versions, and add this release to those that have worked on the run."""
         content = {
             **FORMAT.stamped(before),
-            "gridaccord": version("gridaccord"),
+            "gridaccord": release(),
+            "releases": list(dict.fromkeys([*releases_of(before), release()])),
             "python": platform.python_version(),
             "solver": f"highspy {version('highspy')}",
             "ray": version("ray"),
-            "scenario": scenario.name,
-            "config_hash": scenario.config_hash,
-            "seed": scenario.seed,
-            "state": state,
-            **more,
+            **changes,
         }
         replace_file(self.path / "manifest.json", json.dumps(content, indent=2, ensure_ascii=False).encode() + b"\n")
 
@@ -168,6 +179,9 @@ class RunFolder:
 
         The file with the progress is written last. If the run crashes before that, the interval runs again.
         """
+        manifest = self.manifest()
+        if manifest.get("gridaccord") != release():
+            self._write_manifest(manifest)
         for region, of_region in snapshots.items():
             for shard, data in enumerate(of_region):
                 replace_file(self._snapshot(number + 1, region, shard), data)

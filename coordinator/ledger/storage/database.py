@@ -13,7 +13,7 @@ from collections.abc import Iterator
 from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 
-from coordinator.ledger.errors import StoreCorrupt, StoreError, StoreFull
+from coordinator.ledger.errors import StoreCorrupt, StoreError, StoreFull, UnsupportedSystem
 
 FORMAT = b"gridaccord-ledger-4"
 _FORMAT_2, _FORMAT_3 = b"gridaccord-ledger-2", b"gridaccord-ledger-3"
@@ -76,6 +76,8 @@ _VIEWS = {
 }
 """Queries can use `readings` and `reading_columns` in every format."""
 _CORRUPT = (sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB)
+_OLDEST_SQLITE = (3, 37)
+"""The first version with STRICT tables. Earlier ones take a file with such tables for damaged."""
 _CACHE_KIB = 1_024
 """The page cache of one connection. A node has five connections per ledger, and the operating system caches too."""
 REMEDY = "move the ledger away and start the node; it will fetch all blocks again"
@@ -87,6 +89,7 @@ MIGRATE = (
 
 def create_database(path: Path) -> sqlite3.Connection:
     """Create a ledger file with empty tables. Only its owner can read it. Raises StoreError if the file exists."""
+    _check_sqlite()
     try:
         os.close(os.open(path, os.O_CREAT | os.O_EXCL | os.O_RDWR, 0o600))
     except FileExistsError:
@@ -171,7 +174,7 @@ def first_height(connection: sqlite3.Connection) -> int:
 
 def _connect(path: Path, mode: str) -> sqlite3.Connection:
     with translate_errors(path):
-        connection = _reader(path) if mode == "ro" else _open(path, f"mode={mode}")
+        connection = _reader(path) if mode == "ro" else open_sqlite(path, f"mode={mode}")
     try:
         with translate_errors(path):
             connection.text_factory = bytes.decode
@@ -186,8 +189,22 @@ def _connect(path: Path, mode: str) -> sqlite3.Connection:
     return connection
 
 
-def _open(path: Path, options: str) -> sqlite3.Connection:
-    return sqlite3.connect(f"{path.absolute().as_uri()}?{options}", uri=True, isolation_level=None)
+def open_sqlite(path: Path, options: str = "mode=rwc") -> sqlite3.Connection:
+    """Open any SQLite file, so that it needs no folder but its own. Raises UnsupportedSystem, sqlite3.Error."""
+    _check_sqlite()
+    connection = sqlite3.connect(f"{path.absolute().as_uri()}?{options}", uri=True, isolation_level=None)
+    # SQLite would write the journal of a large statement into the system's temporary folder, which a service may lack.
+    connection.execute("PRAGMA temp_store = MEMORY")
+    return connection
+
+
+def _check_sqlite() -> None:
+    if sqlite3.sqlite_version_info < _OLDEST_SQLITE:
+        oldest = ".".join(map(str, _OLDEST_SQLITE))
+        raise UnsupportedSystem(
+            f"this Python has SQLite {sqlite3.sqlite_version}, but ledgers need {oldest} or newer;"
+            " use a Python that brings its own, such as one from `uv python install` or from conda"
+        )
 
 
 def _reader(path: Path) -> sqlite3.Connection:
@@ -201,17 +218,17 @@ def _reader(path: Path) -> sqlite3.Connection:
     has_log, has_index = (Path(f"{path}-{end}").exists() for end in ("wal", "shm"))
     is_archive = not has_log and _was_left_in_format_2(path)
     if not is_archive and ((has_log and has_index) or os.access(path.parent, os.W_OK)):
-        return _open(path, "mode=ro")
+        return open_sqlite(path, "mode=ro")
     if not has_log:
-        return _open(path, "mode=ro&immutable=1")
+        return open_sqlite(path, "mode=ro&immutable=1")
     # `immutable` would ignore the commits in the log. With these settings, SQLite indexes the log in memory.
-    connection = _open(path, "mode=ro&vfs=unix-none")
+    connection = open_sqlite(path, "mode=ro&vfs=unix-none")
     connection.execute("PRAGMA locking_mode = EXCLUSIVE")
     return connection
 
 
 def _was_left_in_format_2(path: Path) -> bool:
-    with suppress(sqlite3.Error), closing(_open(path, "mode=ro&immutable=1")) as connection:
+    with suppress(sqlite3.Error), closing(open_sqlite(path, "mode=ro&immutable=1")) as connection:
         return is_format_2(connection)
     return False
 

@@ -3,17 +3,20 @@
 from __future__ import annotations
 
 import errno
-import fcntl
 import hashlib
 import os
 from abc import ABC, abstractmethod
+from importlib import import_module
 from pathlib import Path
-from types import TracebackType
+from types import ModuleType, TracebackType
 from typing import Self
+
+from coordinator.ledger.errors import UnsupportedSystem
 
 CHECKSUM_SIZE = 16
 SECTOR_SIZE = 512
 """The size of a disk sector, which a disk writes completely or not at all."""
+_NO_HARD_LINKS = (errno.EPERM, errno.ENOTSUP, errno.EOPNOTSUPP, errno.ENOSYS)
 
 
 class ClosableFile(ABC):
@@ -37,8 +40,15 @@ def create_private(path: Path, data: bytes) -> None:
     os.close(write_replacement(path, data))
     try:
         os.link(_beside(path), path)
+    except OSError as error:
+        if error.errno not in _NO_HARD_LINKS:
+            raise
+        # FAT, exFAT and some network drives have no hard links. Unlike a link, a rename would overwrite a file.
+        if os.path.lexists(path):
+            raise FileExistsError(errno.EEXIST, os.strerror(errno.EEXIST), str(path)) from None
+        _beside(path).rename(path)
     finally:
-        _beside(path).unlink()
+        _beside(path).unlink(missing_ok=True)
     sync_folder(path)
 
 
@@ -78,6 +88,7 @@ def sync_file(handle: int) -> None:
 
     On macOS, `fsync` leaves the data in the drive's cache. Only `F_FULLFSYNC` empties that cache.
     """
+    fcntl = _fcntl()
     if (full_sync := getattr(fcntl, "F_FULLFSYNC", None)) is not None:
         try:
             fcntl.fcntl(handle, full_sync)
@@ -87,6 +98,20 @@ def sync_file(handle: int) -> None:
             if error.errno not in (errno.ENOTSUP, errno.ENOTTY, errno.EINVAL):
                 raise
     os.fsync(handle)
+
+
+def lock_file(handle: int) -> None:
+    """Lock an open file or folder until it is closed. Raises BlockingIOError if another process has locked it."""
+    fcntl = _fcntl()
+    fcntl.flock(handle, fcntl.LOCK_EX | fcntl.LOCK_NB)
+
+
+def _fcntl() -> ModuleType:
+    """Import `fcntl` only when a file needs it, so that studies in memory work on systems without it."""
+    try:
+        return import_module("fcntl")
+    except ImportError:
+        raise UnsupportedSystem("nodes, runs and sweeps need Linux or macOS; on Windows, use WSL") from None
 
 
 def sync_folder(path: Path) -> None:

@@ -23,7 +23,6 @@ not start. docs/guides/operate.md explains how to get the node voting again.
 
 from __future__ import annotations
 
-import fcntl
 import os
 import struct
 from collections.abc import Sequence
@@ -40,6 +39,7 @@ from coordinator.ledger.storage.files import (
     checksum,
     create_private,
     install_replacement,
+    lock_file,
     read_all,
     sync_file,
     write_all,
@@ -153,7 +153,7 @@ class SignGuard(ClosableFile):
         """Rewrite the file with the floor and the votes above it."""
         kept = b"".join(map(_record, self.votes()))
         handle = write_replacement(self._path, _head(self._chain_id, self._public_key, self._floor) + kept)
-        fcntl.flock(handle, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        lock_file(handle)
         install_replacement(self._path)
         os.close(self._file)
         self._file = handle
@@ -175,7 +175,7 @@ class SignGuard(ClosableFile):
 
     def _lock(self) -> None:
         try:
-            fcntl.flock(self._file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            lock_file(self._file)
         except BlockingIOError:
             raise GuardCorrupt(f"{self._path}: another process signs with this key; stop it first") from None
         if not os.path.samestat(os.fstat(self._file), self._path.stat()):

@@ -13,6 +13,7 @@ from coordinator.ledger.errors import (
     InvalidReadings,
     StoreCorrupt,
     StoreError,
+    UnsupportedSystem,
 )
 
 
@@ -75,6 +76,8 @@ def named(table: str, height: int | None, field: str) -> Iterator[None]:
     """Turn an error of another module into a failure with this table, height and field."""
     try:
         yield
+    except UnsupportedSystem:
+        raise
     except (DecodeError, InvalidCertificate, InvalidProof, InvalidReadings, BooksBroken) as error:
         raise Failure(table, height, field, str(error)) from None
     except (ConflictingFinalizations, StoreCorrupt, StoreError) as error:

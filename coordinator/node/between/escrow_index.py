@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import sqlite3
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
@@ -20,6 +19,7 @@ from coordinator.escrow.protocol.types import (
     decode_event,
 )
 from coordinator.ledger.formats.receipt import Receipt as BlockReceipt
+from coordinator.ledger.storage.database import open_sqlite
 from coordinator.ledger.storage.store import Store
 from gridaccord_base.stamps import Format
 
@@ -43,7 +43,7 @@ class EscrowIndex:
     """
 
     def __init__(self, path: Path) -> None:
-        self._connection = sqlite3.connect(path, isolation_level=None)
+        self._connection = open_sqlite(path)
         _FORMAT.stamp_database(self._connection, path)
         path.chmod(0o600)
         for statement in (

@@ -1,7 +1,7 @@
 """Connections between nodes, and from clients to nodes, over gRPC with mutual TLS.
 
 waiting         waits for the first of several events
-keepalive       notices silent connections
+keepalive       connects without a web proxy, and notices silent connections
 frames          packs consensus messages into the frames of a stream
 access          decides who may call which method, how often and for how long
 transport       one stream between each pair of nodes, for all chains

@@ -14,7 +14,7 @@ from typing import Any
 import grpc
 from google.protobuf.message import DecodeError
 
-from coordinator.node.setup.errors import PeerRefused
+from coordinator.node.setup.errors import ConfigurationError, PeerRefused
 from coordinator.node.setup.home import Home
 from coordinator.node.setup.identity import Credentials, Identity, Role, check_current, read_identity
 from coordinator.node.setup.log import Log
@@ -34,6 +34,8 @@ _ALLOWED: tuple[tuple[str, tuple[Role, ...]], ...] = (
 )
 """The roles that may call each method. The first matching prefix applies. If no prefix matches, the call is refused."""
 _TLS_VERSION = b"TLSv1.3"
+_OLDEST_GRPCIO = (1, 85)
+"""Earlier versions do not tell which version of TLS a connection uses, so the gate would refuse every caller."""
 _CALLS_PER_S, _CALLS_BURST = 5_000.0, 10_000.0
 _CONCURRENT_CALLS = 2_048
 _UNARY_DEADLINE_S = 10.0
@@ -159,6 +161,9 @@ class Gate(grpc.aio.ServerInterceptor):
     """Checks the caller of every method of the server."""
 
     def __init__(self, trust: Trust, metrics: NodeMetrics, log: Log) -> None:
+        if tuple(map(int, grpc.__version__.split(".")[:2])) < _OLDEST_GRPCIO:
+            needed = f"grpcio>={'.'.join(map(str, _OLDEST_GRPCIO))}"
+            raise ConfigurationError(f"grpcio {grpc.__version__} is too old for a node; run `pip install '{needed}'`")
         self._trust = trust
         self._metrics = metrics
         self._log = log

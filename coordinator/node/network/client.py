@@ -16,7 +16,7 @@ from coordinator.ledger.formats.meter_batch import MeterBatch
 from coordinator.ledger.formats.receipt import Receipt
 from coordinator.node.network import access
 from coordinator.node.network.frames import CHUNK_BYTES
-from coordinator.node.network.keepalive import KEEPALIVE
+from coordinator.node.network.keepalive import KEEPALIVE, proxy_option
 from coordinator.node.setup.errors import CallFailed
 from coordinator.node.setup.identity import ANY_NODE, Credentials
 from protos.gridaccord.v1 import service_pb2 as pb
@@ -47,6 +47,7 @@ class Client:
             ("grpc.max_send_message_length", _MESSAGE_BYTES),
             ("grpc.max_reconnect_backoff_ms", _RECONNECT_MS),
             *KEEPALIVE,
+            proxy_option(),
         )
         self.address = address
         self._channel = grpc.aio.secure_channel(address, mine, options=options)

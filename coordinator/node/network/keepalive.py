@@ -1,7 +1,9 @@
-"""The gRPC options with which nodes and clients notice a silent connection.
+"""The gRPC options with which nodes and clients choose their route, and notice a silent connection.
 
 A machine that freezes or loses its link closes no connection. Only an unanswered ping reveals it.
 """
+
+import os
 
 _PING_EVERY_MS, _ANSWER_MS = 3_000, 4_000
 KEEPALIVE = (
@@ -11,3 +13,11 @@ KEEPALIVE = (
     ("grpc.http2.ping_timeout_ms", _ANSWER_MS),
     ("grpc.http2.max_pings_without_data", 0),
 )
+
+
+def proxy_option() -> tuple[str, int]:
+    """Return the option that lets a channel use a proxy only if `grpc_proxy` names one.
+
+    Otherwise gRPC sends even calls to this machine to the web proxy in `https_proxy` or `http_proxy`.
+    """
+    return "grpc.enable_http_proxy", int(bool(os.environ.get("grpc_proxy")))  # noqa: SIM112

@@ -23,7 +23,7 @@ import grpc
 from coordinator.consensus.errors import DecodeError
 from coordinator.node.network.access import CONNECT, Bucket, Gate, Malformed, Trust, tolerant
 from coordinator.node.network.frames import STREAM_MESSAGE_BYTES, Assembly, Outbox, messages_of
-from coordinator.node.network.keepalive import KEEPALIVE
+from coordinator.node.network.keepalive import KEEPALIVE, proxy_option
 from coordinator.node.network.waiting import first_of
 from coordinator.node.setup.errors import PeerRefused
 from coordinator.node.setup.home import PeerSettings
@@ -234,7 +234,7 @@ class Transport:
             delay_s = min(_LAST_DELAY_S, 2 * delay_s)
 
     async def _dial(self, link: Link) -> None:
-        options = (*CHANNEL_OPTIONS, ("grpc.ssl_target_name_override", server_name(link.key)))
+        options = (*CHANNEL_OPTIONS, proxy_option(), ("grpc.ssl_target_name_override", server_name(link.key)))
         credentials = self._trust.channel_credentials()
         async with grpc.aio.secure_channel(link.peer.address, credentials, options=options) as channel:
             call = channel.stream_stream(

@@ -6,11 +6,10 @@ readings are in the ledger. A node that has lost this file fetches the batches i
 
 from __future__ import annotations
 
-import sqlite3
 from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 
-from coordinator.ledger.storage.database import transaction, translate_errors
+from coordinator.ledger.storage.database import open_sqlite, transaction, translate_errors
 from gridaccord_base.stamps import Format
 
 _FORMAT = Format("batches")
@@ -23,7 +22,7 @@ class BatchFile:
         """Open or create the file. Raises StoreError."""
         self._path = path
         with translate_errors(path):
-            self._connection = sqlite3.connect(path, isolation_level=None)
+            self._connection = open_sqlite(path)
             _FORMAT.stamp_database(self._connection, path)
             path.chmod(0o600)
             for statement in (

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import sqlite3
 from collections.abc import Sequence
 from pathlib import Path
 
 from coordinator.ledger.formats.receipt import END_OF_BLOCK, Receipt
+from coordinator.ledger.storage.database import open_sqlite
 from coordinator.ledger.storage.store import Store
 from gridaccord_base.stamps import Format
 
@@ -20,7 +20,7 @@ class TransactionIndex:
     """
 
     def __init__(self, path: Path) -> None:
-        self._connection = sqlite3.connect(path, isolation_level=None)
+        self._connection = open_sqlite(path)
         _FORMAT.stamp_database(self._connection, path)
         path.chmod(0o600)
         for statement in (
