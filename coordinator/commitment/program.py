@@ -14,6 +14,7 @@ import highspy
 import numpy as np
 
 from coordinator.market.errors import InfeasibleError, SolverError
+from coordinator.market.linear_program import run_solver
 from topology.arrays import FloatArray, IntArray
 
 Terms = list[tuple[int, float]]
@@ -80,7 +81,7 @@ class Program:
         """Return the optimum without integrality. Raises InfeasibleError, SolverError."""
         self._pass_on()
         for _ in range(2):
-            self._highs.run()
+            run_solver(self._highs)
             status = self._highs.getModelStatus()
             if status == highspy.HighsModelStatus.kOptimal:
                 return _solved(self._highs)
@@ -98,7 +99,7 @@ class Program:
         for option, value in (("mip_abs_gap", gap), ("mip_rel_gap", 0.0), ("mip_max_nodes", nodes), *_SEARCH):
             highs.setOptionValue(option, value)
         highs.setSolution(len(whole), columns, start)
-        highs.run()
+        run_solver(highs)
         if highs.getInfo().primal_solution_status != highspy.SolutionStatus.kSolutionStatusFeasible.value:
             raise SolverError("the search found no commitment; check the minimum times and the state before the day")
         return _solved(highs)
