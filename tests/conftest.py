@@ -15,6 +15,8 @@ from zlib import crc32
 import pytest
 from hypothesis import HealthCheck, settings
 
+from tests.support.programs import LACKS
+
 settings.register_profile(
     "gridaccord",
     deadline=None,
@@ -87,6 +89,8 @@ _SLOW = (
 )
 """Paths of slow tests, the longest first, so that no core waits for them at the end."""
 assert all((_ROOT / path).exists() for path in _SLOW), "a path of a marker is gone"
+_SKIPPED = "gridaccord/skipped"
+"""Under this key, pytest's cache lists the tests that lacked a program the last time."""
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
@@ -96,10 +100,15 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
         if place < len(_SLOW):
             item.add_marker(pytest.mark.slow)
     part, parts = map(int, config.getoption("--part").split("/"))
-    other = {item for item, place in places.items() if place < len(_SLOW) and crc32(_unit(item)) % parts != part}
-    other = {item for item in other if not item.path.is_relative_to(_ROOT / "releases")}
-    config.hook.pytest_deselected(items=list(other))
-    items[:] = sorted((item for item in items if item not in other), key=places.__getitem__)
+    skipped = set(config.cache.get(_SKIPPED, [])) if config.getoption("--skipped") else None
+
+    def is_wanted(item: pytest.Item) -> bool:
+        if item.get_closest_marker("slow") is None:
+            return skipped is None or item.nodeid in skipped
+        return item.path.is_relative_to(_ROOT / "releases") or crc32(_unit(item)) % parts == part
+
+    config.hook.pytest_deselected(items=[item for item in items if not is_wanted(item)])
+    items[:] = sorted(filter(is_wanted, items), key=lambda item: (places[item], not item.get_closest_marker("slow")))
 
 
 def _place(item: pytest.Item) -> int:
@@ -126,8 +135,23 @@ def pytest_sessionfinish(session: pytest.Session) -> None:
             session.exitstatus = pytest.ExitCode.TESTS_FAILED
 
 
+def pytest_unconfigure(config: pytest.Config) -> None:
+    """Remember the tests that lacked a program, and say in the last line how to run them."""
+    reporter = config.pluginmanager.get_plugin("terminalreporter")
+    if reporter is None or hasattr(config, "workerinput"):
+        return
+    reasons = {report.nodeid: report.longrepr[2].partition(LACKS)[2] for report in reporter.stats.get("skipped", ())}
+    lacking = {test: packages for test, packages in reasons.items() if packages}
+    if lacking:
+        config.cache.set(_SKIPPED, sorted(lacking))
+        packages = " ".join(sorted({name for names in lacking.values() for name in names.split()}))
+        remedy = f"on Debian or Ubuntu, `sudo apt-get install {packages}`, then `make test SKIPPED=1`"
+        reporter.write_line(f"{len(lacking)} tests need other programs. To run them: {remedy}")
+
+
 def pytest_addoption(parser: pytest.Parser) -> None:
     """Add the options of this project. If `--rewrite` has changed golden files, read the difference before a commit."""
     parser.addoption("--part", default="0/1", metavar="K/N", help="of the slow tests, run only part K of N parts")
     parser.addoption("--rewrite", action="store_true", help="write golden files and shown outputs anew")
+    parser.addoption("--skipped", action="store_true", help="of the quick tests, run only those that lacked a program")
     parser.addoption("--no-skips", action="store_true", help="fail if a test lacks a library or a program")

@@ -13,6 +13,7 @@ import pytest
 import yaml
 
 from actors.cluster.sources import source_archive
+from tests.support.programs import program
 
 CLUSTER = Path(__file__).parents[1] / "cluster.yaml"
 
@@ -54,7 +55,7 @@ def test_the_launcher_refuses_unknown_keys() -> None:
 
 def test_rsync_copies_every_module_and_the_examples_but_no_environment(tmp_path: Path) -> None:
     excluded = [f"--exclude={one}" for one in yaml.safe_load(CLUSTER.read_text(encoding="utf-8"))["rsync_exclude"]]
-    command = ["rsync", "-a", "--dry-run", "--out-format=%n", *excluded, f"{CLUSTER.parent}/", tmp_path]
+    command = [program("rsync"), "-a", "--dry-run", "--out-format=%n", *excluded, f"{CLUSTER.parent}/", tmp_path]
     copied = set(subprocess.check_output(command, text=True).splitlines())
     assert {*ZipFile(BytesIO(source_archive())).namelist(), "examples/five_buses/day.yaml"} <= copied
     assert ".venv/" not in copied

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import ast
 import re
-import shutil
 import subprocess
 import tomllib
 from importlib.metadata import entry_points
 from pathlib import Path
 
 import pytest
+
+from tests.support.programs import program
 
 ROOT = Path(__file__).resolve().parent.parent
 PACKAGES = ("gridaccord_base", "topology", "coordinator", "actors", "gridaccord", "protos", "tools")
@@ -28,9 +29,9 @@ REGISTRY_OPTION = re.compile(
 
 def tracked_files() -> list[Path]:
     """Return the files of the checkout that git tracks or would track."""
-    if not (ROOT / ".git").exists() or shutil.which("git") is None:
+    if not (ROOT / ".git").exists():
         pytest.skip("not a git checkout: tracked files are unknown")
-    command = ["git", "ls-files", "-z", "--cached", "--others", "--exclude-standard"]
+    command = [program("git"), "ls-files", "-z", "--cached", "--others", "--exclude-standard"]
     listing = subprocess.run(command, cwd=ROOT, check=True, capture_output=True, text=True).stdout
     return [path for name in listing.split("\0") if name and (path := ROOT / name).is_file()]
 
@@ -66,12 +67,27 @@ def test_no_tracked_file_names_an_absolute_path() -> None:
     assert found == ["benchmarks/host_cluster.py", "benchmarks/hosts.sh"], "only test hosts have fixed paths, inside"
 
 
-def test_lock_pins_every_dependency_with_hashes_and_names_no_index() -> None:
-    lock = (ROOT / "requirements.lock").read_text(encoding="utf-8")
+def pins_of(name: str) -> dict[str, str]:
+    """Return the version of each package that a lock pins with hashes."""
+    lock = (ROOT / name).read_text(encoding="utf-8")
     assert not REGISTRY_OPTION.search(lock)
-    pins = {name.lower() for name in re.findall(r"^([\w.-]+)==.*\\\n    --hash=sha256:", lock, re.MULTILINE)}
+    return dict(re.findall(r"^([\w.-]+)==(\S+).*\\\n    --hash=sha256:", lock, re.MULTILINE))
+
+
+def names_of(requirements: list[str]) -> set[str]:
+    return {re.split(r"[<>=\[ ;]", requirement)[0].lower() for requirement in requirements} - {"gridaccord"}
+
+
+def test_the_locks_pin_every_dependency_alike_and_a_run_needs_no_tool() -> None:
+    everything, for_a_run = pins_of("requirements.lock"), pins_of("requirements-run.lock")
     project = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))["project"]
     extras = project["optional-dependencies"]
-    wanted = [*project["dependencies"], *(requirement for extra in extras.values() for requirement in extra)]
-    names = {re.split(r"[<>=\[ ;]", requirement)[0].lower() for requirement in wanted} - {"gridaccord"}
-    assert names <= pins
+    assert names_of([one for extra in extras.values() for one in extra]) <= everything.keys()
+    assert names_of(project["dependencies"] + extras["install"]) <= for_a_run.keys()
+    assert for_a_run.items() <= everything.items()
+    assert not names_of(extras["test"] + extras["docs"] + extras["bench"]) & for_a_run.keys()
+
+
+def test_tests_look_for_programs_in_one_place() -> None:
+    looking = [path.name for path in (ROOT / "tests").rglob("*.py") if re.search(r"shutil\.which\b", text_of(path))]
+    assert looking == ["programs.py"], "use tests.support.programs"

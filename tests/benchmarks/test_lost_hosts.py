@@ -10,10 +10,12 @@ from benchmarks.host_cluster import HEAD, WORKERS, host_cluster
 from benchmarks.interruptions import RunProcess, differences
 from benchmarks.lost_hosts import SCENARIO, sweep_rows, write_inputs
 from gridaccord.results.checks.verification import verify
+from tests.support.programs import needs
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux" or os.geteuid() != 0, reason="creates network namespaces")
 
 
+@needs("unshare", "ip", "pgrep", "rsync", "sshd")
 def test_a_run_loses_a_host_but_no_result_and_no_ledger(tmp_path):
     with host_cluster() as cluster:
         scenario, run = cluster.home(HEAD) / SCENARIO, cluster.home(HEAD) / "run"

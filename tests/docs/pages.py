@@ -25,7 +25,7 @@ from pathlib import Path
 
 from actors.cluster.machines.ports import free_ports
 from benchmarks.processes import environment
-from tests.gridaccord.gateway.mqtt_broker import mosquitto
+from tests.support.programs import PACKAGES, program
 
 ROOT = Path(__file__).resolve().parents[2]
 DOCS = ROOT / "docs"
@@ -127,8 +127,8 @@ def walk(pages: Sequence[str], folder: Path, *, rewrite: bool = False) -> None:
     With `rewrite`, replace each line that differs by the most similar line of the real output.
     """
     steps = [block for page in pages for block in blocks(page) if block.file or block.runs]
-    if any("mosquitto" in step.text for step in steps):
-        mosquitto()
+    for name in sorted(PACKAGES.keys() & {word for step in steps if step.runs for word in step.text.split()}):
+        program(name)
     shutil.copytree(ROOT / "examples", folder / "examples", ignore=shutil.ignore_patterns("notebooks"))
     examples = {path: path.read_text(encoding="utf-8") for path in (folder / "examples").rglob("*.yaml")}
     texts = [*(step.text for step in steps), *examples.values()]

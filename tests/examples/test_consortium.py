@@ -5,7 +5,6 @@ from __future__ import annotations
 import datetime
 import json
 import re
-import shutil
 import subprocess
 import sys
 from pathlib import Path
@@ -21,6 +20,7 @@ from coordinator.node.setup.home import Home, read_settings
 from coordinator.node.setup.metrics import NodeMetrics
 from gridaccord.cli.consortium.members import signal
 from gridaccord.scenario.scenario import Scenario
+from tests.support.programs import program
 
 FOLDER = Path(__file__).parents[2] / "examples" / "consortium"
 METRIC = re.compile(r"gridaccord_[a-z_]+")
@@ -62,11 +62,9 @@ def dashboard_queries() -> list[str]:
     return [target["expr"] for panel in panels for target in panel["targets"]]
 
 
-def check(program: str, *arguments: str | Path) -> str:
-    """Run a program that must succeed, and return its output. Skip the test if the program is missing."""
-    if shutil.which(program) is None:
-        pytest.skip(f"{program} is not installed; the Debian packages prometheus and systemd have these programs")
-    ended = subprocess.run([program, *arguments], capture_output=True, text=True, timeout=60, check=False)
+def check(name: str, *arguments: str | Path) -> str:
+    """Run a program that must succeed, and return its output."""
+    ended = subprocess.run([program(name), *arguments], capture_output=True, text=True, timeout=60, check=False)
     assert ended.returncode == 0, ended.stdout + ended.stderr
     return ended.stdout + ended.stderr
 

@@ -21,10 +21,9 @@ from gridaccord.results.checks.verdict import Verification
 from gridaccord.results.tables import FOLDER, read_tables
 from tests.gridaccord.study.coupled_tables import coupled_tables, many_areas
 from tests.gridaccord.support import folder_that_hides_modules, gridaccord
+from tests.support.programs import needs, program
 
-BROWSERS = ("chromium", "chromium-browser", "google-chrome")
-BROWSER = next((found for found in map(shutil.which, BROWSERS) if found), None)
-in_a_browser = pytest.mark.skipif(BROWSER is None, reason=f"none of {', '.join(BROWSERS)} is installed")
+in_a_browser = needs("chromium")
 _WITHIN_S = 120
 
 
@@ -161,9 +160,8 @@ class Shown(HTMLParser):
 
 def opened(file: Path, folder: Path) -> tuple[str, list[str]]:
     """Return the elements of a page after its scripts have run, and the messages on the browser's console."""
-    assert BROWSER is not None
     command = [
-        BROWSER,
+        program("chromium"),
         "--headless=new",
         "--no-sandbox",
         "--disable-gpu",

@@ -9,8 +9,9 @@ from ipaddress import ip_address
 import pytest
 
 from tests.gridaccord.support import ROOT
+from tests.support.programs import needs
 
-pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="needs network namespaces and strace")
+pytestmark = needs("unshare", "ip", "strace")
 
 OF_THE_PRODUCT = """
 import os

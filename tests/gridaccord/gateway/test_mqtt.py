@@ -21,6 +21,7 @@ from gridaccord.gateway.settings import Control
 from tests.docs.pages import blocks
 from tests.gridaccord.gateway.mqtt_broker import broker, publish
 from tests.gridaccord.gateway.test_adapters import soon
+from tests.support.programs import needs, program
 
 MANUAL = yaml.safe_load(blocks("guides/devices")[-1].text)["devices"]["load-town"]["meters"]
 TASMOTA = '{"Time":"2026-03-01T10:00:07","ENERGY":{"Total":1.005,"Today":0.2,"Power":31}}'
@@ -147,7 +148,7 @@ def test_a_set_point_counts_only_if_the_broker_passes_it_on(tmp_path, port):
     fails_soon(lambda: control(tmp_path, port, "forbidden").write(1), "Not authorized")
     adapter = control(tmp_path, port, "power", field="limit.kw", scale=1000)
     fails_soon(lambda: adapter.write(1), "No matching subscribers")
-    command = ["mosquitto_sub", "-L", f"mqtt://127.0.0.1:{port}/power", "-C", "1", "-W", "30"]
+    command = [program("mosquitto_sub"), "-L", f"mqtt://127.0.0.1:{port}/power", "-C", "1", "-W", "30"]
     with subprocess.Popen(command, stdout=subprocess.PIPE) as device:
         soon(lambda: adapter.write(1500))
         assert json.loads(device.stdout.read()) == {"limit": {"kw": 1.5}}
@@ -180,6 +181,7 @@ def test_a_broker_without_mqtt_5_cannot_hide_a_denial(tmp_path, port, refusal, m
         old.shutdown()
 
 
+@needs("openssl", "mosquitto_passwd")
 def test_tls_with_an_authority_of_one_s_own_and_the_causes_of_failure(tmp_path):
     (port,) = free_ports(1)
     for command in (
