@@ -1,31 +1,48 @@
-# Needs only Python >= 3.11 and make. uv is used when it is on PATH; `make UV= test` insists on pip.
-
-PYTHON ?= python3
-UV ?= $(shell command -v uv 2>/dev/null)
+# Needs only Python >= 3.11 and make. uv installs the libraries, because it is several times as fast as pip: the uv on
+# PATH, or else one that pip puts into the environment. `make UV= test` insists on pip.
 
 VENV := .venv
 BIN := $(VENV)/bin
+# The stages of the environment: empty, with what a run needs, and with everything.
+MADE := $(VENV)/.made
+RUNS := $(VENV)/.runs
 READY := $(VENV)/.ready
 
-.PHONY: install run test lint docs protos bench-quick lock clean
+PYTHON ?= python3
+OWN_UV := $(BIN)/uv
+UV ?= $(or $(filter-out %/$(OWN_UV),$(shell command -v uv 2>/dev/null)),$(OWN_UV))
+
+PIP := $(BIN)/python -m pip
+ifeq ($(UV),)
+install_packages = $(PIP) install --quiet $(1)
+else ifeq ($(UV),$(OWN_UV))
+# uv reads no settings of pip. It gets pip's mirror; if it fails for lack of another setting, pip does the work.
+MIRROR = $$($(PIP) config list | sed -n "s/.*\.index-url='\(.*\)'/--default-index \1/p" | head -n 1)
+install_packages = $(UV) pip install --quiet --python $(VENV) $(MIRROR) $(1) || $(PIP) install --quiet $(1)
+else
+install_packages = $(UV) pip install --quiet --python $(VENV) $(1)
+endif
+
+.PHONY: install run test lint docs protos bench-quick lowest lock clean
 .DELETE_ON_ERROR:
 
 # Runs and tests start many processes. Python compiles each module once for all of them.
 unexport PYTHONDONTWRITEBYTECODE
 
-# WITH="jupyterlab duckdb" adds packages that are not in the lock. An environment that uv has made contains no pip.
+# WITH="jupyterlab duckdb" adds packages that are not in the lock.
 install: $(READY)
 ifneq ($(WITH),)
-	$(if $(UV),$(UV) pip install --python $(BIN)/python,$(BIN)/python -m pip install) --quiet $(WITH:%='%')
+	@$(call install_packages,$(WITH:%='%'))
 endif
 
-run: $(READY)
+run: $(RUNS)
 	$(BIN)/gridaccord run examples/rts_gmlc/secure_day.yaml
 
 # ALL=1 adds what takes longer: seeds of the simulator, mutants, attacks, killed nodes, runs on Ray, long pages.
 # PART=2/5 adds one of five parts of these tests, and all that check earlier releases. NO_SKIPS=1 makes a skip fail.
+# SKIPPED=1 runs only those quick tests that lacked a program the last time.
 test: $(READY)
-	$(BIN)/python -m pytest -n auto --dist loadfile --no-loadscope-reorder --durations 30 $(if $(ALL),,$(or $(PART:%=--part %),-m "not slow")) $(if $(NO_SKIPS),--no-skips)
+	$(BIN)/python -m pytest -n auto --dist loadfile --no-loadscope-reorder --durations 30 $(if $(ALL),,$(or $(PART:%=--part %),-m "not slow")) $(if $(NO_SKIPS),--no-skips) $(if $(SKIPPED),--skipped)
 
 lint: $(READY)
 	$(BIN)/ruff check
@@ -44,31 +61,50 @@ protos: $(READY)
 bench-quick: $(READY)
 	$(BIN)/python -m benchmarks.pglib --quick
 
-# One lock for Python 3.11 to 3.13, read by pip and uv alike. Hashes are of the files, so any mirror of PyPI serves it;
-# sed drops what uv writes of the index it asked. Needs uv. An existing pin stays unless pyproject.toml excludes it;
-# `make lock UPGRADE=--upgrade` takes the newest of everything.
+# Clears and runs a small market with the lowest version of each library that pyproject.toml allows.
+lowest: $(RUNS)
+	rm -rf build/lowest
+	$(OWN_UV) venv --quiet --python $(BIN)/python build/lowest
+	$(OWN_UV) pip install --quiet --python build/lowest --resolution lowest-direct --editable .
+	build/lowest/bin/gridaccord clear examples/five_buses/grid --check
+	build/lowest/bin/gridaccord run examples/five_buses/day.yaml --output build/lowest/run
+
+# Two locks with the same versions, for Python 3.11 to 3.13: everything, and what a run needs. pip and uv read both.
+# Hashes are of the files, so any mirror of PyPI serves them; sed drops what uv writes of the index it asked. An existing
+# pin stays unless pyproject.toml excludes it; `make lock UPGRADE=--upgrade` takes the newest of everything.
+COMPILE = $(or $(UV),uv) pip compile pyproject.toml --universal --python-version 3.11 --generate-hashes --quiet \
+  --fork-strategy fewest --no-emit-index-url --no-emit-find-links --custom-compile-command "make lock"
 lock:
-	$(or $(UV),uv) pip compile pyproject.toml --extra test --universal --python-version 3.11 --generate-hashes \
-	  --fork-strategy fewest --no-emit-index-url --no-emit-find-links --custom-compile-command "make lock" \
-	  $(UPGRADE) --quiet --output-file requirements.lock
-	sed -i.bak -E '/^ *(-i|--(extra-)?index-url|--find-links|--trusted-host)[ =]/d' requirements.lock && rm requirements.lock.bak
+	$(COMPILE) --extra test $(UPGRADE) --output-file requirements.lock
+	cp requirements.lock requirements-run.lock
+	$(COMPILE) --extra install --output-file requirements-run.lock
+	sed -i.bak -E '/^ *(-i|--(extra-)?index-url|--find-links|--trusted-host)[ =]/d' *.lock && rm *.lock.bak
 
 clean:
 	rm -rf $(VENV) build dist *.egg-info .pytest_cache .mypy_cache .ruff_cache .import_linter_cache .hypothesis
 	find . -name __pycache__ -type d -prune -exec rm -rf {} +
 
 # The project itself is editable, so only a change of what it depends on makes the environment anew.
-$(READY): requirements.lock pyproject.toml
+$(MADE): requirements-run.lock requirements.lock pyproject.toml
 	@command -v $(PYTHON) >/dev/null || { echo "$(PYTHON) not found: GridAccord needs Python >= 3.11; name one with 'make PYTHON=...'" >&2; exit 1; }
 	@$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11))' || { echo "$$($(PYTHON) --version) is too old: GridAccord needs Python >= 3.11; name one with 'make PYTHON=python3.12'" >&2; exit 1; }
-	rm -rf $(VENV)
-ifneq ($(UV),)
-	$(UV) venv --quiet --python $(PYTHON) $(VENV)
-	$(UV) pip sync --quiet --python $(BIN)/python --require-hashes --compile-bytecode requirements.lock
-	$(UV) pip install --quiet --python $(BIN)/python --no-deps --no-build-isolation --editable .
-else
-	$(PYTHON) -m venv $(VENV)
-	$(BIN)/python -m pip install --quiet --require-hashes --compile --requirement requirements.lock
-	$(BIN)/python -m pip install --quiet --no-deps --no-build-isolation --editable .
+	@echo "creating the environment $(VENV)"
+	@python=$$($(PYTHON) -c 'import sys; print(sys._base_executable)') && rm -rf $(VENV) && \
+	  $(if $(filter-out $(OWN_UV),$(UV)),$(UV) venv --quiet --python "$$python","$$python" -m venv) $(VENV)
+ifeq ($(UV),$(OWN_UV))
+	@sed -n '/^uv==/,/# via/p' requirements-run.lock > $(VENV)/uv.lock
+	@$(PIP) install --quiet --require-hashes --requirement $(VENV)/uv.lock
 endif
-	touch $@
+	@touch $@
+
+# A run imports a small part of its libraries, so this stage compiles nothing in advance.
+$(RUNS): $(MADE)
+	@echo "installing the libraries that a run needs"
+	@$(call install_packages,--require-hashes --requirement requirements-run.lock)
+	@$(call install_packages,--no-deps --no-build-isolation --editable .)
+	@touch $@
+
+$(READY): $(RUNS)
+	@echo "installing the libraries for other formats, devices, tests and the manual"
+	@$(call install_packages,--require-hashes --compile --requirement requirements.lock)
+	@touch $@
