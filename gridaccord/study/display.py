@@ -8,7 +8,6 @@ from __future__ import annotations
 import sys
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import asdict, dataclass
-from importlib.metadata import version
 
 from rich.console import Console
 from rich.table import Table
@@ -18,6 +17,7 @@ from gridaccord.study.day_ahead import COMMITTED, DayAheadReport, PlanRow
 from gridaccord.study.output import records
 from gridaccord.study.study import Settings
 from gridaccord.study.summary import RunSummary, commitment_note
+from gridaccord_base.release import release
 from topology.grid import INSIDE, Case, Grid, Measure
 
 _WIDTH_OF_FILES = 140
@@ -130,7 +130,7 @@ def run_json(settings: Settings, scenarios: Sequence[Json]) -> Json:
 
 
 def _heading(settings: Settings) -> Json:
-    return {"version": version("gridaccord"), "seed": settings.seed, "asset": settings.asset}
+    return {"version": release(), "seed": settings.seed, "asset": settings.asset}
 
 
 def _constraints_json(result: IntervalResult) -> Json:

@@ -15,6 +15,7 @@ from types import TracebackType
 from typing import Self
 
 from gridaccord.study.coupled import IntervalResult
+from gridaccord_base.release import release
 from gridaccord_base.stamps import Format
 from topology.tables.text import as_text
 
@@ -83,7 +84,7 @@ class ResultFolder:
         """Write the manifest, with the versions, options and inputs that are needed to repeat the run."""
         named = inputs if isinstance(inputs, Mapping) else {path.name: path for path in inputs}
         manifest = {
-            "gridaccord": version("gridaccord"),
+            "gridaccord": release(),
             "solver": f"highspy {version('highspy')}",
             "seed": options["seed"],
             "options": dict(options),
