@@ -98,7 +98,7 @@ class NeededRows:
         # Rounding to whole watts changes the flows a little, which must not push them out of their tolerance.
         rules = replace(self.problem.rules, tolerance_w=self.problem.rules.tolerance_w // 2)
         if self._factors is not None:
-            found = self._factors.screened(flow_w, self.outages, rules.tolerance_w, _NEAR_OUTAGE_LIMIT)
+            found = self._factors.screened(flow_w, self.outages, rules.overload_w(2), _NEAR_OUTAGE_LIMIT)
             if found.overloaded.any():
                 self.outages += found.limits
                 return True
@@ -293,13 +293,14 @@ def solve_central_flowgates(problem: Problem, seed: bytes = b"") -> CentralSolut
             line_violation_micro_per_mwh=problem.rules.line_violation_micro_per_mwh,
             unpublished_more_w=nothing,
             unpublished_less_w=nothing,
+            magnification=problem.rules.magnification,
         )
         optimum = solve_flowgates(program, seed, likely)
         accepted, link = optimum.quantity_w[:step_count], optimum.quantity_w[step_count:]
         flows = _flows(problem, transfer, accepted, link)
         excess = np.maximum(flows - network.flow_max_w, network.flow_min_w - flows)
         excess[gates] = 0.0
-        violated = np.flatnonzero(excess > problem.rules.tolerance_w)
+        violated = np.flatnonzero(excess > problem.rules.overload_w())
         if not violated.size:
             _check_balanced(problem, optimum)
             shadow, violation = np.zeros(network.branch_count), np.zeros(network.branch_count)

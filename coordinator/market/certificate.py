@@ -413,16 +413,26 @@ def _line_terms(problem: Problem, clearing: Clearing, flow_w: IntArray) -> WideA
         raise CertificateError(
             "gap", label, f"shadow price {_money(mu[excessive[0]])} exceeds the line violation price"
         )
-    terms = complementarity(mu, flow_w, limit)
+    terms = complementarity(mu, flow_w, limit, _flow_exact(problem, clearing) if problem.rules.is_exact else None)
     if clearing.violation_w.any():
         terms = terms + multiply(np.full_like(mu, price), clearing.violation_w)
     return terms
 
 
-def complementarity(shadow_price: IntArray, flow_w: IntArray, limit_w: IntArray) -> WideArray:
-    """Return shadow price * (flow - limit) + |shadow price| * 0.5 W. The half watt allows for rounded flows."""
-    missing = multiply(shadow_price, np.where(shadow_price != 0, flow_w - limit_w, 0))
-    return missing + multiply((np.abs(shadow_price) + 1) >> 1, np.ones_like(shadow_price))
+def complementarity(
+    shadow_price: IntArray, flow_w: IntArray, limit_w: IntArray, flow_exact: WideArray | None = None
+) -> WideArray:
+    """Return an upper bound on shadow price * (flow - limit) for each line.
+
+    `flow_exact` tells what rounding has taken from `flow_w`. Without it, each line adds |shadow price| * 0.5 W, which
+    exceeds the allowed gap if hundreds of lines are full.
+    """
+    missing, size = multiply(shadow_price, np.where(shadow_price != 0, flow_w - limit_w, 0)), np.abs(shadow_price)
+    if flow_exact is None:
+        return missing + multiply((size + 1) >> 1, np.ones_like(size))
+    rest = flow_exact.low - ((flow_exact.rounded() - flow_exact.high) << ANGLE_BITS)
+    parts = -(-np.sign(shadow_price) * rest >> (ANGLE_BITS - _RESIDUAL_BITS))
+    return missing + multiply((size >> _RESIDUAL_BITS) + (parts > 0), parts)
 
 
 def _unserved(problem: Problem, clearing: Clearing) -> tuple[dict[str, int], dict[str, int]]:

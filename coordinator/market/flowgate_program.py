@@ -16,13 +16,17 @@ less if there are converters. This penalty then sets the component's energy pric
 unpublished offer steps would be used at this extreme price, and publish them in the next round.
 
 The prices are the duals of this problem, but they are often not unique. To select one set of prices, the problem is
-solved again with each right-hand side shifted ("displaced") by a few watts. `displacements_w` derives these shifts from
-a hash. On a chain, nobody can predict this hash when offers are made. The module `coupling.price_rule` explains this
+solved again with each right-hand side shifted ("displaced") a little. `displacements_w` derives these shifts from a
+hash. On a chain, nobody can predict this hash when offers are made. The module `coupling.price_rule` explains this
 price rule and checks it.
 
+A displacement must stay below half a watt. A larger one could cross the bound of an offer or a limit, and give prices
+that are not optimal for the problem itself. The solver cannot resolve such amounts beside gigawatts. It therefore
+magnifies the surroundings of the optimum, where all that matters is near zero. Displacements are in magnified watts.
+
 A displacement always widens a line limit, so that a feasible dispatch stays feasible. In a balance row, it changes the
-demand, say by +20 W. If the supply cannot rise, -20 W is used instead. If the supply cannot fall either, the demand
-stays as it is. `balance_sign` records this choice.
+demand, say by +20. If the supply cannot rise, -20 is used instead. If the supply cannot fall either, the demand stays
+as it is. `balance_sign` records this choice.
 """
 
 from __future__ import annotations
@@ -30,7 +34,7 @@ from __future__ import annotations
 import hashlib
 import logging
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 import numpy as np
 import scipy.sparse as sp
@@ -38,7 +42,7 @@ import scipy.sparse as sp
 from coordinator.market.component_balance import ComponentBalance
 from coordinator.market.errors import InfeasibleError
 from coordinator.market.linear_program import LinearProgram, Solution
-from coordinator.market.offers import MICRO
+from coordinator.market.offers import MAGNIFICATION, MICRO
 from topology.arrays import BoolArray, FloatArray, IntArray
 
 _LOG = logging.getLogger(__name__)
@@ -57,6 +61,9 @@ ROOM_W = 1_000
 DISPLACEMENT_MIN_W = 16
 DISPLACEMENT_MAX_W = 63
 GATE_EXTRA_W = 48
+FAR_W = 1 << 40
+"""Before it is magnified, a bound that is farther from the optimum moves to this distance. Nothing overflows then."""
+_NEGLIGIBLE_GAP_MICRO_PER_H = 100.0
 LOSS_ROW = "losses/"
 """The beginning of the names of rows for losses."""
 BUS_ROW = "bus/"
@@ -77,9 +84,9 @@ def imbalance_price_factor(balance: ComponentBalance) -> float:
 
 
 def displacements_w(seed: bytes, row_names: Sequence[str], balances: int) -> IntArray:
-    """Return each row's displacement. A balance moves up or down by 16 to 63 W; a limit widens by 64 to 111 W.
+    """Return each row's displacement in magnified W. A balance moves by 16 to 63; a limit widens by 64 to 111.
 
-    Displacing a balance can send up to 63 W more over a line that is already full. Limits widen by more than that, to
+    Displacing a balance can send up to 63 more over a line that is already full. Limits widen by more than that, to
     make room for this flow. The rows for losses and buses are equations, and stay as they are.
     """
     balance = [_displacement_w(seed, name) for name in row_names[:balances]]
@@ -119,11 +126,32 @@ class FlowgateProgram:
     line_violation_micro_per_mwh: int
     unpublished_more_w: IntArray
     unpublished_less_w: IntArray
+    magnification: int = MAGNIFICATION
 
     @property
     def component_count(self) -> int:
         """Number of balance rows."""
         return self.balance.components
+
+    def magnified(self, origin_w: FloatArray) -> FlowgateProgram:
+        """Return the program whose columns are the changes from `origin_w`, times the magnification."""
+        times, flow_w = self.magnification, self.gate_base_w + self.factors @ origin_w
+
+        def seen(distance_w: FloatArray) -> FloatArray:
+            return times * np.where(np.isinf(distance_w), distance_w, distance_w.clip(-FAR_W, FAR_W))
+
+        return replace(
+            self,
+            lower_w=seen(self.lower_w - origin_w),
+            upper_w=seen(self.upper_w - origin_w),
+            base_w=seen(self.base_w + self.balance.sums(origin_w)),
+            gate_base_w=np.zeros_like(flow_w),
+            gate_min_w=seen(self.gate_min_w - flow_w),
+            gate_max_w=seen(self.gate_max_w - flow_w),
+            unpublished_more_w=times * self.unpublished_more_w,
+            unpublished_less_w=times * self.unpublished_less_w,
+            magnification=1,
+        )
 
 
 @dataclass(frozen=True)
@@ -158,19 +186,39 @@ def solve_flowgates(
     plain = model.solve_or_relax(np.zeros_like(shift))
     balances = program.component_count
     short = np.sign(-plain.imbalance_w) * (np.abs(plain.imbalance_w) > LAZY_TOLERANCE_W)
-    sign = _balance_sign(program, plain.quantity_w, shift[:balances])
-    displaced, sign = _solve_displaced(program, model, shift, sign, short)
+    times, origin_w, seen = program.magnification, np.zeros_like(plain.quantity_w), program
+    if times > 1:
+        origin_w = np.rint(plain.quantity_w)
+        model.change_bounds(seen := program.magnified(origin_w))
+    sign = _balance_sign(seen, times * (plain.quantity_w - origin_w), shift[:balances])
+    displaced, sign = _solve_displaced(seen, model, shift, sign, short)
+    witness_w, quantity_w, violation_w = origin_w + displaced.quantity_w / times, plain.quantity_w, plain.violation_w
+    displaced = replace(displaced, shadow_price=_denoised(displaced.shadow_price, program.line_violation_micro_per_mwh))
+    if times > 1 and not short.any() and _gap_micro_per_h(program, plain, displaced) > _NEGLIGIBLE_GAP_MICRO_PER_H:
+        # A fraction of a watt has changed the prices. The displaced dispatch fits them, and is as good once rounded.
+        quantity_w, violation_w = witness_w, displaced.violation_w / times
     unpublished = (program.unpublished_more_w > 0) | (program.unpublished_less_w > 0)
     empty = program.balance.empty & (short == 0) & ~unpublished
     return Optimum(
-        quantity_w=plain.quantity_w,
-        witness_w=displaced.quantity_w,
+        quantity_w=quantity_w,
+        witness_w=witness_w,
         energy_price=np.where(empty, 0.0, displaced.energy_price),
-        shadow_price=_denoised(displaced.shadow_price, program.line_violation_micro_per_mwh),
+        shadow_price=displaced.shadow_price,
         imbalance_w=plain.imbalance_w,
-        violation_w=plain.violation_w,
+        violation_w=violation_w,
         balance_sign=sign,
     )
+
+
+def _gap_micro_per_h(program: FlowgateProgram, plain: _LazySolution, displaced: _LazySolution) -> float:
+    """Return by how much the plain solution misses the optimality conditions at the displaced prices."""
+    quantity_w, mu, times = plain.quantity_w, displaced.shadow_price, program.magnification
+    move_w = quantity_w - np.rint(quantity_w) - displaced.quantity_w / times
+    limit_w = np.where(mu > 0, program.gate_min_w, program.gate_max_w)
+    slack_w = np.where(mu != 0, program.gate_base_w + program.factors @ quantity_w - limit_w, 0.0)
+    worth = displaced.energy_price @ program.balance.sums(move_w) + mu @ (program.factors @ move_w)
+    penalty = program.line_violation_micro_per_mwh * np.abs(plain.violation_w).sum()
+    return float(program.price_micro_per_mwh @ move_w - worth + mu @ slack_w + penalty) / MICRO
 
 
 def _solve_displaced(
@@ -252,6 +300,13 @@ class _LazyProgram:
         self._blocks = [(len(own), components)]
         """The first column and the number of rows of each block of slack columns."""
         self._append(self._rows, np.zeros(components + gates))
+
+    def change_bounds(self, program: FlowgateProgram) -> None:
+        """Continue from the last optimum with a program that differs only in its bounds and right-hand sides."""
+        self._program, own = program, self._columns
+        self._model.set_column_bounds(
+            self._places, program.lower_w[own] / POWER_UNIT_W, program.upper_w[own] / POWER_UNIT_W
+        )
 
     def _slack_upper(self) -> FloatArray:
         """Return the upper bounds of the balance slacks: first those that add injection, then those that absorb it."""

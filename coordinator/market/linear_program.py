@@ -108,16 +108,18 @@ class LinearProgram:
         count = len(row_lower)
         self._highs.changeRowsBounds(count, np.arange(count, dtype=np.int32), row_lower, row_upper)
 
+    def set_column_bounds(self, columns: IntArray, lower: FloatArray, upper: FloatArray) -> None:
+        """Replace the bounds of some columns."""
+        self._highs.changeColsBounds(len(columns), columns.astype(np.int32), lower, upper)
+
     def set_column_upper(self, first: int, upper: FloatArray) -> None:
         """Replace the upper bounds of consecutive columns from `first` on. Their lower bounds become zero."""
-        columns = np.arange(first, first + len(upper), dtype=np.int32)
-        self._highs.changeColsBounds(len(upper), columns, np.zeros_like(upper), upper)
+        self.set_column_bounds(np.arange(first, first + len(upper)), np.zeros_like(upper), upper)
 
     def change_columns(self, columns: IntArray, cost: FloatArray, upper: FloatArray) -> None:
         """Replace the costs and upper bounds of some columns. Their lower bounds become zero."""
-        places = columns.astype(np.int32)
-        self._highs.changeColsCost(len(places), places, cost)
-        self._highs.changeColsBounds(len(places), places, np.zeros_like(upper), upper)
+        self._highs.changeColsCost(len(columns), columns.astype(np.int32), cost)
+        self.set_column_bounds(columns, np.zeros_like(upper), upper)
 
     def add_elastic_rows(
         self, matrix: FloatArray | sp.csr_matrix, row_lower: FloatArray, row_upper: FloatArray, penalty: FloatArray

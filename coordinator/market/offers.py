@@ -26,6 +26,9 @@ MICRO = 1_000_000
 POWER_LIMIT_W = 1 << 50
 """Every quantity must be below this value. As a line limit, the value means "no limit"."""
 PRICE_LIMIT_MICRO_PER_MWH = 1 << 40
+MAGNIFICATION = 256
+_ROUNDED_FLOW_W = 0.63
+"""More than the error of a rounded flow. Flows are rarely near this fraction, so all machines compare them alike."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,6 +45,9 @@ class MarketRules:
     * `gap_parts_per_million` of the objective,
     * `gap_floor_micro_per_h`, which matters if the objective is near zero,
     * `tolerance_w` times the highest price in the clearing. If the line violation price is lower, it is used instead.
+
+    `is_exact` is False on chains before protocol version 3. Their prices belong to limits that are up to 111 W wider,
+    and they ignore overloads within `tolerance_w`. They therefore refuse some markets whose lines are nearly full.
     """
 
     value_of_lost_load_micro_per_mwh: int = 10_000 * MICRO
@@ -51,6 +57,7 @@ class MarketRules:
     tolerance_w: int = 64
     gap_parts_per_million: int = 1
     gap_floor_micro_per_h: int = 10_000
+    is_exact: bool = True
 
     def __post_init__(self) -> None:
         lost = self.value_of_lost_load_micro_per_mwh
@@ -70,6 +77,15 @@ class MarketRules:
             raise OfferError(
                 "market rules: a line violation must cost at least the value of lost load; raise its price"
             )
+
+    def overload_w(self, flows: int = 1) -> float:
+        """Return the excess beyond which a limit on a sum of so many flows joins the clearing problem."""
+        return flows * _ROUNDED_FLOW_W if self.is_exact else self.tolerance_w
+
+    @property
+    def magnification(self) -> int:
+        """The price rule's displacements are in watts divided by this number (see `flowgate_program`)."""
+        return MAGNIFICATION if self.is_exact else 1
 
     def gap_tolerance_micro_per_h(self, objective_micro_per_h: int, highest_price_micro_per_mwh: int) -> int:
         """Return the largest allowed welfare gap for this objective, given the highest price in the clearing."""

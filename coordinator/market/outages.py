@@ -196,7 +196,7 @@ class OutageFactors:
         outages, column = np.unique(limits.outage, return_inverse=True)
         return self._columns(outages)[limits.line, column]
 
-    def screened(self, flow_w: FloatArray, known: OutageLimits, tolerance_w: int, margin: float = 0.0) -> Screened:
+    def screened(self, flow_w: FloatArray, known: OutageLimits, tolerance_w: float, margin: float = 0.0) -> Screened:
         """Return the worst outages of each line that they load to more than `1 - margin`, except for `known` ones.
 
         If the clearing has to break a known limit of a line, return all of the line's other broken limits.
@@ -215,7 +215,7 @@ class OutageFactors:
         return Screened(limits, is_over[chosen])
 
     def _loaded(
-        self, flow_w: FloatArray, tolerance_w: int, margin: float
+        self, flow_w: FloatArray, tolerance_w: float, margin: float
     ) -> tuple[IntArray, IntArray, FloatArray, FloatArray]:
         """Return line, outage, factor and the excess beyond the tolerance, for all limits within the margin."""
         low_w, high_w = self.security.flow_min_w - tolerance_w, self.security.flow_max_w + tolerance_w

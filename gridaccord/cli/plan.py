@@ -24,6 +24,7 @@ from coordinator.interval.chain.region import RESOURCES_PREFIX, RegionIntervals
 from coordinator.interval.chain.region.books import PARAMETERS_PREFIX
 from coordinator.interval.party.region_party import RegionKnowledge
 from coordinator.interval.statements.topics import Interval
+from coordinator.ledger.formats.records import PROTOCOL
 from coordinator.market.offers import Offer
 from coordinator.node.network.day_ahead_calls import HubRounds, read_day_ahead, register, set_plan
 from coordinator.node.network.node_calls import NodeCalls
@@ -180,7 +181,8 @@ class _Operator:
         return day, [[offer for offer in given if offer.bus in own] for given in offers]
 
     async def _talk(self, known: RegionKnowledge, day: RegionDay, rounds: HubRounds, alone: bool) -> Outcome:
-        on_hub = HubIntervals.of(await self._hub.view(hub_books.PREFIX))
+        on_hub = HubIntervals.of(await self._hub.view(hub_books.PREFIX, PROTOCOL))
+        known = replace(known, rules=on_hub.market_rules(known.rules))
         ties_out = [on_hub.ties_out(Interval(one.start_s, one.duration_s)) for one in self._intervals]
         self._say(f"region {self._region}: {'planning alone' if alone else 'waiting for the other regions to join'}")
 

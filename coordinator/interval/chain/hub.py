@@ -194,6 +194,7 @@ def _on_first_commitment(books: HubIntervals, topic: Topic, number: int, message
 
 def _begin(books: HubIntervals, interval: Interval, agreeing: Mapping[int, Ready]) -> None:
     running = Running(interval, 0, 0, Step.COMMIT, books.now, 0, ())
+    books.put_market_rules()
     for number in books.ready():
         books.put_ready(number, None)
     if any(ready.topology != books.topology(interval) for ready in agreeing.values()):

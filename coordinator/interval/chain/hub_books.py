@@ -8,6 +8,7 @@ received/<region>    present if the region with this number has made its stateme
 ready/<region>       Ready: the region's COMMIT statement for an interval that has not begun
 transfers            Agreed: the final result of the coupling; kept only while the regions set their schedules
 ended                Ended: how the last interval ended
+exact                present since the first interval that began under protocol version 3
 session              Session: a series of intervals that share their flowgates; absent after a failed coupling
 opening/<topic>      an announcement that activated flowgates in the current session
 injected/<region>    the region's INJECT message (injections at boundary buses) in the current attempt
@@ -33,9 +34,10 @@ from coordinator.interval.statements.grids import topology_with
 from coordinator.interval.statements.moment import Moment
 from coordinator.interval.statements.topics import Interval, Step, Topic, netting_nonce
 from coordinator.ledger.formats.codec import Hash, Height, Int64, Record, Uint32
-from coordinator.ledger.machine.versions import VERSION_2, in_force
+from coordinator.ledger.machine.versions import VERSION_2, VERSION_3, in_force
 from coordinator.ledger.machine.view import Context, Records, View, reading_context
 from coordinator.market.coupling.wire import topology_without
+from coordinator.market.offers import MarketRules
 
 NAME = "interval_hub"
 ZERO_EXCHANGE, HELD = "zero_exchange", "held"
@@ -44,7 +46,7 @@ PREFIX = NAME.encode() + b"/"
 """Prefix of the module's entries in the state."""
 _RESTARTS_MAX = 2
 """A region may restart an interval twice with a summary: one from before its gate closed may still be on its way."""
-_INJECTED, _HELD, _TREE = b"injected/", b"held/", b"tree"
+_INJECTED, _HELD, _TREE, _EXACT = b"injected/", b"held/", b"tree", b"exact"
 _PARAMETERS, _RUNNING, _RECEIVED, _TRANSFERS, _ENDED, _SESSION, _OPENING, _READY = (
     b"parameters",
     b"running",
@@ -141,6 +143,11 @@ class HubIntervals:
     def tree(self) -> TreeRules | None:
         """The hub's place in a tree of groups, or None. In a tree, `parameters.regions` are the hub's members."""
         return self.records.find(_TREE, TreeRules)
+
+    def market_rules(self, rules: MarketRules) -> MarketRules:
+        """Return these rules for the running interval, or else for the next. An interval keeps its rules."""
+        is_exact = self.records.get(_EXACT) is not None
+        return replace(rules, is_exact=is_exact or (self.running is None and in_force(self.context.view, VERSION_3)))
 
     def member(self, number: int) -> Member:
         """Return the size of a member. Without groups, each member is one region."""
@@ -278,6 +285,11 @@ class HubIntervals:
         for key, _ in tuple(self.records.items(_RECEIVED)):
             self.records.delete(key)
         self.records.put(_RUNNING, running.encode())
+
+    def put_market_rules(self) -> None:
+        """Fix the rules of the interval that begins."""
+        if in_force(self.context.view, VERSION_3) and self.records.get(_EXACT) is None:
+            self.records.put(_EXACT, b"\x01")
 
     def put_parameters(self, parameters: Parameters) -> None:
         """Store the parameters."""

@@ -96,8 +96,11 @@ class HubParty:
         self.outcome: PublicOutcome | None = None
         """The agreed result of this attempt; None until a quorum has signed it."""
 
-    def begin(self, topic: Topic, ties_out: tuple[str, ...] = ()) -> None:
-        """Begin an attempt. `topic` is its COMMIT topic, and `ties_out` lists the tie-lines out of service."""
+    def begin(self, topic: Topic, ties_out: tuple[str, ...] = (), rules: MarketRules | None = None) -> None:
+        """Begin an attempt. `topic` is its COMMIT topic, and `ties_out` lists the tie-lines out of service.
+
+        `rules` replace the known ones for this attempt.
+        """
         self._messages, self._awaits, self._blame, self.fault = [], topic, None, ""
         self._proposed = None
         self.outcome = None
@@ -107,7 +110,7 @@ class HubParty:
         except UNUSABLE as error:
             self.abstain(f"{topic}: {error}")
         else:
-            self._hub = Hub(self._public, self._known.rules, self._known.asset)
+            self._hub = Hub(self._public, rules or self._known.rules, self._known.asset)
 
     def abstain(self, reason: str) -> None:
         """Propose and sign nothing until the next attempt."""

@@ -98,6 +98,7 @@ class RegionDuty:
         attempt = self._attempt_of(on_hub, here)
         if attempt is not None and here.gate == attempt.interval and self._is_new(attempt, on_hub, here):
             self._begin(attempt, on_hub, here)
+        self._party.follow_rules(on_hub)
         self._close_gate(on_hub)
         self._follow_hub()
 

@@ -9,8 +9,9 @@ and computes the same messages again.
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
+from coordinator.interval.chain.hub_books import HubIntervals
 from coordinator.interval.chain.region_records import Resource
 from coordinator.interval.party.dispatch import known_prices, offered, priced, scheduled, scheduled_losses
 from coordinator.interval.party.fallback import fixed_injection_w
@@ -110,11 +111,16 @@ class RegionParty:
             self._agent.join(self._public)
         return self._agent
 
+    def follow_rules(self, on_hub: HubIntervals) -> None:
+        """Vote, and clear alone, by the rules of the hub's interval."""
+        self._known = replace(self._known, rules=on_hub.market_rules(self._known.rules))
+
     def close_gate(self, topic: Topic, openings: Sequence[bytes]) -> None:
         """Compute the first SUBMIT message, once the COMMIT step is over. `openings` lists the active flowgates."""
         if topic != self._awaits or self._agent is None:
             return
         try:
+            self._agent.use_rules(self._known.rules)
             self._agent.resume(openings)
             self._messages[_at(topic, Step.SUBMIT, 1)] = self._agent.submit()
             self._awaits = _at(topic, Step.RESULT, 1)

@@ -64,7 +64,7 @@ def announce(
     )
     if at_converter.any() and not imbalance.any():
         accepted, link_w = np.split(cost_preserved(problem, optimum, np.append(accepted, link_w)), [steps])
-    witness = np.clip(to_fine(optimum.witness_w), lower << 10, upper << 10)
+    witness = _witness_fine(displaced, optimum, np.append(accepted, link_w))
     shadow = to_fixed_price(optimum.shadow_price)
     violation = np.rint(np.abs(optimum.violation_w)).astype(np.int64)
     priced, violated = np.flatnonzero(shadow), np.flatnonzero(violation)
@@ -82,6 +82,12 @@ def announce(
         imbalance_w=imbalance.tolist(),
         balance_sign=optimum.balance_sign.tolist(),
     )
+
+
+def _witness_fine(displaced: DisplacedProblem, optimum: Optimum, centre_w: IntArray) -> IntArray:
+    """Return the quantities of the displaced problem, magnified around the rounded ones."""
+    move_w = np.clip(optimum.witness_w, displaced.lower_w, displaced.upper_w) - centre_w
+    return (centre_w << 10) + to_fine(displaced.magnification * move_w)
 
 
 def _acceptances(problem: RoundProblem, accepted: IntArray, witness: IntArray) -> list[pb.RegionAcceptance]:

@@ -1,21 +1,24 @@
 """Checks that announced prices follow the price rule. The check uses only public data and integers.
 
 Often several prices are optimal. Suppose that demand uses up an offer step priced at 20, and the next one costs 30. Any
-price from 20 to 30 then clears the market. With a few watts more demand, only 30 does; with a few watts less, only 20.
+price from 20 to 30 then clears the market. With a little more demand, only 30 does; with a little less, only 20.
 
-The price rule therefore shifts ("displaces") demand and line limits by a few watts. The announced prices must
+The price rule therefore shifts ("displaces") demand and line limits by less than half a watt. The announced prices must
 be the duals of this displaced problem, which are normally unique. A public hash determines the displacements
 (`flowgate_program.displacements_w`), so the announcing node cannot choose the prices.
 
 As proof, the node also announces the quantities that solve the displaced problem. These are called the witness.
 Together, the witness and the prices must satisfy the optimality conditions of the displaced problem. The prices are
 unique if the number of binding constraints equals the number of variables that are not at a bound.
+
+The witness is stated in magnified watts, with the accepted quantities as the centre. Suppose that an offer step has
+500 W accepted, and 500.25 W in the displaced problem. With a magnification of 256, its witness is 564.
 """
 
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 import numpy as np
 
@@ -24,12 +27,13 @@ from coordinator.market.component_balance import ComponentBalance
 from coordinator.market.coupling.wire import HUB, expect, from_bitmap, integers, overwritten, scattered
 from coordinator.market.errors import CertificateError
 from coordinator.market.fixed_point import PRICE_BITS, row_dots
-from coordinator.market.flowgate_program import ROOM_W, imbalance_price_factor
+from coordinator.market.flowgate_program import FAR_W, ROOM_W, imbalance_price_factor
+from coordinator.market.offers import MAGNIFICATION
 from protos.gridaccord.v1 import coupling_pb2 as pb
 from topology.arrays import BoolArray, IntArray
 
 WITNESS_TOLERANCE_FINE = 4 << 10
-"""The witness may violate a constraint by 4 W. Such an error cannot hide a displacement, which is at least 16 W."""
+"""The witness may violate a constraint by 4 magnified W. That cannot hide a displacement, which is at least 16."""
 
 
 @dataclass(frozen=True)
@@ -51,6 +55,29 @@ class DisplacedProblem:
     region_sizes: Sequence[int]
     unpublished_more_w: IntArray
     unpublished_less_w: IntArray
+    magnification: int = MAGNIFICATION
+
+    def magnified(self, centre_w: IntArray) -> DisplacedProblem:
+        """Return the problem in which every bound and limit is `magnification` times as far from these quantities."""
+        times, centre_fine = self.magnification, centre_w << 10
+        if times == 1:
+            return self
+
+        def seen(distance: IntArray, bits: int = 0) -> IntArray:
+            return times * distance.clip(-2 * FAR_W << bits, 2 * FAR_W << bits)
+
+        supply_fine, caused_fine = self.balance.exact_sums(centre_fine), row_dots(self.factors, centre_fine)
+        flow_w, rest_fine = np.divmod(caused_fine + self.loading_fine, 1 << 10)
+        return replace(
+            self,
+            lower_w=centre_w + seen(self.lower_w - centre_w),
+            upper_w=centre_w + seen(self.upper_w - centre_w),
+            base_w=(seen(supply_fine + (self.base_w << 10), 10) - supply_fine + (1 << 9)) >> 10,
+            loading_fine=times * rest_fine - caused_fine,
+            gate_min_w=seen(self.gate_min_w - flow_w),
+            gate_max_w=seen(self.gate_max_w - flow_w),
+            magnification=1,
+        )
 
 
 def check_price_rule(problem: DisplacedProblem, result: pb.IntervalResult) -> bool:
@@ -58,9 +85,7 @@ def check_price_rule(problem: DisplacedProblem, result: pb.IntervalResult) -> bo
 
     Return True if these prices are provably unique, and False if other prices might be optimal too.
     """
-    witness, shadow = witness_fine(problem, result), _shadow_price(problem, result)
-    _check_bounds(problem, witness)
-    missed = _missed_fine(problem, witness, _signed_displacement(problem, result))
+    shadow, (problem, witness, missed) = _shadow_price(problem, result), _witnessed(problem, result)
     _raise_if_missed(problem, missed, np.abs(missed) > WITNESS_TOLERANCE_FINE)
     _check_gates(problem, witness, shadow, WITNESS_TOLERANCE_FINE)
     inside = _check_reduced_costs(problem, witness, integers(result.energy_price), shadow, WITNESS_TOLERANCE_FINE)
@@ -73,13 +98,8 @@ def check_round_prices(problem: DisplacedProblem, result: pb.IntervalResult, tol
     Supply must equal demand in each connected part of the grid (component), both in the result and in the witness. A
     component is exempt if its energy price has reached the penalty for an imbalance. Raises CertificateError.
     """
-    witness, shadow, energy = (
-        witness_fine(problem, result),
-        _shadow_price(problem, result),
-        integers(result.energy_price),
-    )
-    _check_bounds(problem, witness)
-    missed = _missed_fine(problem, witness, _signed_displacement(problem, result))
+    shadow, energy = _shadow_price(problem, result), integers(result.energy_price)
+    problem, witness, missed = _witnessed(problem, result)
     ceiling = round(problem.line_violation_micro_per_mwh * imbalance_price_factor(problem.balance)) << PRICE_BITS
     called_for = np.abs(energy) >= ceiling - price_tolerance(energy, shadow)
     imbalance = integers(result.imbalance_w)
@@ -87,6 +107,13 @@ def check_round_prices(problem: DisplacedProblem, result: pb.IntervalResult, tol
     _raise_if_missed(problem, missed, ((np.abs(missed) > tolerance_fine) | (imbalance != 0)) & ~excused)
     _check_gates(problem, witness, shadow, tolerance_fine)
     _check_reduced_costs(problem, witness, energy, shadow, tolerance_fine)
+
+
+def _witnessed(problem: DisplacedProblem, result: pb.IntervalResult) -> tuple[DisplacedProblem, IntArray, IntArray]:
+    """Return the magnified problem, the witness, and its surplus in each component. Check the witness's bounds."""
+    witness, magnified = witness_fine(problem, result), problem.magnified(accepted_w(problem, result))
+    _check_bounds(magnified, witness)
+    return magnified, witness, _missed_fine(magnified, witness, _signed_displacement(problem, result))
 
 
 def _shadow_price(problem: DisplacedProblem, result: pb.IntervalResult) -> IntArray:
@@ -131,7 +158,8 @@ def _signed_displacement(problem: DisplacedProblem, result: pb.IntervalResult) -
     more, less = problem.balance.room(accepted_w(problem, result).astype(np.float64), *bounds)
     more, less = more + problem.unpublished_more_w, less + problem.unpublished_less_w
     wanted, other = np.where(hashed > 0, more, less), np.where(hashed > 0, less, more)
-    roomy = ((sign < 1) & (wanted > 2 * ROOM_W)) | ((sign == 0) & (other > 2 * ROOM_W))
+    ample_w = 2 * ROOM_W / problem.magnification
+    roomy = ((sign < 1) & (wanted > ample_w)) | ((sign == 0) & (other > ample_w))
     unjust = np.flatnonzero(roomy & ~_interdependent(problem, result) if roomy.any() else roomy)
     if unjust.size:
         name = problem.row_names[int(unjust[0])]
@@ -171,7 +199,7 @@ def _missed_fine(problem: DisplacedProblem, witness: IntArray, displacement_w: I
 
 def _raise_if_missed(problem: DisplacedProblem, missed_fine: IntArray, refused: BoolArray) -> None:
     for row in np.flatnonzero(refused)[:1]:
-        reason = f"in the witness, supply differs from the displaced demand by {missed_fine[row] >> 10} W"
+        reason = f"in the witness, supply differs from the displaced demand by {missed_fine[row] >> 10} magnified W"
         raise CertificateError("price rule", problem.row_names[int(row)], reason)
 
 

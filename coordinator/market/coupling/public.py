@@ -293,7 +293,7 @@ class PublicNetwork:
         """Return tie-line flows in whole W, positive from the from-end."""
         return self.tie_flow_exact(angle).rounded() + self.interconnection.tie_shift_flow_w
 
-    def loaded_ties(self, angle: IntArray, active: set[int], tolerance_w: int, margin: float) -> list[int]:
+    def loaded_ties(self, angle: IntArray, active: set[int], tolerance_w: float, margin: float) -> list[int]:
         """Return the overloaded or nearly full tie-lines that are not flowgates yet (see `loaded_lines`)."""
         public, flow = self.interconnection, self.tie_flow_w(angle)
         loaded = loaded_lines(flow, public.tie_flow_min_w, public.tie_flow_max_w, tolerance_w, margin)
@@ -336,7 +336,7 @@ class PublicNetwork:
         for tie in np.flatnonzero((shadow_price != 0) & (np.abs(limit) >= UNLIMITED_W))[:1]:
             raise CertificateError("gap", public.tie_labels[tie], "has a shadow price but no limit in that direction")
         cost = rules.line_violation_micro_per_mwh << PRICE_BITS
-        terms = complementarity(shadow_price, flow, limit)
+        terms = complementarity(shadow_price, flow, limit, self.tie_flow_exact(angle) if rules.is_exact else None)
         return (terms + multiply(np.full_like(flow, cost), violation_w)).total()
 
 
@@ -352,7 +352,7 @@ def objection_margin(round_number: int) -> float:
 
 
 def loaded_lines(
-    flow_w: IntArray | FloatArray, flow_min_w: IntArray, flow_max_w: IntArray, tolerance_w: int, margin: float
+    flow_w: IntArray | FloatArray, flow_min_w: IntArray, flow_max_w: IntArray, tolerance_w: float, margin: float
 ) -> BoolArray:
     """Return True for lines that are overloaded or nearly full.
 

@@ -134,6 +134,10 @@ class OfferingRegion:
             ],
         ).SerializeToString(deterministic=True)
 
+    def use_rules(self, rules: MarketRules) -> None:
+        """Vote by these rules from now on. A chain can change `is_exact` between intervals."""
+        self._rules = rules
+
     def _number_components(self, component: IntArray, count: int) -> None:
         """Set the AC component of each bus, as the receiver of the region's messages numbers them."""
         self._component, self._component_count = component, count
@@ -545,7 +549,10 @@ class RegionAgent(OfferingRegion):
         if screen is not None or self._losses is not None:
             flow_w = np.append(np.rint(own_w).astype(np.int64), self._public.tie_flow_w(boundary.angle))
             if screen is not None:
-                more = screen.add_findings(vote, self._rows, flow_w, boundary.gate_flow_w, self._current.round)
+                overload_w = self._rules.overload_w(2)
+                more = screen.add_findings(
+                    vote, self._rows, flow_w, boundary.gate_flow_w, self._current.round, overload_w
+                )
             if self._losses is not None:
                 vote.loss_rows.extend(self._losses.proposal(flow_w, self._rules))
                 vote.accept &= not vote.loss_rows
@@ -566,7 +573,7 @@ class RegionAgent(OfferingRegion):
     def _loaded_lines(self, flow_w: FloatArray, margin: float) -> IntArray:
         """Return the overloaded or nearly full lines that are not flowgates yet (see `loaded_lines`)."""
         network = self._region.network
-        loaded = loaded_lines(flow_w, network.flow_min_w, network.flow_max_w, self._rules.tolerance_w, margin)
+        loaded = loaded_lines(flow_w, network.flow_min_w, network.flow_max_w, self._rules.overload_w(), margin)
         return self._factors.not_active(np.flatnonzero(loaded))
 
     def _clearing(

@@ -15,6 +15,7 @@ from coordinator.market.coupling.rows.table import ActiveRows
 from coordinator.market.coupling.wire import from_fine, integers
 from coordinator.market.fixed_point import FACTOR_BITS, from_fixed
 from coordinator.market.flowgate_program import FlowgateProgram, displacements_w
+from coordinator.market.offers import MAGNIFICATION
 from coordinator.market.sites import ConvertedSteps, joined_conversions
 from topology.arrays import FloatArray, IntArray
 
@@ -61,6 +62,7 @@ class PublishedMarket:
     line_violation_micro_per_mwh: int
     rows: ActiveRows | None = None
     """The table that `gates` belong to. Without it, the flowgates are the only limits."""
+    magnification: int = MAGNIFICATION
 
     def problem(self) -> RoundProblem:
         """Return the problem of the round. Raises ProtocolError if a published offer step lacks a flow factor."""
@@ -80,6 +82,7 @@ class PublishedMarket:
             line_violation_micro_per_mwh=self.line_violation_micro_per_mwh,
             unpublished_more_w=displaced.unpublished_more_w,
             unpublished_less_w=displaced.unpublished_less_w,
+            magnification=self.magnification,
         )
         rest_fine = np.stack([kept.rest_fine for kept in self.published]).sum(axis=0)
         return RoundProblem(program, displaced, component, from_fine(rest_fine))
@@ -109,6 +112,7 @@ class PublishedMarket:
             region_sizes=[kept.count for kept in self.published],
             unpublished_more_w=np.stack([kept.unpublished_more_w for kept in self.published]).sum(axis=0),
             unpublished_less_w=np.stack([kept.unpublished_less_w for kept in self.published]).sum(axis=0),
+            magnification=self.magnification,
         )
 
     def _factors(self) -> IntArray:

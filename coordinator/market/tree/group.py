@@ -53,7 +53,7 @@ class MemberGroup(GroupHub):
         """Return the result of each member, given the group's result. Raises ProtocolError."""
         network, message = self.network, parsed_result(data, self._scope, self._interval, self._round + 1)
         sizes = len(network.boundary), len(network.outer_ties), len(network.public.link_ends)
-        result, self._result = Result.read(message, *sizes, self._rules), data
+        result, self._result = Result.read(message, *sizes, self.rules), data
         result.check_answers(self._merged_w, len(self.gates))
         accepted_w = shared_pro_rata(result.accepted_w, self._merged_w, self._merged_step, self._pooled.width_w)
         return self._divide(result._replace(accepted_w=accepted_w), balanced=message.balanced)
@@ -64,7 +64,7 @@ class MemberGroup(GroupHub):
 
     def certify(self, certificates: Sequence[bytes]) -> bytes:
         """Return the group's certificate, given those of its members. Raises ProtocolError and CertificateError."""
-        return composed(self.network, self._result, self._exchanges(certificates), self._rules).encode()
+        return composed(self.network, self._result, self._exchanges(certificates), self.rules).encode()
 
     def submission(self) -> bytes:
         """Return the pool as seen from the group's boundary. Steps with equal prices and factors become one step."""

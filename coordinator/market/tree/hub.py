@@ -60,7 +60,7 @@ class GroupHub:
     shadow_price: IntArray
 
     def __init__(self, network: GroupNetwork, rules: MarketRules, asset: str) -> None:
-        self.network, self.name, self._rules = network, network.outline.name, rules
+        self.network, self.name, self.rules = network, network.outline.name, rules
         topology_id, places = network.public.topology_id, range(len(network.members))
         self._scopes = [pb.Scope(carrier="electricity", asset=asset, topology_id=topology_id, region=k) for k in places]
         self.gates: list[ActiveFlowgate] = []
@@ -115,7 +115,7 @@ class GroupHub:
         """Return the numbers that members share, the result that `_divide` would need, and whether it is balanced."""
         network = self.network
         expect(len(results) == len(network.members), HUB, "it needs one result for each member")
-        shared = shared_numbers(network, received, results, self._rules)
+        shared = shared_numbers(network, received, results, self.rules)
         messages = [tree_pb2.MemberResult.FromString(data) for data in results]
         by_gate = np.zeros((2, len(self.gates)), dtype=np.int64)
         for member, (one, gates) in enumerate(zip(messages, self._gates_of, strict=True)):
@@ -179,7 +179,7 @@ class GroupHub:
         names = set() if is_group else {gate.branch for gate in new} - self._branches
         expect(is_group or len(names) == len(new), member, "it publishes a flowgate that is already active")
         kept = Published(member, commitment.offers_root, commitment.offers_size, is_merged=is_group)
-        self._submissions[member] = Submission.read(message, kept, self.network, len(gates) + len(new), self._rules)
+        self._submissions[member] = Submission.read(message, kept, self.network, len(gates) + len(new), self.rules)
         gates += range(len(self.gates), len(self.gates) + len(new))
         self.gates += new
         self._branches |= names
@@ -196,7 +196,7 @@ class GroupHub:
 
     def loaded_ties(self, margin: float) -> list[int]:
         """Return the inner tie-lines that are no flowgates yet, but were overloaded or this near to it."""
-        return self.network.public.loaded_ties(self.shared.angle, {*self._tie_gates}, self._rules.tolerance_w, margin)
+        return self.network.public.loaded_ties(self.shared.angle, {*self._tie_gates}, self.rules.overload_w(), margin)
 
     def _add_ties(self, ties: Sequence[int]) -> None:
         for tie in ties:

@@ -146,18 +146,22 @@ def agreement(top: GroupNetwork, members: Sequence[Exchange], rules: MarketRules
     return Agreement(objective, gap, 0)
 
 
-def verify_tree(groups: Sequence[GroupNetwork], proof: Mapping[str, Exchange], rules: MarketRules) -> Agreement:
+def verify_tree(
+    groups: Sequence[GroupNetwork], proof: Mapping[str, Exchange], rules: MarketRules | Mapping[str, MarketRules]
+) -> Agreement:
     """Verify an interval from public data, trusting only the regions' own certificates. The last group is the top.
 
-    `proof` has the exchange of each region and group by name. Raises CertificateError.
+    `proof` has the exchange of each region and group by name. `rules` may differ by group, because each group's chain
+    has its own protocol version. Raises CertificateError.
     """
     for network in groups:
         name = network.outline.name
+        own = rules if isinstance(rules, MarketRules) else rules[name]
         try:
             members = [proof[member.name] for member in network.members]
             if network is groups[-1]:
-                return agreement(network, members, rules)
-            is_sum = composed(network, proof[name].result, members, rules).encode() == proof[name].certificate
+                return agreement(network, members, own)
+            is_sum = composed(network, proof[name].result, members, own).encode() == proof[name].certificate
         except KeyError as error:
             raise CertificateError("tree", name, f"the proof lacks {error}") from None
         except ProtocolError as error:

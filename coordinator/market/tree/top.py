@@ -64,7 +64,7 @@ class TopGroup(GroupHub):
         for mine, theirs in ((own.price, stated.price), (own.shadow_price, stated.shadow_price)):
             expect(largest(mine - theirs) <= _PRICE_ROUNDING, HUB, "its prices do not follow the price rule")
         extra = self._cost_exact(stated) - self._cost_exact(own)
-        expect(2 * extra <= self._rules.gap_floor_micro_per_h * MICRO, HUB, "its dispatch is not the cheapest")
+        expect(2 * extra <= self.rules.gap_floor_micro_per_h * MICRO, HUB, "its dispatch is not the cheapest")
         expect(
             np.array_equal(self._supply_w(own), self._supply_w(stated)), HUB, "its dispatch does not meet the demand"
         )
@@ -73,11 +73,11 @@ class TopGroup(GroupHub):
         flow_w = self._rows_w(stated)[size:] + self._angle_rows @ from_fixed(self.shared.angle[:size], ANGLE_BITS)
         low_w, high_w = integers(one.flow_min_w for one in self.gates), integers(one.flow_max_w for one in self.gates)
         excess_w = np.maximum(flow_w - high_w, low_w - flow_w) - stated.violation_w
-        expect(excess_w.max(initial=0) <= self._rules.tolerance_w, HUB, "its dispatch overloads a flowgate")
+        expect(excess_w.max(initial=0) <= self.rules.tolerance_w, HUB, "its dispatch overloads a flowgate")
         return divided
 
     def _cost_exact(self, result: Result) -> int:
-        penalty = exact_sum(result.violation_w) * self._rules.line_violation_micro_per_mwh
+        penalty = exact_sum(result.violation_w) * self.rules.line_violation_micro_per_mwh
         return dot(self._pooled.price_micro_per_mwh, result.accepted_w) + penalty
 
     def _supply_w(self, result: Result) -> IntArray:
@@ -165,9 +165,10 @@ class TopGroup(GroupHub):
                 *(f"{BUS_ROW}{bus}" for bus in free),
                 *(gate.name for gate in gates),
             ],
-            line_violation_micro_per_mwh=self._rules.line_violation_micro_per_mwh,
+            line_violation_micro_per_mwh=self.rules.line_violation_micro_per_mwh,
             unpublished_more_w=pool.unpublished_more_w,
             unpublished_less_w=pool.unpublished_less_w,
+            magnification=self.rules.magnification,
         )
 
     def tally(self, votes: Sequence[bytes]) -> bool:
@@ -185,4 +186,4 @@ class TopGroup(GroupHub):
 
     def agree(self, certificates: Sequence[bytes]) -> Agreement:
         """Check the members' certificates of the final result. Raises ProtocolError and CertificateError."""
-        return agreement(self.network, self._exchanges(certificates), self._rules)
+        return agreement(self.network, self._exchanges(certificates), self.rules)

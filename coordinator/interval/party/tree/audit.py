@@ -16,7 +16,6 @@ from coordinator.market.coupling.agreement import PublicOutcome
 from coordinator.market.coupling.congestion_rent import settle
 from coordinator.market.coupling.wire import HUB, expect, integers
 from coordinator.market.fixed_point import ANGLE_BITS, PRICE_BITS
-from coordinator.market.offers import MarketRules
 from coordinator.market.tree.hub import GroupHub
 from coordinator.market.tree.outcome import whole_outcome
 from coordinator.market.tree.proof import Exchange, verify_tree
@@ -77,7 +76,7 @@ def joined(tree: PublicTree, of_hubs: Mapping[str, HubAgreement], duration_s: in
         is_passed_on = name not in left_out and amounts.get(name) == _received(of_hubs[name].agreed)
         expect(is_passed_on, HUB, f"{name} pays its members another amount than the hub above has agreed")
     hubs = [of_hubs[name].hub for name in tree.groups if name in of_hubs]
-    verify_tree([hub.network for hub in hubs], proof, MarketRules())
+    verify_tree([hub.network for hub in hubs], proof, {hub.name: hub.rules for hub in hubs})
     outcome = whole_outcome(whole, hubs, _link_end_prices(tree, proof))
     inside = [group for member in left_out for group in reversed([*tree.within(member)])]
     for network in (tree.networks[group] for group in inside):

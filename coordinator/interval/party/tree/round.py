@@ -7,7 +7,7 @@ chain, therefore reaches the same conclusions.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import cached_property
 
 from coordinator.interval.chain.hub_books import HubIntervals
@@ -65,13 +65,8 @@ class Round:
         self, known: GroupKnowledge, transcript: Transcript, books: HubIntervals, running: Running, beacon: bytes = b""
     ) -> None:
         """`beacon` seeds the price rule of the top hub."""
-        self.known, self.running, self._transcript, self._books, self._beacon = (
-            known,
-            running,
-            transcript,
-            books,
-            beacon,
-        )
+        self.known, self.running = replace(known, rules=books.market_rules(known.rules)), running
+        self._transcript, self._books, self._beacon = transcript, books, beacon
         self._network, self._chains = known.tree.networks[known.name], books.chains()
         self._interval = message_interval(running.interval)
         self._stand_ins = [StandIn(self._network, member, known.tree.asset) for member in range(len(self._chains))]

@@ -126,15 +126,23 @@ class Screen:
         return OutageFactors(response, susceptance, security, security.is_tighter_than(*normal_w))
 
     def add_findings(
-        self, vote: pb.IntervalVote, rows: ActiveRows, flow_w: IntArray, gate_flow_w: IntArray, round_number: int
+        self,
+        vote: pb.IntervalVote,
+        rows: ActiveRows,
+        flow_w: IntArray,
+        gate_flow_w: IntArray,
+        round_number: int,
+        overload_w: float | None = None,
     ) -> list[int]:
         """Check a result, add limits and reach to the vote, and return the own lines that must become flowgates.
 
         The vote becomes an objection unless the result is secure. `flow_w` has the own lines, then the tie-lines.
+        A limit counts as broken beyond `overload_w`, by default the tolerance.
         """
         seen, margin = self._see(rows), objection_margin(round_number)
+        overload_w = self._tolerance_w if overload_w is None else overload_w
         all_w = np.append(flow_w, gate_flow_w[seen.gates]).astype(np.float64)
-        limits, overloaded = seen.factors.screened(all_w, self._as_seen(rows), self._tolerance_w, margin)
+        limits, overloaded = seen.factors.screened(all_w, self._as_seen(rows), overload_w, margin)
         is_public = np.zeros(len(all_w), dtype=np.bool_)
         is_public[seen.line_of_gate[seen.line_of_gate >= 0]] = True
         own_w, was_private = all_w[: self._own], ~is_public[: self._own]
@@ -142,7 +150,7 @@ class Screen:
         reach_w = rows.reach_w[self._block]
         moved_w = self._moved * np.abs(own_w)[:, None]
         is_within = bool((moved_w[was_private].max(axis=0, initial=0.0) <= reach_w + 1).all())
-        threat_w = self._threat_w(rows.reach_w)
+        threat_w = self._threat_w(rows.reach_w) - overload_w
         is_public[: self._own] |= self._is_threatened(own_w, threat_w, margin)
         needed_w = moved_w[~is_public[: self._own]].max(axis=0, initial=0.0)
         is_safe = not (self._is_threatened(own_w, threat_w, 0.0) & was_private).any()
@@ -186,7 +194,7 @@ class Screen:
 
     def _is_threatened(self, flow_w: FloatArray, threat_w: FloatArray, margin: float) -> BoolArray:
         low_w, high_w = (limit_w * (1 - margin) for limit_w in (self._security.flow_min_w, self._security.flow_max_w))
-        return np.asarray(np.maximum(flow_w - high_w, low_w - flow_w) + threat_w > self._tolerance_w)
+        return np.asarray(np.maximum(flow_w - high_w, low_w - flow_w) + threat_w > 0)
 
     @staticmethod
     def _message(seen: _Seen, limits: OutageLimits, place: int) -> pb.OutageLimit:

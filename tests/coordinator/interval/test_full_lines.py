@@ -1,0 +1,54 @@
+"""Lines that are full to the watt on chains. Protocol version 3 clears them, and version 2 keeps its rules."""
+
+from functools import partial
+
+import pytest
+
+from coordinator.interval.chain.hub_books import HubIntervals
+from coordinator.interval.statements.topics import Interval, Step
+from coordinator.ledger.machine.versions import VERSION_3
+from tests.coordinator.interval import interval_support
+from tests.coordinator.interval.interval_chain import IntervalChain
+from tests.coordinator.interval.tree import support
+from tests.coordinator.interval.tree.support import OPENS_S, TreeNet, curves
+from tests.coordinator.market.test_never_refused import lanes
+
+EXACT, WITH_30_W_OF_OVERLOAD = 17_100_000, 17_097_000
+
+
+def flat_net(market):
+    resources = [{name: bus for name, (bus, _) in own.items()} for own in curves(market).values()]
+    return interval_support.IntervalNet(market.cut(), resources, OPENS_S)
+
+
+def offer(net, market, number):
+    interval = Interval(OPENS_S + 3600 * number, 3600)
+    for region, own in enumerate(curves(market).values()):
+        net.offer(region, interval, {name: curve for name, (_, curve) in own.items()})
+    return interval
+
+
+@pytest.mark.parametrize(("version", "cost"), [(2, WITH_30_W_OF_OVERLOAD), (3, EXACT)])
+def test_each_version_has_its_own_result(monkeypatch, version, cost):
+    for module in (interval_support, support):
+        monkeypatch.setattr(module, "IntervalChain", partial(IntervalChain, version=version))
+    market = lanes(1, 30)
+    net = flat_net(market)
+    net.run(offer(net, market, 0))
+    assert [one.objective_micro_per_h for one in net.agreements()] == [cost]
+    assert TreeNet(market, [["A"], ["B"]]).run().agreed.objective_micro_per_h == cost
+
+
+def test_an_interval_keeps_the_rules_under_which_it_began(monkeypatch):
+    versions = [2]
+    monkeypatch.setattr("coordinator.interval.chain.hub_books.in_force", lambda _, version: version <= versions[-1])
+    net = flat_net(lanes(3, 30))
+    net.target = first = offer(net, lanes(3, 30), 0)
+    while (running := HubIntervals.of(net.hub.state.view).running) is None or running.waiting_for is not Step.RESULT:
+        net.step()
+    versions.append(VERSION_3)
+    net.restart_hub()
+    net.restart(1)
+    net.run(first)
+    net.run(offer(net, lanes(3, 70), 1))
+    assert [one.objective_micro_per_h for one in net.agreements()] == [EXACT - 9_000, EXACT]

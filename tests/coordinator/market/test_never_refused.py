@@ -1,0 +1,194 @@
+"""A feasible market is never refused, whatever its size and however nearly full its lines are.
+
+The reference is a program of its own, in units of the market's size. A dispatch is in whole watts, so its cost may
+differ by the price of one watt for each balance and each limit that binds.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from random import Random
+
+import numpy as np
+import pytest
+from scipy.optimize import linprog
+
+from coordinator.market.alone import clear_alone
+from coordinator.market.certificate import verify
+from coordinator.market.clearing import Problem
+from coordinator.market.coupling.hub import Hub
+from coordinator.market.coupling.session import CouplingSession, combined_clearing, split_book
+from coordinator.market.errors import CertificateError
+from coordinator.market.fixed_point import PRICE_BITS
+from coordinator.market.offers import MICRO, MarketRules
+from coordinator.market.tree.session import TreeSession
+from tests.support.coupling import generator, interval, small_market
+from tests.support.random_grids import Recipe, make_market
+from topology.dc import UNLIMITED_W
+from topology.regions import cut_network
+
+
+def reference(market):
+    """Return the optimal cost in micro-units per hour, the flows, and the worth of one watt on every binding row."""
+    problem = market.problem()
+    network, steps = problem.network, problem.steps
+    unit_w, incidence = max(steps.withdrawal_w.sum(), 1) / 1e3, network.incidence.toarray()
+    weighted = network.susceptance_w_per_rad[:, None] * incidence
+    factors, at_bus = weighted @ np.linalg.pinv(incidence.T @ weighted), np.eye(network.bus_count)
+    moved = np.c_[at_bus[:, steps.bus], at_bus[:, network.link_to] - at_bus[:, network.link_from]]
+    fixed_w, caused = -factors @ steps.withdrawal_w, factors @ moved
+    limit_w = np.r_[network.flow_max_w - fixed_w, fixed_w - network.flow_min_w]
+    rated = limit_w < UNLIMITED_W / 2
+    island = np.unique(network.components)[:, None] == network.components
+    overload = np.eye(rated.sum())
+    low_w = np.r_[0 * steps.width_w, network.link_min_w, np.zeros(len(overload))]
+    high_w = np.r_[steps.width_w, network.link_max_w, np.full(len(overload), np.inf)]
+    found = linprog(
+        np.r_[steps.price_micro_per_mwh / MICRO, 0 * network.link_min_w, np.full(len(overload), 100_000)],
+        np.c_[np.r_[caused, -caused][rated], -overload],
+        limit_w[rated] / unit_w,
+        np.c_[island @ moved, np.zeros((len(island), len(overload)))],
+        island @ steps.withdrawal_w / unit_w,
+        np.c_[low_w, high_w] / unit_w,
+        options={"primal_feasibility_tolerance": 1e-10, "dual_feasibility_tolerance": 1e-10},
+    )
+    assert found.success
+    duals = np.abs(np.r_[found.eqlin.marginals, found.ineqlin.marginals])
+    used = found.x[: steps.count] > 0
+    dearest = max(duals.max(), (steps.price_micro_per_mwh[used] / MICRO).max(initial=0))
+    cost = found.fun * unit_w + steps.offset_micro_per_h
+    flow_w = fixed_w + caused @ found.x[: caused.shape[1]] * unit_w
+    return cost, flow_w, dearest * (len(island) + np.count_nonzero(duals))
+
+
+def random_market(seed):
+    """Return a market of 1 kW to 10 GW. With an odd seed, half of its lines are full to within 100 W."""
+    random = Random(seed)
+    buses = random.randint(3, 10)
+    market = make_market(
+        Recipe(
+            seed=seed,
+            buses=buses,
+            extra_lines=random.choice([0, 2, buses]),
+            parallel=random.randint(0, 1),
+            links=random.choice([0, 0, 1]),
+            regions=random.randint(2, 4),
+            generators=random.randint(2, 6),
+            supply_over_demand=random.choice([1.0, 1.8, 3.0]),
+            demand_bids=random.randint(0, 2),
+            fixed_injections=random.randint(0, 1),
+            equal_prices=random.random() < 0.3,
+            negative_prices=random.random() < 0.2,
+        )
+    )
+    scale = 10 ** random.uniform(3, 10) / max(sum(map(abs, market.demand_w.values())), 1e7)
+
+    def scaled(power_w):
+        return np.where(np.abs(power_w) < UNLIMITED_W, np.rint(power_w * scale), power_w).astype(np.int64)
+
+    def scaled_offer(offer):
+        steps = tuple(step._replace(width_w=max(1, round(step.width_w * scale))) for step in offer.steps)
+        return replace(offer, fixed_w=round(offer.fixed_w * scale), steps=steps)
+
+    limits = ("flow_min_w", "flow_max_w", "link_min_w", "link_max_w")
+    network = replace(market.network, **{name: scaled(getattr(market.network, name)) for name in limits})
+    demand_w = {bus: round(power_w * scale) for bus, power_w in market.demand_w.items()}
+    market = replace(market, network=network, offers=tuple(map(scaled_offer, market.offers)), demand_w=demand_w)
+    if seed % 2:
+        low_w, high_w = network.flow_min_w.copy(), network.flow_max_w.copy()
+        for line, flow_w in enumerate(reference(market)[1]):
+            if random.random() < 0.5:
+                high_w[line] = max(
+                    1, round(abs(flow_w)) + random.choice([-1, 0, 1, *random.sample(range(-100, 101), 6)])
+                )
+                low_w[line] = -high_w[line]
+        market = replace(market, network=network.with_flow_limits(low_w, high_w))
+    return market
+
+
+class CheckedHub(Hub):
+    """A hub whose results another node checks, as on a chain."""
+
+    def clear(self, submissions):
+        result = Hub.clear(self.copy(), submissions)
+        self.adopt(submissions, result)
+        return result
+
+
+def coupled(market, session, number=0):
+    tables = split_book(session.cut, market.tabulated().book, market.rules)
+    outcome = session.couple(interval(number), tables)
+    steps, clearing = combined_clearing(session.cut, outcome, tables)
+    verify(Problem(market.network, steps, market.rules), clearing)
+    return outcome.agreement.objective_micro_per_h, clearing
+
+
+def flat(market, number=0):
+    session = CouplingSession(market.cut(), market.rules)
+    session.hub = CheckedHub(session.public, market.rules)
+    return coupled(market, session, number)
+
+
+def tree(market, number=0):
+    return coupled(market, TreeSession(market.cut(), market.rules, 2), number)
+
+
+def alone(market, _number=0):
+    region = cut_network(market.network, "A" * market.network.bus_count).regions[0]
+    cleared = clear_alone(replace(region, network=market.network), market.problem().steps, market.rules)
+    return cleared.certificate.objective_micro_per_h, cleared.clearing
+
+
+WAYS = (flat, tree, alone)
+
+
+def check_market(seed):
+    market = random_market(seed)
+    cost, _, watts = reference(market)
+    for way in WAYS:
+        found, clearing = way(market, seed)
+        assert found == pytest.approx(cost, abs=1 + watts), (seed, way.__name__)
+        flow_w, network = clearing.flow_w(market.network), market.network
+        excess_w = np.maximum(flow_w - network.flow_max_w, network.flow_min_w - flow_w) - clearing.violation_w
+        assert excess_w.max() <= 3, (seed, way.__name__)
+
+
+@pytest.mark.parametrize("seed", range(16))
+def test_a_sample_of_random_markets(seed):
+    check_market(seed)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("first", range(0, 2_000, 250))
+def test_two_thousand_random_markets(first):
+    for seed in range(first, first + 250):
+        check_market(seed)
+
+
+def lanes(count, surplus_w, rules=None):
+    """Each roof offers a little more than its cable of 10 kW carries. The town buys the rest at 100."""
+    cables = [(1, 2 + lane, 10.0) for lane in range(count)]
+    offers = [generator(f"roof{lane}", 2 + lane, (10_000 + surplus_w, 0)) for lane in range(count)]
+    return small_market(
+        [(0, 1, 5.0), *cables],
+        "AB" + "B" * count,
+        [generator("supply", 0, (400_000, 100)), *offers],
+        {0: 170_000 + 10_000 * count, 1: 1_000},
+        limits_mw=dict.fromkeys(range(1, count + 1), 0.01),
+        rules=rules,
+    )
+
+
+@pytest.mark.parametrize("way", WAYS)
+@pytest.mark.parametrize(("count", "surplus_w"), [(1, 1), (1, 30), (3, 70), (400, 1)])
+def test_a_roof_is_curtailed_by_the_watts_that_its_cable_lacks(way, count, surplus_w):
+    cost, clearing = way(lanes(count, surplus_w))
+    assert cost == 17_100_000
+    assert (clearing.price / (MICRO << PRICE_BITS)).tolist() == pytest.approx([100, 100, *[0] * count], abs=1e-6)
+
+
+@pytest.mark.parametrize("way", [flat, tree])
+def test_the_rules_before_version_3_stay_as_they_were(way):
+    with pytest.raises(CertificateError, match="gap"):
+        way(lanes(3, 70, MarketRules(is_exact=False)))
+    assert way(lanes(1, 30, MarketRules(is_exact=False)))[0] == 17_097_000
