@@ -43,6 +43,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field, replace
 
 import numpy as np
+import scipy.sparse as sp
 
 from coordinator.market.clearing import Clearing, Problem
 from coordinator.market.errors import CertificateError, FixedPointRangeError
@@ -59,6 +60,8 @@ ANGLE_BOX_RAD = 256
 _PRICE_TOLERANCE = 1 << (PRICE_BITS - 4)
 _PRICE_TOLERANCE_SHIFT = 34
 _RESIDUAL_BITS = 10
+_FLOW_BOX_W = 1 << 40
+_SMALL_GAP_MICRO_PER_H = 100
 _MICRO_SCALE = MICRO << PRICE_BITS
 
 
@@ -173,7 +176,7 @@ def certify_region(
     overload = _check_limits(problem, clearing, flow_w)
     price_residual = _price_residual(problem, replace(clearing, shadow_price=clearing.shadow_price + added_price), ties)
     bus_gap = dot(np.abs(clearing.price), residual) >> _RESIDUAL_BITS
-    bus_gap += (2 * ANGLE_BOX_RAD) * price_residual.absolute().total()
+    bus_gap += _price_gap(problem, price_residual)
     shed, curtailed = _unserved(problem, clearing)
     unserved_w = 0 if clearing.losses is None else exact_sum(clearing.losses.violation_w)
     return Certificate(
@@ -373,6 +376,34 @@ def _price_residual(problem: Problem, clearing: Clearing, ties: TieTerms) -> Wid
             f"(off by {miss:.6g} per MWh)",
         )
     return residual
+
+
+def _price_gap(problem: Problem, residual: WideArray) -> int:
+    """Return a bound on the sum of price residual * change of angle, between this clearing and any other.
+
+    A rounded price leaves large, opposite residuals at the ends of a strong line. But such a line keeps its two angles
+    together, as long as flows are below 1 TW. So the residuals are summed along a forest of the strongest lines.
+    """
+    network, size = problem.network, problem.network.bus_count
+    plain = 2 * ANGLE_BOX_RAD * residual.absolute().total()
+    if not problem.rules.is_exact or gap_micro_per_h(plain) <= _SMALL_GAP_MICRO_PER_H:
+        return plain
+    # A further node joins all buses, by the susceptance at which the flow's bound equals that of an angle.
+    strength = np.append(np.abs(network.susceptance_w_per_rad), np.full(size, _FLOW_BOX_W // ANGLE_BOX_RAD))
+    ends = np.c_[np.sort([network.from_bus, network.to_bus], axis=0), [np.arange(size), np.full(size, size)]]
+    strongest = np.argsort(-strength, kind="stable")
+    rank = np.unique(ends[:, strongest], axis=1, return_index=True)[1]
+    graph = sp.csr_matrix((rank + 1.0, tuple(ends[:, strongest[rank]])), (size + 1, size + 1))
+    forest = sp.csgraph.minimum_spanning_tree(graph).tocoo()
+    order, parent = sp.csgraph.breadth_first_order(forest, size, directed=False)
+    to_parent = np.zeros(size, dtype=np.int64)
+    child = np.where(parent[forest.row] == forest.col, forest.row, forest.col)
+    to_parent[child] = strength[strongest[forest.data.astype(np.int64) - 1]]
+    beyond, total = [*map(residual.at, range(size)), 0], 0
+    for bus in order[:0:-1].tolist():
+        total += -(-2 * _FLOW_BOX_W * abs(beyond[bus]) // int(to_parent[bus]))
+        beyond[parent[bus]] += beyond[bus]
+    return min(plain, total)
 
 
 def _step_terms(problem: Problem, clearing: Clearing) -> WideArray:

@@ -2,6 +2,9 @@
 
 `refined` solves the market, moves each unit's narrowest steps to its dispatch, and repeats this until every unit stays
 among its narrowest steps. The previous dispatch always keeps its true cost, so no pass makes the result worse.
+
+With losses, each pass finds its own rows for them, and the passes can chase each other in a circle. The rows are then
+kept as they are, which leaves an ordinary linear program.
 """
 
 from __future__ import annotations
@@ -23,7 +26,7 @@ from coordinator.market.sites import price_at_sites
 from topology.dc import DcNetwork
 from topology.units import W_PER_MW, watts
 
-_MOST_PASSES = 60
+_MOST_PASSES, _PASSES_WITH_NEW_LOSSES = 60, 24
 _SETTLED_WIDTHS = 5
 """A unit has settled if the steps at its dispatch are at most this many times as wide as its narrowest."""
 
@@ -73,17 +76,20 @@ def refined(
     """
     if all(offer.true_cost is None for offer in offers):
         return Refined(list(offers), {})
-    focus = dict(focus_w or {})
+    focus, earlier, losses = dict(focus_w or {}), list[dict[str, int]](), None
     for _ in range(_MOST_PASSES):
         stepped = [focused(offer, rules, focus.get(offer.id)) for offer in offers]
         table = _tabulated(network, stepped, demand_w, rules)
-        accepted_w = solve_central_flowgates(Problem(network, table.steps, rules)).accepted_w
+        solution = solve_central_flowgates(Problem(network, table.steps, rules, losses))
         power_w = np.array([offer.fixed_w for offer in stepped], dtype=np.int64)
-        whole_w = np.rint(accepted_w).astype(np.int64).clip(0, table.steps.width_w)
+        whole_w = np.rint(solution.accepted_w).astype(np.int64).clip(0, table.steps.width_w)
         np.add.at(power_w, table.book.offer, table.accepted_by_row(whole_w))
         focus = {one.id: power for one, power in zip(stepped, power_w.tolist(), strict=True) if one.true_cost}
         if all(_has_settled(offer, focus) for offer in stepped):
             return Refined(stepped, focus)
+        if focus in earlier or len(earlier) >= _PASSES_WITH_NEW_LOSSES:
+            losses = solution.losses
+        earlier.append(focus)
     raise SolverError(f"quadratic costs have not settled after {_MOST_PASSES} passes; give piecewise linear costs")
 
 
