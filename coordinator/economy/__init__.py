@@ -13,4 +13,5 @@ sites        the carriers at the buses and converters of a region
 origin       the ledger module for certificates of origin
 contracts/   the ledger module that begins, pays and ends contracts
 supply/      the ledger module for the customers of suppliers: tariffs, communities and invoices
+consent      the ledger module for customers' links, their permissions, and the log of reads
 """

@@ -9,6 +9,8 @@ invoice/<supplier> <customer> <number>     Invoice: an invoice or a credit note.
 payment/<supplier> <customer> <hash>       Payment, by the hash of its reference
 account/<supplier> <customer>              CustomerAccount
 valid/<supplier> <month> <customer>        the number of the invoice that no credit note has cancelled, in 4 bytes
+issued/<supplier>                          the number of the supplier's last invoice or credit note, in 4 bytes
+run                                        Run
 """
 
 from __future__ import annotations
@@ -25,6 +27,7 @@ from coordinator.economy.supply.records import (
     Invoice,
     Payment,
     PriceList,
+    Run,
     Supply,
 )
 from coordinator.ledger.machine.view import Records, View
@@ -33,6 +36,7 @@ NAME = "supply"
 PREFIX = NAME.encode() + b"/"
 PRICES, COMMUNITY, SHARES, CONNECTION = b"prices/", b"community/", b"shares/", b"connection/"
 INVOICE, PAYMENT, ACCOUNT, VALID = b"invoice/", b"payment/", b"account/", b"valid/"
+ISSUED, RUN = b"issued/", b"run"
 
 
 def key_of(kind: bytes, *names: str) -> bytes:
@@ -93,15 +97,30 @@ class SupplyBooks:
         """Return an invoice or credit note, or None."""
         return self.records.find(invoice_key(supplier, customer, number), Invoice)
 
-    def invoices(self, supplier: str, *customer: str) -> list[Invoice]:
+    def invoices(self, supplier: str, *customer: str, month: str = "") -> list[Invoice]:
         """Return the invoices and credit notes of one customer or of all, in the order of their numbers."""
-        found = (Invoice.decode(value) for _, value in self.records.items(key_of(INVOICE, supplier, *customer)))
-        return sorted(found, key=lambda invoice: invoice.number)
+        entries = self.records.items(key_of(INVOICE, supplier, *customer))
+        found = (Invoice.decode(value) for _, value in entries if month.encode() in value)
+        return sorted((one for one in found if month in ("", one.month)), key=lambda invoice: invoice.number)
 
     def valid_numbers(self, supplier: str, month: str) -> dict[str, int]:
         """Return the number of each customer's invoice for a month. Cancelled invoices do not count."""
         start = key_of(VALID, supplier, month)
         return {key[len(start) : -1].decode(): int.from_bytes(value) for key, value in self.records.items(start)}
+
+    def valid_invoice(self, supplier: str, month: str, customer: str) -> Invoice | None:
+        """Return a customer's invoice for a month, unless it is cancelled."""
+        number = self.records.get(key_of(VALID, supplier, month, customer))
+        return None if number is None else self.invoice(supplier, customer, int.from_bytes(number))
+
+    def last_number(self, supplier: str) -> int:
+        """Return the number of a supplier's last invoice or credit note, or 0."""
+        return int.from_bytes(self.records.get(key_of(ISSUED, supplier)) or b"")
+
+    def open_run(self, now_ms: int) -> Run | None:
+        """Return the request for invoices on which the validators work, or None."""
+        run = self.records.find(RUN, Run)
+        return run if run is not None and now_ms < run.until_ms else None
 
     def payments(self, supplier: str, *customer: str) -> list[Payment]:
         """Return the payments of one customer or of all, oldest first."""

@@ -99,7 +99,7 @@ class Tariff(Record):
 class PriceList(Record):
     """A supplier's tariffs, for the months that begin at `from_s` or later.
 
-    Amounts are rounded to multiples of `rounding`. `sender` is the supplier's name and address, as invoices show them.
+    Amounts are rounded to multiples of `rounding`. `sender` has the supplier's name, address and bank account.
     """
 
     from_s: Height
@@ -324,3 +324,16 @@ class Month(Record):
         check_ascending([one.from_s for one in self.offsets], "the times of offsets")
         if self.offsets[0].from_s != self.from_s or any(abs(one.offset_s) > DAY_S for one in self.offsets):
             raise DecodeError("offsets: the first must begin with the month, and none may be more than a day")
+
+
+@dataclass(frozen=True, slots=True)
+class Run(Record):
+    """A supplier's request for the invoices of a month, by the readings up to the block `height`.
+
+    The request lapses at `until_ms`. Until it is done or has lapsed, no terms of supply can change.
+    """
+
+    supplier: str
+    month: Month
+    height: Height
+    until_ms: Height

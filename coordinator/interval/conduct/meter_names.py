@@ -7,6 +7,11 @@ _SIGNS = {INJECTED[1:]: 1, WITHDRAWN[1:]: -1}
 _ONLY = ""
 
 
+def operator_key(connection: str, operator: str) -> bytes:
+    """Return the key of the entry that lets a meter operator register the meters of a customer's connection."""
+    return b"meter_operator/" + connection.encode() + b"\0" + operator.encode()
+
+
 def parse_register_name(device: str) -> tuple[str, str, int] | None:
     """Return the resource, the metering point and the sign of a register. Return None for other device names."""
     head, _, last = device.rpartition(".")

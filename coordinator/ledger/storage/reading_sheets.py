@@ -16,6 +16,7 @@ import re
 import sqlite3
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
+from itertools import groupby
 from typing import Any
 
 import numpy as np
@@ -124,6 +125,20 @@ class Sheets:
             numbers, firsts = np.unique(cells.numbers[order], return_index=True)
             parts = np.split(np.column_stack((cells.readings, cells.heights))[order], firsts[1:])
             yield from zip(self._devices(numbers), (part.tolist() for part in parts), strict=False)
+
+    def between(self, devices: Sequence[str], from_s: int, until_s: int, height: int) -> Iterator[tuple[int, IntArray]]:
+        """Yield each device's place, and its readings that start between two times, in the blocks up to `height`.
+
+        A reading has the fields of `ReadingArrays`. Each page is read once.
+        """
+        numbers = self._numbers_of(devices)
+        query = (
+            f"SELECT group_concat({_SHEET}, '') FROM reading_sheets"
+            " WHERE page = :page AND start_s >= :from_s AND start_s < :until_s AND +height <= :height"
+        )
+        for page, places in groupby(np.argsort(numbers).tolist(), lambda place: int(numbers[place]) // SHEET_METERS):
+            cells = self._cells(query, {"page": page, "from_s": from_s, "until_s": until_s, "height": height})
+            yield from ((place, cells.readings[cells.numbers == numbers[place]]) for place in places)
 
     def count(self) -> int:
         """Return the number of readings."""

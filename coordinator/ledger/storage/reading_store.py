@@ -118,6 +118,28 @@ class StoredReadings:
             asked = list(compress(asked, (near.end_s != at_s).tolist()))
         return found
 
+    def registers_between(
+        self, devices: Sequence[str], from_s: int, until_s: int, height: int
+    ) -> Iterator[tuple[str, IntArray, IntArray]]:
+        """Yield each device with the times and values of its registers, in the blocks up to `height`.
+
+        They are those between two times, and the nearest one on each side. The devices come in no particular order.
+        """
+        ends = (LAST_UP_TO, from_s), (FIRST_FROM, until_s)
+        outer = np.stack([np.column_stack(self._nearest(devices, *end, height)) for end in ends], axis=1)
+        with_rows, starts_s = set(self._with_rows(devices).tolist()), (from_s - DURATION_MAX_S, until_s)
+        query = (
+            f"SELECT {_NUMBERS} FROM {self._rows} WHERE device = ? AND start_s >= ? AND start_s < ? AND +height <= ?"
+        )
+        nothing = ((place, outer[place]) for place in range(len(devices)))
+        for place, inner in self._sheets.between(devices, *starts_s, height) if self._sheets else nothing:
+            rows = self._connection.execute(query, (devices[place], *starts_s, height)) if place in with_rows else ()
+            found = reading_arrays(np.concatenate((outer[place], inner, np.column_stack(reading_arrays([*rows])))))
+            order = np.lexsort((found.version, found.start_s))
+            starts = found.start_s[order]
+            latest = order[(starts >= 0) & (starts != np.append(starts[1:], -1))]
+            yield devices[place], found.end_s[latest], found.register_wh[latest]
+
     def _nearest(self, devices: Sequence[str], choice: str, at_s: int, height: int) -> ReadingArrays:
         """Return the latest version of each device's chosen reading in the blocks up to `height`, or `NO_READING`."""
         if self._sheets:

@@ -1,4 +1,4 @@
-"""Starts the services that connect a node's chains: registration of regions, relays, and the interval engine."""
+"""Starts the services that connect a node's chains: registration of regions, relays, intervals and invoices."""
 
 from __future__ import annotations
 
@@ -21,6 +21,7 @@ from coordinator.node.between.escrow_reader import EscrowReader
 from coordinator.node.between.following import FollowedChain
 from coordinator.node.between.hub_blocks import HubBlocks
 from coordinator.node.between.interval_engine import SIGNATURE_CHANNEL, Duty, IntervalEngine, Post, RegionSeat
+from coordinator.node.between.invoicing import Invoicing
 from coordinator.node.between.mailbox import Mailboxes
 from coordinator.node.between.own_transactions import ForwardedTransactions, OwnTransactions
 from coordinator.node.between.registering import members_of, register
@@ -39,7 +40,7 @@ from coordinator.node.setup.metrics import NodeMetrics
 
 
 class Interregional:
-    """The services that connect one node's chains. A node without a hub has none."""
+    """The services that connect one node's chains. Without a hub, it only confirms invoices."""
 
     def __init__(
         self,
@@ -164,6 +165,9 @@ class Interregional:
                         tasks.create_task(relay.run())
             for engine in self._engines.values():
                 tasks.create_task(engine.run())
+            for host in self._hosts.values():
+                own = OwnTransactions(host, self._signer, self._name)
+                tasks.create_task(Invoicing(host, own, self._name, self._log).run())
             await asyncio.Event().wait()
 
     def _side(self, chain_id: bytes) -> Side:

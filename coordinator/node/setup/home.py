@@ -18,7 +18,7 @@ from __future__ import annotations
 import re
 import stat
 from codecs import BOM_UTF16_BE, BOM_UTF16_LE
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import closing
 from functools import lru_cache
 from pathlib import Path
@@ -264,6 +264,16 @@ def _values(node: yaml.Node, known: dict[int, int]) -> int:
     return known[id(node)]
 
 
+def _repeated_keys(node: yaml.Node | None) -> Iterator[yaml.Node]:
+    seen = set()
+    for part in node.value if isinstance(node, yaml.CollectionNode) else ():
+        key, value = part if isinstance(part, tuple) else (None, part)
+        if isinstance(key, yaml.ScalarNode):
+            yield from [key] if key.value in seen else []
+            seen.add(key.value)
+        yield from _repeated_keys(value)
+
+
 @lru_cache(16)
 def _composed(text: str) -> yaml.Node | None:
     """Return the YAML nodes of a text. The gateways of many regions read the same long `node.yaml`."""
@@ -271,8 +281,11 @@ def _composed(text: str) -> yaml.Node | None:
     return document
 
 
-def read_settings(path: Path, kind: type[_Settings]) -> _Settings:
-    """Read and check a YAML file. Raises ConfigurationError with the name of the faulty setting."""
+def read_settings(path: Path, kind: type[_Settings], *, refuse_repeats: bool = False) -> _Settings:
+    """Read and check a YAML file. Raises ConfigurationError with the name of the faulty setting.
+
+    If a key is repeated, its last value counts, unless `refuse_repeats` is given.
+    """
     try:
         data = path.read_bytes()
         # Windows PowerShell saves text as UTF-16.
@@ -280,6 +293,8 @@ def read_settings(path: Path, kind: type[_Settings]) -> _Settings:
         document = _composed(text) if kind is NodeSettings else yaml.compose(text, _Loader)
         if document is not None and _values(document, {}) > _VALUES_MAX:
             raise ConfigurationError(f"{path}: has over {_VALUES_MAX:,} values; use fewer aliases (*name)")
+        for key in _repeated_keys(document) if refuse_repeats else ():
+            raise ConfigurationError(f"{path}: line {key.start_mark.line + 1}: {key.value!r:.60} is repeated; keep one")
         content = None if document is None else _Loader("").construct_document(document)
     except OSError as error:
         raise ConfigurationError(f"{path}: {error.strerror}; check the path") from None

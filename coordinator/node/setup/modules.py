@@ -10,8 +10,10 @@ from importlib.metadata import entry_points
 
 from coordinator.day_ahead.board import DAY_AHEAD_HUB
 from coordinator.day_ahead.module import DAY_AHEAD
+from coordinator.economy.consent import CONSENT
 from coordinator.economy.contracts import CONTRACTS
 from coordinator.economy.origin import ORIGIN
+from coordinator.economy.supply.module import SUPPLY
 from coordinator.escrow.ledger.handlers import ESCROW_GROUP, ESCROW_HUB, ESCROW_REGION
 from coordinator.format2.predecessor import PREDECESSOR
 from coordinator.interval.chain.hub import INTERVAL_HUB
@@ -44,6 +46,8 @@ MODULES = (
     RECOVERY,
     CONTRACTS,
     ORIGIN,
+    SUPPLY,
+    CONSENT,
     DAY_AHEAD_HUB,
     DAY_AHEAD,
     PREDECESSOR,

@@ -5,11 +5,12 @@ from __future__ import annotations
 from coordinator.interval.chain.region.books import (
     RegionIntervals,
 )
-from coordinator.interval.conduct.meter_names import CHECK, FEEDER, parse_register_name
+from coordinator.interval.conduct.meter_names import CHECK, FEEDER, operator_key, parse_register_name
 from coordinator.ledger.errors import Rejected
 from coordinator.ledger.formats.envelope import PAYLOAD_MAX
 from coordinator.ledger.formats.messages import parse
 from coordinator.ledger.formats.records import checked_name
+from coordinator.ledger.machine.versions import VERSION_3, in_force
 from coordinator.ledger.machine.view import Context
 from protos.gridaccord.v1 import ledger_pb2 as pb
 
@@ -25,6 +26,10 @@ def check_meter_name(books: RegionIntervals, device: str, signer: str) -> None:
         resource = books.resource(parsed[0])
         owner = books.ties.owners().get(parsed[0]) if resource is None else resource.owner
         is_allowed, holder = signer == owner, f"the owner of a resource or tie-line named {parsed[0]}"
+        if resource is not None and in_force(books.context.view, VERSION_3):
+            is_allowed, holder = signer in (owner, books.parameters.operator), f"{holder}, or the grid's operator,"
+        elif owner is None:
+            is_allowed = books.context.view.get(operator_key(parsed[0], signer)) is not None
     else:
         return
     if not is_allowed:

@@ -1,0 +1,274 @@
+"""The ledger module for supply. Every chain has it from protocol version 3 on.
+
+Transactions  price_list     a supplier's tariffs (`PriceList`)
+              community      a community's terms, from its manager (`Community`)
+              hourly_shares  the shares of some members, from the manager (`Shares`)
+              connections    replaces the supplier's contracts for some connections (`Connections`)
+              invoice_month  asks for the invoices of a `Month`. Asking again corrects those that have become wrong
+              payments       records payments from outside (`Payments`)
+Agreement     connections    the same, where a meter operator or the manager of a community must agree
+Change        invoices       the validators confirm the usage of some customers (`Confirmed`)
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from dataclasses import dataclass, replace
+from typing import Annotated
+
+from coordinator.economy.supply.books import (
+    ACCOUNT,
+    COMMUNITY,
+    CONNECTION,
+    INVOICE,
+    ISSUED,
+    NAME,
+    PAYMENT,
+    PRICES,
+    RUN,
+    SHARES,
+    VALID,
+    SupplyBooks,
+    dated_key,
+    invoice_key,
+    key_of,
+    payment_key,
+)
+from coordinator.economy.supply.pricing import Pricing, Usage
+from coordinator.economy.supply.records import (
+    DAY_S,
+    Community,
+    Connection,
+    CustomerAccount,
+    HourlyShares,
+    Invoice,
+    Item,
+    Month,
+    Payment,
+    PriceList,
+    Run,
+    Supply,
+)
+from coordinator.interval.conduct.meter_names import operator_key
+from coordinator.ledger.errors import BooksBroken, Rejected
+from coordinator.ledger.formats.codec import Height, Record, Size
+from coordinator.ledger.formats.records import checked_name
+from coordinator.ledger.machine.readings import reading_rules
+from coordinator.ledger.machine.state import Module
+from coordinator.ledger.machine.versions import VERSION_3
+from coordinator.ledger.machine.view import Context, View
+
+SET_PRICES, SET_COMMUNITY, SET_SHARES, SET_CONNECTIONS = "price_list", "community", "hourly_shares", "connections"
+INVOICE_MONTH, ADD_PAYMENTS, INVOICES = "invoice_month", "payments", "invoices"
+AT_ONCE = 250
+"""The most entries in one transaction. This bounds the time that a block takes."""
+_RUN_MS = 600_000
+"""A run lapses if the validators confirm nothing for this long."""
+
+
+@dataclass(frozen=True, slots=True)
+class Shares(Record):
+    members: Annotated[tuple[HourlyShares, ...], Size(1, AT_ONCE)]
+
+
+@dataclass(frozen=True, slots=True)
+class Connections(Record):
+    """All contracts of `supplier` for some connections. Those of other suppliers stay."""
+
+    supplier: str
+    connections: Annotated[tuple[Connection, ...], Size(1, AT_ONCE)]
+
+
+@dataclass(frozen=True, slots=True)
+class Payments(Record):
+    payments: Annotated[tuple[Payment, ...], Size(1, AT_ONCE)]
+
+
+@dataclass(frozen=True, slots=True)
+class Confirmed(Record):
+    """The usage of some customers in a run. The run ends with the part that `is_last`."""
+
+    supplier: str
+    month: str
+    height: Height
+    usages: Annotated[tuple[Usage, ...], Size(0, AT_ONCE)]
+    is_last: bool
+
+
+def _idle_books(context: Context) -> SupplyBooks:
+    """Return the books. Raises Rejected while validators compute invoices, because all must see the same terms."""
+    books = SupplyBooks(context.records)
+    if run := books.open_run(context.block.time_ms):
+        raise Rejected("busy", f"the invoices of {run.supplier} for {run.month.name} are under way; try again later")
+    return books
+
+
+def _set_prices(context: Context, content: bytes) -> None:
+    prices, books = PriceList.decode(content), _idle_books(context)
+    known = books.price_list(context.signer)
+    if known is not None and known.currency != prices.currency and books.last_number(context.signer):
+        raise Rejected(
+            "other_currency", f"the accounts of {context.signer} are in {known.currency}; keep that currency"
+        )
+    for tariff in prices.tariffs:
+        if None in tariff.week():
+            raise Rejected("no_prices", f"tariff {tariff.name} has no price at some times; add a rate without limits")
+    context.records.put(dated_key(PRICES, context.signer, prices.from_s), content)
+
+
+def _set_community(context: Context, content: bytes) -> None:
+    community = Community.decode(content)
+    for one in (community, _idle_books(context).community(community.name) or community):
+        if one.manager != context.signer:
+            raise Rejected("not_manager", f"the community {one.name!r} belongs to {one.manager[:60]!r}")
+    context.records.put(dated_key(COMMUNITY, community.name, community.from_s), content)
+
+
+def _set_shares(context: Context, content: bytes) -> None:
+    books = _idle_books(context)
+    for one in Shares.decode(content).members:
+        if _manager_of(books, one.community) != context.signer:
+            raise Rejected("not_manager", f"{context.signer} does not manage the community {one.community!r}")
+        context.records.put(dated_key(SHARES, one.community, one.from_s) + one.meter.encode(), one.encode())
+
+
+def _manager_of(books: SupplyBooks, name: str) -> str:
+    community = books.community(name)
+    if community is None:
+        raise Rejected("no_community", f"there is no community {name!r}; send its terms first")
+    return community.manager
+
+
+def _set_connections(context: Context, content: bytes) -> None:
+    given, books, parties = Connections.decode(content), _idle_books(context), context.parties or (context.signer,)
+    if given.supplier not in parties:
+        raise Rejected("not_party", f"the supplier {given.supplier[:60]!r} must agree")
+    for connection in given.connections:
+        meter, known = checked_name(connection.meter), books.connection(connection.meter).supplies
+        for supply in connection.supplies:
+            if supply.supplier != given.supplier:
+                raise Rejected("not_party", f"{meter}: {given.supplier} can set only its own contracts")
+            if missing := [name for name in needed_consent(books, supply, known) if name not in parties]:
+                raise Rejected("not_party", f"{meter}: {missing[0][:60]!r} must agree; propose this as an agreement")
+            context.view.put(operator_key(meter, supply.operator), b"\x01")
+        others = [one for one in known if one.supplier != given.supplier]
+        for other in others:
+            if any(other.overlaps(one.from_s, one.until_s) for one in connection.supplies):
+                raise Rejected(
+                    "supplied", f"{meter}: {other.supplier} supplies it then; it must end its contract first"
+                )
+        supplies = tuple(sorted((*others, *connection.supplies), key=lambda one: one.from_s))
+        context.records.put(key_of(CONNECTION, meter), Connection(meter, supplies).encode())
+
+
+def needed_consent(books: SupplyBooks, supply: Supply, known: tuple[Supply, ...]) -> list[str]:
+    """Return who must agree to a contract besides its supplier. Nobody must agree to shorten a `known` one."""
+    if any(supply.is_part_of(one) for one in known):
+        return []
+    return [supply.operator, *([_manager_of(books, supply.community)] if supply.community else [])]
+
+
+def check_month(view: View, run: Run, now_s: int) -> None:
+    """Raise Rejected unless the validators can compute the invoices of a run."""
+    books, month, rules = SupplyBooks.of(view), run.month, reading_rules(view)
+    if month.until_s > now_s + rules.early_limit_s:
+        raise Rejected("too_early", f"{month.name} is not over; wait until it is")
+    if month.from_s - DAY_S < now_s - rules.late_limit_s:
+        days = rules.late_limit_s // DAY_S
+        raise Rejected("too_late", f"{month.name} is final: this chain keeps readings for {days} days (late_limit_s)")
+    pricing = Pricing(books, run)
+    own = [
+        one for _, one in books.supplies() if one.supplier == run.supplier and one.overlaps(month.from_s, month.until_s)
+    ]
+    for tariff, community in sorted({(one.tariff, one.community) for one in own}):
+        pricing.price_of(Item.FROM_GRID, tariff)
+        if community:
+            pricing.price_of(Item.FROM_COMMUNITY, community)
+
+
+def _invoice_month(context: Context, content: bytes) -> None:
+    block = context.block
+    run = Run(context.signer, Month.decode(content), block.height, block.time_ms + _RUN_MS)
+    check_month(_idle_books(context).records.view, run, block.time_ms // 1000)
+    context.records.put(RUN, run.encode())
+
+
+def _issue(context: Context, content: bytes) -> None:
+    part, books, now_ms = Confirmed.decode(content), SupplyBooks(context.records), context.block.time_ms
+    run = books.open_run(now_ms)
+    if run is None or (run.supplier, run.month.name, run.height) != (part.supplier, part.month, part.height):
+        raise Rejected("no_run", "these invoices are not asked for any more")
+    pricing = Pricing(books, run)
+    for usage in part.usages:
+        for invoice in pricing.documents(usage, books.last_number(run.supplier) + 1, now_ms // 1000):
+            _add(books, invoice)
+    if part.is_last:
+        context.records.delete(RUN)
+    else:
+        context.records.put(RUN, replace(run, until_ms=now_ms + _RUN_MS).encode())
+
+
+def _add(books: SupplyBooks, invoice: Invoice) -> None:
+    records, supplier, customer, number = books.records, invoice.supplier, invoice.customer, invoice.number
+    records.put(invoice_key(supplier, customer, number), invoice.encode())
+    records.put(key_of(ISSUED, supplier), number.to_bytes(4))
+    if invoice.cancels:
+        records.delete(key_of(VALID, supplier, invoice.month, customer))
+    else:
+        records.put(key_of(VALID, supplier, invoice.month, customer), number.to_bytes(4))
+    _book(books, supplier, customer, CustomerAccount(invoiced=invoice.total))
+
+
+def _book(books: SupplyBooks, supplier: str, customer: str, more: CustomerAccount) -> None:
+    known = books.account(supplier, customer)
+    changed = CustomerAccount(known.invoiced + more.invoiced, known.paid + more.paid)
+    books.records.put(key_of(ACCOUNT, supplier, customer), changed.encode())
+
+
+def _add_payments(context: Context, content: bytes) -> None:
+    books = SupplyBooks(context.records)
+    for payment in Payments.decode(content).payments:
+        key = payment_key(context.signer, payment)
+        known = context.records.find(key, Payment)
+        if known is None:
+            context.records.put(key, payment.encode())
+            _book(books, context.signer, payment.customer, CustomerAccount(paid=payment.amount))
+        elif known != payment:
+            problem = f"the payment {payment.reference!r} of {payment.customer} is recorded with another date or amount"
+            raise Rejected("exists", f"{problem}; restore it, and add the difference with a new reference")
+
+
+def _check(view: View) -> None:
+    """Raise BooksBroken unless each account is the sum of its invoices, credit notes and payments."""
+    records, invoiced, paid = SupplyBooks.of(view).records, Counter[bytes](), Counter[bytes]()
+    for _, value in records.items(INVOICE):
+        invoice = Invoice.decode(value)
+        invoiced[key_of(ACCOUNT, invoice.supplier, invoice.customer)] += invoice.total
+        if invoice.total != invoice.vat + sum(line.amount for line in invoice.lines):
+            raise BooksBroken(f"{NAME}: invoice {invoice.number} of {invoice.supplier} is not the sum of its lines")
+    for key, value in records.items(PAYMENT):
+        supplier, payment = key[len(PAYMENT) :].partition(b"\0")[0].decode(), Payment.decode(value)
+        paid[key_of(ACCOUNT, supplier, payment.customer)] += payment.amount
+    accounts = {key: CustomerAccount.decode(value) for key, value in records.items(ACCOUNT)}
+    for key in sorted({*accounts, *invoiced, *paid}):
+        if accounts.get(key) != CustomerAccount(invoiced[key], paid[key]):
+            raise BooksBroken(f"{NAME}: {key.decode()!r} differs from its invoices, credit notes and payments")
+
+
+_HANDLERS = {
+    SET_PRICES: _set_prices,
+    SET_COMMUNITY: _set_community,
+    SET_SHARES: _set_shares,
+    SET_CONNECTIONS: _set_connections,
+    INVOICE_MONTH: _invoice_month,
+    ADD_PAYMENTS: _add_payments,
+}
+SUPPLY = Module(
+    name=NAME,
+    handlers=_HANDLERS,
+    agreements={SET_CONNECTIONS: _set_connections},
+    changes={INVOICES: _issue},
+    check=_check,
+    since=dict.fromkeys((*_HANDLERS, INVOICES), VERSION_3),
+    dated=(INVOICE, PAYMENT, VALID, SHARES),
+)
