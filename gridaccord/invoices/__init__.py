@@ -1,0 +1,8 @@
+"""`gridaccord invoice`: brings a folder of customers, tariffs and meter files to a chain, which issues the invoices.
+
+tariffs    reads tariffs.yaml, and the files with hourly shares
+customers  reads customers.csv and payments.csv
+validator  runs the only validator of a folder's ledger inside this process
+ledger     finds or creates the ledger of a folder, and sends transactions to it
+terms      the transactions that make the chain's terms match the files
+"""

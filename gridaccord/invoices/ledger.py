@@ -1,0 +1,217 @@
+"""Finds or creates the ledger of an invoice folder, and sends transactions to it.
+
+`ledger/` in the folder is a consortium of one organization, as `gridaccord init` writes it. If a consortium's node
+keeps the ledger instead, `ledger.yaml` names that node's folder and the chain.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import shutil
+import time
+from collections.abc import AsyncIterator, Iterator, Sequence
+from contextlib import AsyncExitStack, ExitStack, asynccontextmanager, closing, contextmanager
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from pathlib import Path
+
+import yaml
+
+from coordinator.consensus.header import decode_header
+from coordinator.economy.supply.books import SupplyBooks
+from coordinator.economy.supply.records import DAY_S
+from coordinator.ledger.machine.genesis import Genesis
+from coordinator.ledger.machine.versions import VERSION_3, in_force
+from coordinator.ledger.machine.view import View
+from coordinator.ledger.storage.database import open_database
+from coordinator.ledger.storage.files import lock_file
+from coordinator.node.network.client import Client
+from coordinator.node.network.node_calls import NodeCalls
+from coordinator.node.setup.consortium import Consortium, ConsortiumChain, create_consortium, unfinished
+from coordinator.node.setup.home import File, Home, Strict, read_settings
+from coordinator.node.setup.members import Organization
+from gridaccord.invoices.tariffs import TARIFFS
+from gridaccord.invoices.validator import OwnValidator, own_validator
+from gridaccord.results.run_ledgers import LEDGER, reading, region_ledgers, stored_view
+from gridaccord_base.errors import GridAccordError
+from protos.gridaccord.v1 import service_pb2 as pb
+
+OWN_LEDGER, ELSEWHERE, SUPPLIER, CHAIN = "ledger", "ledger.yaml", "supplier", "invoices"
+_YEAR_S = 366 * DAY_S
+_LIMITS = {"late_limit_s": str(30 * _YEAR_S), "early_limit_s": str(10 * _YEAR_S)}
+"""The folder keeps all readings. Its only clock is that of its keeper, so it refuses none for their time."""
+_EPOCH_BLOCKS, _CERTIFICATE_DAYS = 600, 3650
+_LOCK_WAIT_S, _POLL_S = 10.0, 0.05
+
+
+class InvoiceError(GridAccordError):
+    """Invoices cannot be made. The message says why, and what to do."""
+
+
+class Place(Strict):
+    """The content of `ledger.yaml`: a node's folder, relative to the invoice folder, and a chain that it validates."""
+
+    node: File
+    chain: str
+
+
+@dataclass(frozen=True)
+class Ledger:
+    """An open ledger. `view` always shows its latest final state."""
+
+    home: Path
+    path: Path
+    view: View
+    calls: NodeCalls | OwnValidator
+
+    @property
+    def supplier(self) -> str:
+        return self.calls.organization
+
+    @property
+    def genesis(self) -> Genesis:
+        return self.calls.genesis
+
+    @property
+    def books(self) -> SupplyBooks:
+        return SupplyBooks.of(self.view)
+
+    def last_block(self) -> tuple[int, int]:
+        """Return the height and the time, in milliseconds, of the last block."""
+        with reading(self.path) as connection:
+            header = decode_header(connection.execute("SELECT header FROM blocks ORDER BY height DESC").fetchone()[0])
+        return header.height, header.time_ms
+
+    async def submit(self, requests: Sequence[tuple[str, bytes]]) -> None:
+        """Send transactions, each a kind and a content, and wait until this ledger has them. Raises InvoiceError."""
+        for request in requests:
+            reply = await self.calls.send(*request)
+            if reply.code:
+                raise InvoiceError(reply.detail or reply.code)
+            deadline = time.monotonic() + 6 * _LOCK_WAIT_S
+            while self.last_block()[0] < reply.height:
+                if time.monotonic() > deadline:
+                    raise InvoiceError(
+                        f"{self.home} lacks block {reply.height:,}; let its node catch up, and try again"
+                    )
+                await asyncio.sleep(_POLL_S)
+
+    async def until_idle(self) -> None:
+        """Wait until the validators have issued the invoices that were asked for, or the request has lapsed."""
+        while self.books.open_run(max(self.last_block()[1], int(time.time() * 1000) - 60_000)):
+            await asyncio.sleep(_POLL_S)
+
+
+def is_invoice_folder(folder: Path) -> bool:
+    return (folder / TARIFFS).is_file()
+
+
+def place_of(folder: Path) -> tuple[Path, str]:
+    """Return the folder of the node that keeps an invoice folder's ledger, and the name of the chain."""
+    if not (folder / ELSEWHERE).exists():
+        return folder / OWN_LEDGER / SUPPLIER, CHAIN
+    place = read_settings(folder / ELSEWHERE, Place)
+    return folder / place.node, place.chain
+
+
+def ledger_path(folder: Path) -> Path:
+    """Return the ledger's file, which may not exist yet."""
+    home, chain = place_of(folder)
+    return home / "chains" / chain / LEDGER
+
+
+def supplier_of(folder: Path) -> str:
+    """Return the participant who issues a folder's invoices. Raises ConfigurationError if it has no ledger yet."""
+    return Home(place_of(folder)[0]).settings.organization
+
+
+def use_node(folder: Path, node: Path, chain: str = "") -> None:
+    """Let a folder remember that a consortium's node keeps its ledger. Raises InvoiceError, ConfigurationError."""
+    home = Home(node)
+    validated = [one.name for one in home.settings.chains]
+    choices = [chain] if chain else [file.parent.name for file in region_ledgers(home)] or validated
+    if len(choices) != 1 or choices[0] not in validated:
+        raise InvoiceError(f"give --chain with one of the chains that {node} validates: {', '.join(validated)}")
+    known, wanted = ledger_path(folder), home.chain_folder(choices[0]) / LEDGER
+    if known.exists() and known.resolve() != wanted.resolve():
+        raise InvoiceError(
+            f"the invoices of {folder} are in {known}; leave out --node, or copy the files to a new folder"
+        )
+    if not known.exists():
+        place = {"node": os.path.relpath(node.resolve(), folder.resolve()), "chain": choices[0]}
+        (folder / ELSEWHERE).write_text(yaml.safe_dump(place, allow_unicode=True), encoding="utf-8")
+
+
+@asynccontextmanager
+async def open_ledger(folder: Path) -> AsyncIterator[Ledger]:
+    """Open a folder's ledger for writing, and create it if there is none. Raises InvoiceError, StoreError."""
+    async with AsyncExitStack() as stack:
+        stack.enter_context(await _turn(folder))
+        (home_path, chain), is_own = place_of(folder), not (folder / ELSEWHERE).exists()
+        if is_own and not (folder / OWN_LEDGER).exists():
+            _create(folder)
+        home, calls = Home(home_path), None
+        if is_own and not home.settings.peers and not _is_locked(home.chain_folder(chain) / "sign.guard"):
+            calls = await stack.enter_async_context(own_validator(home, chain))
+        path = ledger_path(folder)
+        ledger_calls = calls or await _node_calls(stack, home, chain)
+        view = stored_view(stack.enter_context(closing(open_database(path, read_only=True))))
+        if not in_force(view, VERSION_3):
+            raise InvoiceError(f"the chain {chain} has no invoices yet; its validators must signal version {VERSION_3}")
+        yield Ledger(home_path, path, view, ledger_calls)
+
+
+async def _node_calls(stack: AsyncExitStack, home: Home, chain: str) -> NodeCalls:
+    # The work reads this node's ledger, so fail at once if the node does not run.
+    async with Client(home.settings.listen, home.credentials("gateway")) as client:
+        await client.call("GetStatus", pb.StatusRequest())
+    calls = NodeCalls(home.path, chain)
+    stack.push_async_callback(calls.close)
+    return calls
+
+
+def _create(folder: Path) -> None:
+    if any((folder / "invoices").glob("*")):
+        problem = f"{folder} has invoices, but its ledger is missing, so their numbers would be used again"
+        raise InvoiceError(f"{problem}; restore {folder / OWN_LEDGER}, or move {folder / 'invoices'} away")
+    consortium = Consortium(
+        name=CHAIN,
+        organizations=(Organization(name=SUPPLIER, address="127.0.0.1:7101"),),
+        chains=(ConsortiumChain(name=CHAIN, epoch_length=_EPOCH_BLOCKS, parameters=_LIMITS),),
+        certificate_days=_CERTIFICATE_DAYS,
+    )
+    shutil.rmtree(unfinished(folder / OWN_LEDGER), ignore_errors=True)
+    create_consortium(consortium, folder / OWN_LEDGER, datetime.now(UTC))
+
+
+@contextmanager
+def _locked(path: Path) -> Iterator[None]:
+    handle = os.open(path, os.O_RDONLY)
+    try:
+        lock_file(handle)
+        yield
+    finally:
+        os.close(handle)
+
+
+def _is_locked(path: Path) -> bool:
+    try:
+        with _locked(path):
+            return False
+    except (BlockingIOError, FileNotFoundError) as error:
+        return isinstance(error, BlockingIOError)
+
+
+async def _turn(folder: Path) -> ExitStack:
+    """Lock a folder against other commands. Wait a few seconds for one that runs."""
+    deadline, stack = time.monotonic() + _LOCK_WAIT_S, ExitStack()
+    while True:
+        try:
+            stack.enter_context(_locked(folder))
+        except BlockingIOError:
+            if time.monotonic() > deadline:
+                raise InvoiceError(f"another command works on {folder}; wait until it has finished") from None
+            await asyncio.sleep(_POLL_S)
+        else:
+            return stack

@@ -1,0 +1,119 @@
+"""The transactions that make a chain's terms of supply match the files of a folder. What it has is not sent again."""
+
+from __future__ import annotations
+
+import time
+from collections import defaultdict
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
+from pathlib import Path
+from typing import TypeVar
+
+from coordinator.economy.supply.books import SupplyBooks, payment_key
+from coordinator.economy.supply.module import (
+    ADD_PAYMENTS,
+    AT_ONCE,
+    SET_COMMUNITY,
+    SET_CONNECTIONS,
+    SET_PRICES,
+    SET_SHARES,
+    Connections,
+    Payments,
+    Shares,
+    needed_consent,
+)
+from coordinator.economy.supply.records import Connection, Month, Payment, Supply
+from coordinator.ledger.machine.agreements import OPEN_MAX_MS, Agreement, proposals
+from coordinator.ledger.machine.state import PROPOSE
+from gridaccord.invoices.ledger import InvoiceError, Ledger
+from gridaccord.invoices.tariffs import TariffFile, read_shares
+
+Request = tuple[str, bytes]
+_T = TypeVar("_T")
+
+
+def _parts(entries: Sequence[_T]) -> Iterator[tuple[_T, ...]]:
+    return (tuple(entries[first : first + AT_ONCE]) for first in range(0, len(entries), AT_ONCE))
+
+
+def new_prices(books: SupplyBooks, supplier: str, tariffs: TariffFile, month: Month) -> list[Request]:
+    """Return the price list and the communities that differ from those of the month."""
+    at_s = month.from_s
+    pairs = [
+        (SET_PRICES, tariffs.price_list(at_s), books.price_list(supplier, at_s)),
+        *(
+            (SET_COMMUNITY, tariffs.community(name, supplier, at_s), books.community(name, at_s))
+            for name in tariffs.communities
+        ),
+    ]
+    # Each month gets its own entries, so that a change of one month never reaches another one.
+    return [(kind, wanted.encode()) for kind, wanted, known in pairs if wanted != known]
+
+
+def new_shares(
+    books: SupplyBooks, folder: Path, tariffs: TariffFile, supplies: Mapping[str, Sequence[Supply]], month: Month
+) -> list[Request]:
+    """Return the hourly shares that the chain lacks. Raises GridError."""
+    everybody = [*books.supplies(), *((meter, one) for meter, own in supplies.items() for one in own)]
+    found = []
+    for name, community in tariffs.communities.items():
+        members = {meter for meter, supply in everybody if supply.community == name}
+        if community.shares is not None and members:
+            found += read_shares(folder / community.shares, name, members, month, tariffs.time_zone)
+    new = [one for one in found if one != books.hourly_shares(one.community, one.meter, one.from_s)]
+    return [(SET_SHARES, Shares(part).encode()) for part in _parts(new)]
+
+
+def new_payments(books: SupplyBooks, supplier: str, payments: Sequence[Payment]) -> list[Request]:
+    new = [one for one in payments if books.records.get(payment_key(supplier, one)) != one.encode()]
+    return [(ADD_PAYMENTS, Payments(part).encode()) for part in _parts(new)]
+
+
+def changed_connections(books: SupplyBooks, supplier: str, listed: Mapping[str, Sequence[Supply]]) -> list[Connection]:
+    """Return the supplier's connections whose contracts differ from the listed ones.
+
+    A customer who has left the list keeps its contracts until the end of its last invoice, unless others replace them.
+    """
+    known, customers = defaultdict[str, list[Supply]](list), {one.customer for own in listed.values() for one in own}
+    for meter, supply in books.supplies():
+        if supply.supplier == supplier:
+            known[meter].append(supply)
+
+    def kept(meter: str, supply: Supply) -> Iterator[Supply]:
+        invoiced_s = max((one.until_s for one in books.invoices(supplier, supply.customer)), default=0)
+        following_s = (one.from_s for one in listed.get(meter, ()) if one.until_s > supply.from_s)
+        if (until_s := min(supply.until_s, invoiced_s, *following_s)) > supply.from_s:
+            yield replace(supply, until_s=until_s)
+
+    found = []
+    for meter in sorted({*known, *listed}):
+        former = (part for one in known[meter] if one.customer not in customers for part in kept(meter, one))
+        wanted = sorted((*former, *listed.get(meter, ())), key=lambda one: one.from_s)
+        if wanted != known[meter]:
+            found.append(Connection(meter, tuple(wanted)))
+    return found
+
+
+async def send_connections(ledger: Ledger, connections: Sequence[Connection]) -> None:
+    """Send contracts. Raises InvoiceError if some wait for the consent of a meter operator or a community."""
+    by_parties, books, me = defaultdict[tuple[str, ...], list[Connection]](list), ledger.books, ledger.supplier
+    for one in connections:
+        known = books.connection(one.meter).supplies
+        parties = {me, *(name for supply in one.supplies for name in needed_consent(books, supply, known))}
+        by_parties[tuple(sorted(parties))].append(one)
+    waiting = []
+    for parties, own in by_parties.items():
+        for content in (Connections(me, part).encode() for part in _parts(own)):
+            if parties == (me,):
+                await ledger.submit([(SET_CONNECTIONS, content)])
+                continue
+            proposed = (one.agreement for one in proposals(ledger.view).values())
+            agreement = next((one for one in proposed if (one.kind, one.content) == (SET_CONNECTIONS, content)), None)
+            if agreement is None:
+                agreement = Agreement(parties, int(time.time() * 1000) + OPEN_MAX_MS // 3, SET_CONNECTIONS, content)
+                await ledger.submit([(PROPOSE, agreement.encode())])
+            waiting.append(f"{' and '.join(name for name in parties if name != me)} must accept {agreement.id.hex()}")
+    if waiting:
+        raise InvoiceError(
+            f"new contracts need consent: {'; '.join(waiting)} with `gridaccord contract accept`; then run this again"
+        )

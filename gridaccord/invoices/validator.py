@@ -1,0 +1,76 @@
+"""Runs the only validator of a folder's ledger inside this process. It is a node's own code, without a network."""
+
+from __future__ import annotations
+
+import asyncio
+import io
+from collections.abc import AsyncIterator, Sequence
+from contextlib import asynccontextmanager
+
+from coordinator.ledger.errors import InvalidReadings
+from coordinator.ledger.formats.meter_batch import MeterBatch
+from coordinator.ledger.machine.handlers import READINGS
+from coordinator.ledger.storage.keys import load_key
+from coordinator.node.api.submitting import reply_of
+from coordinator.node.between.invoicing import Invoicing
+from coordinator.node.between.own_transactions import OwnTransactions
+from coordinator.node.chain.host import ChainHost
+from coordinator.node.network.waiting import first_error
+from coordinator.node.setup.errors import CallFailed
+from coordinator.node.setup.home import Home, Pace
+from coordinator.node.setup.log import Log
+from coordinator.node.setup.members import validator_of
+from coordinator.node.setup.metrics import ChainMetrics, NodeMetrics
+from protos.gridaccord.v1 import service_pb2 as pb
+
+_ALONE = Pace(delay_ms=60_000)
+"""Nobody waits for this validator, so no block may time out while the process is busy with files."""
+
+
+class OwnValidator:
+    """The calls of `NodeCalls` that imports and invoices need, answered by a validator in this process."""
+
+    def __init__(self, home: Home, host: ChainHost, as_validator: OwnTransactions) -> None:
+        self.organization, self.genesis = home.settings.organization, host.genesis
+        self._host, self._as_validator = host, as_validator
+        self._own = OwnTransactions(host, load_key(home.path / "keys" / "participant.key"), self.organization)
+
+    async def send(self, kind: str, content: bytes) -> pb.SubmitReply:
+        return reply_of(await self._own.submit(kind, content))
+
+    async def send_together(self, requests: Sequence[tuple[str, bytes]]) -> Sequence[pb.SubmitReply]:
+        return await asyncio.gather(*(self.send(*request) for request in requests))
+
+    async def send_all(self, requests: Sequence[tuple[str, bytes]]) -> pb.SubmitReply:
+        return (await self.send_together(requests))[-1]
+
+    async def deliver(self, batch: MeterBatch) -> pb.SubmitReply:
+        try:
+            wanted = await self._host.batches.accept(batch.encode(), ())
+        except InvalidReadings as error:
+            raise CallFailed(str(error), is_invalid=True, refusal=error.refusal) from None
+        return reply_of(await self._as_validator.submit(READINGS, wanted.commitment.SerializeToString()))
+
+
+@asynccontextmanager
+async def own_validator(home: Home, chain: str) -> AsyncIterator[OwnValidator]:
+    """Run a chain's validator while the block of code runs. Raises StoreError."""
+    signer, name, log = load_key(home.validator_key), validator_of(home.settings.organization), Log(io.StringIO())
+    metrics = ChainMetrics(NodeMetrics(), chain)
+    host = ChainHost(home.genesis(chain), _ALONE, signer, home.chain_folder(chain), *[_to_nobody] * 3, metrics, log)
+    await host.open()
+    own = OwnTransactions(host, signer, name)
+    try:
+        async with asyncio.TaskGroup() as tasks:
+            running = tasks.create_task(host.run()), tasks.create_task(Invoicing(host, own, name, log).run())
+            yield OwnValidator(home, host, own)
+            for task in running:
+                task.cancel()
+    except BaseExceptionGroup as group:
+        raise first_error(group) from None
+    finally:
+        await host.close()
+
+
+def _to_nobody(*_: object) -> None:
+    """Drop a message, because the validator has no peers."""
