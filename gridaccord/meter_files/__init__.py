@@ -1,12 +1,15 @@
 """Reads the files in which utilities keep meter data. Nothing here knows about ledgers or keys.
 
 series        the options of a reader, and its result
+parts         adds up the rates or channels of a meter
+words         the words with which files name their columns and rows
 units         finds the unit in the name of a column
 columns       finds the columns with times, meters and values in a table
 tabular       tables of registers or interval values
-nem12         the Australian format NEM12
+nem12         the Australian formats NEM12 and NEM13
 green_button  the North American format Green Button (ESPI)
 reader        recognizes the format of a file and reads it
+formats       what a folder remembers about its files
 log           the current value in a table that another program keeps writing
 forecast      the power that a device expects in each interval
 """

@@ -7,6 +7,7 @@ The reading type gives the unit, the power of ten and the direction. Times are U
 from __future__ import annotations
 
 import io
+import math
 from collections import Counter, defaultdict
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -28,9 +29,11 @@ from topology.errors import GridError
 from topology.validation import counted
 
 _WATT_HOURS = "72"
-_ELECTRICITY = ("0", "1", "2")
+_ELECTRICITY = ("0", "1", "2", "26")
+"""The commodities: not stated, and electricity metered at the secondary, primary or transmission level."""
 _KINDS: dict[str, Kind] = {"1": "register", "3": "register", "9": "register", "4": "interval"}
 _DIRECTIONS: dict[str, Direction | None] = {"0": None, "1": "withdrawn", "19": "injected"}
+_DECISIVE = ("uom", "commodity", "flowDirection", "accumulationBehaviour")
 _NET = "4"
 _NET_SIGNS: dict[Direction, int] = {"withdrawn": 1, "injected": -1}
 _MEASURED = frozenset({"0", "14", "17", "18", "19"})
@@ -39,7 +42,8 @@ _LATEST_S = 2**33
 _ASK = "download the complete Green Button file again"
 
 _Reading = tuple[int, int, float, int]
-"""Start, duration, value, and whether it is an estimate. A duration of 0 and an estimate of -1 mean not given."""
+"""Start, duration, value, and whether it is an estimate. Not given are a start or an estimate of -1, a duration of 0,
+and a value of NaN."""
 
 
 @dataclass(eq=False)
@@ -88,7 +92,8 @@ def read_green_button(text: str, source: str, form: MeterFormat) -> MeterFile:
         feed = _Feed(_entries(text))
         readings: dict[_Entry, list[_Reading]] = defaultdict(list)
         for block in feed.of_kind["IntervalBlock"]:
-            readings[feed.parent(block, "MeterReading")] += block.readings
+            owner = feed.parent(block, "MeterReading")
+            readings[owner] += _timed(block, feed.linked("ReadingType", owner.related).fields)
         return _series(feed, readings, source, form)
     except GridError:
         raise
@@ -103,6 +108,11 @@ def _entries(text: str) -> Iterator[_Entry]:
         if element.tag == "IntervalReading":
             readings.append(_reading(element))
             element.clear()
+        elif element.tag == "IntervalBlock":
+            # An entry may have several blocks, and a reading without a time follows the start of its own block.
+            first = len(readings) - len(element.findall("IntervalReading"))
+            if readings[first:] and readings[first][0] < 0:
+                readings[first] = int(element.findtext("interval/start", "")), *readings[first][1:]
         elif element.tag == "entry" and (resource := element.find("content/*")) is not None:
             own, up, related = (
                 [link.get("href", "").rstrip("/") for link in element.findall("link") if link.get("rel") == relation]
@@ -116,14 +126,24 @@ def _entries(text: str) -> Iterator[_Entry]:
 
 
 def _reading(element: Element) -> _Reading:
-    period, value = element.find("timePeriod"), element.findtext("value")
-    if period is None or not value:
-        raise ValueError("an IntervalReading has no timePeriod or no value")
-    start_s, duration_s = int(period.findtext("start", "")), int(period.findtext("duration", "0"))
-    if not 0 <= start_s <= start_s + duration_s < _LATEST_S:
-        raise ValueError(f"{start_s} and {duration_s} are not a start and a duration in seconds")
+    start_s = int(element.findtext("timePeriod/start", "-1"))
+    duration_s, value = int(element.findtext("timePeriod/duration", "0")), element.findtext("value", "").strip()
     qualities = {(one.text or "").strip() for one in element.iter("quality")}
-    return start_s, duration_s, float(value), int(not qualities <= _MEASURED) if qualities else -1
+    return start_s, duration_s, float(value or "nan"), int(not qualities <= _MEASURED) if qualities else -1
+
+
+def _timed(block: _Entry, fields: dict[str, str]) -> Iterator[_Reading]:
+    """Yield the readings of a block. One without a start follows the previous one."""
+    length_s, next_s = int(fields.get("intervalLength", 0)), -1
+    is_register = _KINDS.get(fields.get("accumulationBehaviour", "")) == "register"
+    for start_s, duration_s, value, estimate in block.readings:
+        from_s = next_s if start_s == -1 else start_s
+        if not 0 <= from_s <= from_s + duration_s < _LATEST_S:
+            raise ValueError(f"{from_s} and {duration_s} are not a start and a duration in seconds")
+        if is_register and start_s == -1:
+            raise ValueError("an IntervalReading of a register has no timePeriod")
+        yield from_s, duration_s, value, estimate
+        next_s = from_s + (duration_s or length_s)
 
 
 def _series(feed: _Feed, readings: dict[_Entry, list[_Reading]], source: str, form: MeterFormat) -> MeterFile:
@@ -132,7 +152,7 @@ def _series(feed: _Feed, readings: dict[_Entry, list[_Reading]], source: str, fo
 
     uses = Counter(address.rpartition("/")[2] for address in {one.address for one in feed.of_kind["UsagePoint"]})
     parts: dict[Channel, list[Values]] = defaultdict(list)
-    skipped = []
+    skipped, missing = [], 0
     for owner, rows in readings.items():
         point, fields = feed.parent(owner, "UsagePoint"), feed.linked("ReadingType", owner.related).fields
         short = point.address.rpartition("/")[2]
@@ -141,14 +161,17 @@ def _series(feed: _Feed, readings: dict[_Entry, list[_Reading]], source: str, fo
         kind = (form.kind or "interval") if accumulation == "0" else _KINDS.get(accumulation)
         is_energy = fields.get("uom") == _WATT_HOURS and fields.get("commodity", "0") in _ELECTRICITY
         if not (is_energy and kind and (flow in _DIRECTIONS or (flow, kind) == (_NET, "interval"))):
-            skipped.append(f"{meter} with uom {fields.get('uom')} and flowDirection {flow}")
-        elif rows:
-            parts[Channel(meter, "net" * (flow == _NET), _DIRECTIONS.get(flow), kind)].append(
-                _values(rows, fields, kind)
-            )
+            stated = (f"{name} {fields[name]}" for name in _DECISIVE if name in fields)
+            skipped.append(f"{meter} with {' and '.join(stated)}")
+        elif given := [row for row in rows if not math.isnan(row[2])]:
+            missing += len(rows) - len(given)
+            channel = Channel(meter, "net" * (flow == _NET), _DIRECTIONS.get(flow), kind)
+            parts[channel].append(_values(given, fields, kind))
     series: list[MeterSeries] = []
     for channel, some in parts.items():
-        values = Values._make(map(np.concatenate, zip(*some, strict=True)))
+        values = _one_resolution(some, form.interval_s)
+        if others := sum(len(one.places) for one in some) - len(values.places):
+            skipped.append(f"{others} of {channel.meter} that repeat others at another resolution")
         if not channel.name:
             series.append(series_of(channel, values, error))
         elif any(channel._replace(name="", direction=direction) in parts for direction in _NET_SIGNS):
@@ -157,7 +180,24 @@ def _series(feed: _Feed, readings: dict[_Entry, list[_Reading]], source: str, fo
             for direction, sign in _NET_SIGNS.items():
                 side = values._replace(energy_wh=np.maximum(sign * values.energy_wh, 0))
                 series.append(series_of(channel._replace(direction=direction), side, error))
-    return MeterFile(tuple(series), (counted("ignored readings", skipped),) if skipped else ())
+    warnings = [counted("ignored readings", skipped)] if skipped else []
+    warnings += [f"readings without a value, which stay gaps: {missing}"] if missing else []
+    return MeterFile(tuple(series), tuple(warnings))
+
+
+def _one_resolution(parts: list[Values], wanted_s: int | None) -> Values:
+    """Return the readings of the wanted or else the finest resolution. Other resolutions only fill its gaps."""
+    by_length: dict[int, list[Values]] = defaultdict(list)
+    for part in parts:
+        by_length[int(np.median(part.end_s - part.start_s))].append(part)
+    kept: list[Values] = []
+    for length_s in sorted(by_length, key=lambda length_s: (length_s != wanted_s, length_s)):
+        values = Values._make(map(np.concatenate, zip(*by_length[length_s], strict=True)))
+        for other in kept:
+            ended = np.searchsorted(np.sort(other.end_s), values.start_s, "right")
+            values = values.only(ended == np.searchsorted(np.sort(other.start_s), values.end_s))
+        kept.append(values)
+    return Values._make(map(np.concatenate, zip(*kept, strict=True)))
 
 
 def _values(rows: list[_Reading], fields: dict[str, str], kind: Kind) -> Values:

@@ -212,6 +212,6 @@ class Log:
         # Only the sum matters, so the intervals need no length.
         form = replace(self._form, stamp="start", interval_s=1)
         found = read_tabular(self._table.only(self._table.lines != self._open_line), form).series
-        if len(found) != 1:
+        if len({one.part_of or one.channel for one in found}) != 1 or len({one.meter for one in found}) != 1:
             raise self._ask(f"has {len(found)} series of values", "meter_column", "NAME, and choose one with meter")
-        return int(found[0].energy_wh.sum())
+        return sum(int(one.energy_wh.sum()) for one in found)

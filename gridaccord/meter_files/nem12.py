@@ -1,7 +1,8 @@
-"""Reads NEM12, the format of the Australian Energy Market Operator (AEMO) for interval data.
+"""Reads NEM12 and NEM13, the formats of the Australian Energy Market Operator (AEMO) for meter data.
 
 A record 200 names a channel, a record 300 holds one day of it, and records 400 give the quality of parts of that day.
 Times are always ten hours ahead of UTC. The suffix E is energy that leaves the grid, and B is energy that enters it.
+In NEM13, a record 250 has the energy between two visits to a meter. Its direction E leaves the grid, and I enters it.
 """
 
 from __future__ import annotations
@@ -10,33 +11,39 @@ import csv
 import io
 import re
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import datetime
 
 import numpy as np
 from numpy.typing import NDArray
 
 from gridaccord.meter_files.series import WH_PER_UNIT, Channel, Direction, MeterFile, MeterSeries, Values, series_of
-from topology.arrays import FloatArray
+from topology.arrays import FloatArray, IntArray
 from topology.errors import GridError
 from topology.tables.numbers import CellError
 from topology.validation import counted
 
 _DIRECTIONS: dict[str, Direction] = {"E": "withdrawn", "B": "injected"}
-_ACTUAL, _NULL, _VARIABLE = "A", "N", "V"
+_VISITED_DIRECTIONS: dict[str, Direction] = {"E": "withdrawn", "I": "injected"}
+_ACTUAL, _ESTIMATE, _NULL, _VARIABLE = "A", "E", "N", "V"
 _QUALITY = re.compile(r"[AEFNSV]\d*")
 _SECONDS_PER_DAY = 86_400
-_ASK = "ask the sender for a complete NEM12 file"
+_ASK = "ask the sender for a complete file"
 _START = re.compile(r'^ *"?(?:100"?([,;\t]) ?"?NEM1[23]|200(,).*\s+300,\d{8},)', re.IGNORECASE | re.MULTILINE)
 
 
 @dataclass
 class _Day:
+    """The values of a record 300, or the only value of a record 250."""
+
     line: int
-    start_s: int
+    bounds_s: IntArray
     energy_wh: FloatArray
     qualities: NDArray[np.str_]
     updated: int
+    direction: Direction | None
+    suffixes: Sequence[str]
+    """The channels that the connection had at that time."""
 
 
 def is_nem(text: str) -> bool:
@@ -46,20 +53,38 @@ def is_nem(text: str) -> bool:
 
 def read_nem12(text: str, source: str, suffix: str | None) -> MeterFile:
     """Return the channels E and B, or only the channel with this suffix. Raises GridError."""
-    days: dict[tuple[str, str], list[_Day]] = {}
+    days: dict[Channel, list[_Day]] = {}
     skipped: dict[str, None] = {}
     for meter, name, day in _days(text, source):
-        is_wanted = name == suffix.upper() if suffix else name[:1] in _DIRECTIONS
+        is_wanted = name == suffix.upper() if suffix else day.direction is not None
         if is_wanted and not np.isnan(day.energy_wh).all():
-            days.setdefault((meter, name), []).append(day)
+            days.setdefault(Channel(meter, name, day.direction, "interval", ""), []).append(day)
         elif not suffix:
             skipped[f"{meter} {name}"] = None
     warnings = [counted("ignored channels, which are not energy E or B", list(skipped))] if skipped else []
     if lines := [str(day.line) for some in days.values() for day in some if _NULL in day.qualities]:
         warnings.append(counted("lines with missing values, which stay gaps", lines))
-    channels = {Channel(*key, _DIRECTIONS.get(key[1][0]), "interval"): some for key, some in days.items()}
-    series = (_series(channel, some, source) for channel, some in channels.items())
+    of_meter: dict[tuple[str, Direction | None], list[_Day]] = {}
+    for channel, some in days.items():
+        of_meter.setdefault((channel.meter, channel.direction), []).extend(some)
+    for channel, some in days.items():
+        some += _before_or_after(channel.name, some, of_meter[channel.meter, channel.direction])
+    series = (_series(channel, some, source) for channel, some in days.items())
     return MeterFile(tuple(filter(None, series)), tuple(warnings))
+
+
+def _before_or_after(suffix: str, own: Sequence[_Day], of_meter: Sequence[_Day]) -> list[_Day]:
+    """Return days without energy for the time in which a connection had other channels, but not this one."""
+    from_s, until_s = min(day.bounds_s[0] for day in own), max(day.bounds_s[-1] for day in own)
+    others = {
+        day.bounds_s[0]: day
+        for day in of_meter
+        if suffix not in day.suffixes and (day.bounds_s[-1] <= from_s or day.bounds_s[0] >= until_s)
+    }
+    return [
+        replace(day, energy_wh=np.zeros_like(day.energy_wh), qualities=np.full_like(day.qualities, _ACTUAL))
+        for day in others.values()
+    ]
 
 
 def _days(text: str, source: str) -> Iterator[tuple[str, str, _Day]]:
@@ -68,20 +93,22 @@ def _days(text: str, source: str) -> Iterator[tuple[str, str, _Day]]:
     assert start
     reader = csv.reader(io.StringIO(text, newline=None), delimiter=start[1] or start[2], skipinitialspace=True)
     details: list[str] = []
-    record, day = "", None
+    record, day, is_nem13 = "", None, False
     try:
         for cells in filter(any, ([cell.strip() for cell in row] for row in reader)):
             record = cells[0]
-            if record == "100" and cells[1].upper() != "NEM12":
-                raise CellError(f"{cells[1]} is not supported", "give NEM12, or a table of times and registers")
-            if record == "400" and day:
+            if record == "100":
+                is_nem13 = cells[1].upper() == "NEM13"
+            if record == "250" and is_nem13:
+                yield cells[1], cells[4].upper(), _visit(cells, reader.line_num)
+            elif record == "400" and day:
                 _mark(day, cells)
             elif record == "300" and details:
                 day = _day(cells, details, reader.line_num)
                 yield details[1], details[4].upper(), day
             elif record in ("100", "200", "900"):
                 details, day = cells if record == "200" else [], None
-            elif record != "500":
+            elif record not in ("500", "550"):
                 raise CellError(f"a record {record[:20]!r} cannot stand here", _ASK)
     except CellError as error:
         raise GridError(source, f"line {reader.line_num}", error.problem, error.remedy) from None
@@ -105,8 +132,34 @@ def _day(cells: Sequence[str], details: Sequence[str], line: int) -> _Day:
         raise CellError("a value is not a finite number", _ASK)
     start_s = int(datetime.fromisoformat(f"{cells[1]}T00+10").timestamp())
     qualities = np.array([quality[0] if cell else _NULL for cell in given])
-    version = int(updated.ljust(14, "0")) if re.fullmatch(r"\d{8,14}", updated) else 0
-    return _Day(line, start_s, values * WH_PER_UNIT.get(unit, np.nan), qualities, version)
+    bounds_s, energy_wh = start_s + 60 * minutes * np.arange(count + 1), values * WH_PER_UNIT.get(unit, np.nan)
+    direction = _DIRECTIONS.get(details[4][:1].upper())
+    return _Day(line, bounds_s, energy_wh, qualities, _version(updated), direction, _suffixes(details[2]))
+
+
+def _visit(cells: Sequence[str], line: int) -> _Day:
+    """Read the quantity of a record 250. Unlike its registers, it includes the meter's multiplier and any rollover."""
+    direction, quantity = _VISITED_DIRECTIONS.get(cells[7].upper()), float(cells[18])
+    bounds_s = np.array([_time_s(cells[9]), _time_s(cells[14])])
+    if direction is None or not np.isfinite(quantity) or bounds_s[0] >= bounds_s[1]:
+        raise CellError("the record needs a direction E or I, a quantity, and two times in their order", _ASK)
+    # Some senders give injected energy a minus sign. The quantity is measured only if both registers were read.
+    energy_wh = (abs(quantity) if direction == "injected" else quantity) * WH_PER_UNIT.get(cells[19].lower(), np.nan)
+    qualities = np.array([_ACTUAL if cells[10][:1] == cells[15][:1] == _ACTUAL else _ESTIMATE])
+    updated = _version("".join(cells[21:22]))
+    return _Day(line, bounds_s, np.array([energy_wh]), qualities, updated, direction, _suffixes(cells[2]))
+
+
+def _time_s(text: str) -> int:
+    return int(datetime.fromisoformat(f"{text[:8]}T{text[8:] or '00'}+10").timestamp())
+
+
+def _version(updated: str) -> int:
+    return int(updated.ljust(14, "0")) if re.fullmatch(r"\d{8,14}", updated) else 0
+
+
+def _suffixes(configuration: str) -> list[str]:
+    return re.findall("..", configuration.upper())
 
 
 def _mark(day: _Day, cells: Sequence[str]) -> None:
@@ -125,9 +178,8 @@ def _series(channel: Channel, days: Sequence[_Day], source: str) -> MeterSeries 
     for day in days:
         if _VARIABLE in day.qualities:
             raise error(day.line, "the records 400 do not give the quality of every interval", _ASK)
-        count = len(day.qualities)
-        bounds_s = day.start_s + np.arange(count + 1) * (_SECONDS_PER_DAY // count)
-        whole = Values(bounds_s[:-1], bounds_s[1:], day.energy_wh, day.qualities != _ACTUAL, np.full(count, day.line))
+        lines = np.full(len(day.qualities), day.line)
+        whole = Values(day.bounds_s[:-1], day.bounds_s[1:], day.energy_wh, day.qualities != _ACTUAL, lines)
         parts.append(whole.only(day.qualities != _NULL))
     values = Values._make(map(np.concatenate, zip(*parts, strict=True)))
     # Of several versions of an interval, the one with the latest update counts.

@@ -4,43 +4,62 @@ from __future__ import annotations
 
 import io
 import zlib
+from dataclasses import replace
 from pathlib import Path
 from zipfile import BadZipFile, ZipFile
 
-from gridaccord.meter_files.columns import find_header
+from gridaccord.meter_files.columns import find_header, with_preamble
 from gridaccord.meter_files.green_button import read_green_button
 from gridaccord.meter_files.nem12 import is_nem, read_nem12
 from gridaccord.meter_files.series import MeterFile, MeterFormat
 from gridaccord.meter_files.tabular import read_tabular
 from topology.errors import GridError
-from topology.tables.table import parse_table
-from topology.tables.text import encoding_of, read_bytes
+from topology.tables.table import Table, parse_table
+from topology.tables.text import encoding_of, keyword, read_bytes
 
 LARGEST_BYTES = 500_000_000
 _HEAD_BYTES = 4096
+_GREEN_BUTTON = "Green Button"
 
 
 def read_meter_file(path: Path, form: MeterFormat | None = None) -> MeterFile:
-    """Read a table, a NEM12 file or a Green Button file. It may be the only file in a ZIP archive.
+    """Read a table, a NEM12, NEM13 or Green Button file. It may be the only file in a ZIP archive.
 
     Raises GridError with the place and the remedy.
     """
-    source, form = str(path), form or MeterFormat()
-    if path.is_file():
-        _check_size(path.stat().st_size, source)
-    content = _unpacked(read_bytes(path), source)
-    encoding, _ = encoding_of(content, source, form.notation)
-    head = content[:_HEAD_BYTES].decode(encoding, errors="replace")
-    if head.lstrip().startswith("<"):
-        found = read_green_button(content.decode(encoding), source, form)
-    elif is_nem(head):
-        found = read_nem12(content.decode(encoding), source, form.column)
-    else:
-        found = read_tabular(parse_table(content, source, find_header, form.notation), form)
-    if not found.series:
-        problem = "; ".join(["has no values of energy", *found.warnings])
-        raise GridError(source, "", problem, "give a table, a NEM12 file or a Green Button file with readings")
-    return found
+    form = form or MeterFormat()
+    return OpenedFile(path, form).read(form)
+
+
+class OpenedFile:
+    """A decoded file. `header` is the same for files of one layout, whatever their encoding. Raises GridError."""
+
+    def __init__(self, path: Path, form: MeterFormat) -> None:
+        self._source, self.form = str(path), form
+        if path.is_file():
+            _check_size(path.stat().st_size, self._source)
+        content = _unpacked(read_bytes(path), self._source)
+        encoding, _ = encoding_of(content, self._source, form.notation)
+        head = content[:_HEAD_BYTES].decode(encoding, errors="replace")
+        self._content: str | Table
+        if head.lstrip().startswith("<") or is_nem(head):
+            self._content = content.decode(encoding)
+            self.header = _GREEN_BUTTON if head.lstrip().startswith("<") else "NEM"
+        else:
+            self._content = with_preamble(parse_table(content, self._source, find_header, form.notation))
+            self.header = ", ".join(keyword(name.encode("ascii", "ignore").decode()) for name in self._content.names)
+
+    def read(self, form: MeterFormat) -> MeterFile:
+        if isinstance(self._content, Table):
+            found = read_tabular(replace(self._content, notation=form.notation), form)
+        elif self.header == _GREEN_BUTTON:
+            found = read_green_button(self._content, self._source, form)
+        else:
+            found = read_nem12(self._content, self._source, form.column)
+        if not found.series:
+            problem = "; ".join(["has no values of energy", *found.warnings])
+            raise GridError(self._source, "", problem, "give a table, a NEM file or a Green Button file with readings")
+        return found
 
 
 def _check_size(size_bytes: int, source: str) -> None:

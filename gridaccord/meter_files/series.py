@@ -45,6 +45,13 @@ class MeterFormat:
     stamp: Stamp | None = None
     """Whether the time of an interval value is the start or the end of its interval."""
     how_to_set: str = "give --{flag} {value}"
+    clock_column: str | None = None
+    """The column with the time of day, if `time_column` has only the date."""
+    quality_column: str | None = None
+    measured: str | None = None
+    """Further qualities that mean a measured value, separated by commas."""
+    direction: Direction | None = None
+    """What a meter counts if the file does not say it. It is used when the series get their devices."""
 
     @property
     def notation(self) -> Notation:
@@ -66,6 +73,8 @@ class MeterSeries:
     energy_wh: NDArray[np.int64]
     estimated: NDArray[np.bool_]
     channel: str = ""
+    part_of: str | None = None
+    """The name of the total, if this is one of several rates or channels that add up."""
 
 
 class MeterFile(NamedTuple):
@@ -78,6 +87,7 @@ class Channel(NamedTuple):
     name: str
     direction: Direction | None
     kind: Kind
+    part_of: str | None = None
 
 
 class Values(NamedTuple):
@@ -119,7 +129,8 @@ def series_of(channel: Channel, values: Values, error: Callable[[int, str, str],
         # A fraction of a Wh is carried into the next interval, as a register would do.
         fractions_wh, wholes_wh = np.modf(energy_wh)
         whole = wholes_wh.astype(np.int64) + np.diff(whole_wh(fractions_wh.cumsum()), prepend=0)
-    return MeterSeries(channel.meter, channel.direction, channel.kind, start_s, end_s, whole, estimated, channel.name)
+    meter, name, direction, kind, part_of = channel
+    return MeterSeries(meter, direction, kind, start_s, end_s, whole, estimated, name, part_of)
 
 
 def whole_wh(energy_wh: FloatArray) -> NDArray[np.int64]:

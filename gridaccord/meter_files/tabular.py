@@ -6,6 +6,7 @@ A wrong unit, kind or time would give wrong bills. So none of them has a default
 from __future__ import annotations
 
 import math
+import re
 from collections.abc import Iterator
 from functools import cached_property
 from itertools import compress
@@ -23,6 +24,7 @@ from gridaccord.meter_files.columns import (
     is_time_of_day,
     kind_in,
 )
+from gridaccord.meter_files.parts import with_idle_rates
 from gridaccord.meter_files.series import (
     W_PER_UNIT,
     WH_PER_UNIT,
@@ -32,10 +34,12 @@ from gridaccord.meter_files.series import (
     MeterFile,
     MeterFormat,
     MeterSeries,
+    Stamp,
     Values,
     series_of,
 )
 from gridaccord.meter_files.units import unit_in, without_unit
+from gridaccord.meter_files.words import MEASURED, MEASURED_IN, MISSING, NO_USE, NOT_EXCHANGED, without_rate, words_of
 from topology.arrays import FloatArray
 from topology.errors import GridError
 from topology.series import SECONDS_PER_HOUR
@@ -46,10 +50,10 @@ from topology.tables.text import keyword
 from topology.validation import counted
 
 _Rows = NDArray[np.intp]
-_MISSING = frozenset({"", "-", "n/a", "na", "nan", "null"})
-_MEASURED = frozenset({"", "a", "actual", "measured", "valid", "ok", "good", "w", "wahrer_wert"})
 _NO = frozenset({"", "0", "false", "no", "n"})
 _UNITS = WH_PER_UNIT | W_PER_UNIT
+_FORMULA = re.compile(r'^="(.*)"$')
+"""Portals write long numbers like this, so that spreadsheets keep all digits."""
 _NEW_METER_WH = 100_000
 """A higher value that never changes is taken for the register of an idle meter."""
 
@@ -59,7 +63,7 @@ def read_tabular(table: Table, form: MeterFormat) -> MeterFile:
     if not len(table):
         return MeterFile(())
     reader = _Reader(table, form)
-    return MeterFile(tuple(reader.series()), (*table.warnings, *reader.warnings))
+    return MeterFile(with_idle_rates(list(reader.series())), (*table.warnings, *reader.warnings))
 
 
 def unlike_a_register(values_wh: FloatArray | NDArray[np.int64]) -> str:
@@ -97,7 +101,7 @@ class _Reader:
         numbers = self._numbers(places)
         for rows in self._groups():
             first = table.row(rows[0])
-            meter = "" if columns.meter is None else first[columns.meter]
+            meter = "" if columns.meter is None else _FORMULA.sub(r"\1", first[columns.meter])
             if columns.meter is not None and not meter:
                 raise table.error(rows[0], f"{table.names[columns.meter]} is blank", "name the meter in every row")
             label = " ".join(first[place] for place in columns.channels)
@@ -108,7 +112,9 @@ class _Reader:
                 name = label if is_wide else f"{label} {column}".strip()
                 factors, is_power = self._units(column, label, rows)
                 kind = self._kind(name, bool(is_power.any()))
-                channel = Channel(without_unit(column) if is_wide else meter, name, self._direction(label, name), kind)
+                part_of = None if (total := without_rate(name)) == name else total
+                whose = without_unit(column) if is_wide else meter
+                channel = Channel(whose, name, self._direction(label, name), kind, part_of)
                 start_s, end_s = self._intervals(rows) if kind == "interval" else (self._times.of(rows, values),) * 2
                 self._check_twins(rows, start_s)
                 energy_wh = values * factors * np.where(is_power, (end_s - start_s) / SECONDS_PER_HOUR, 1)
@@ -134,7 +140,7 @@ class _Reader:
 
     @cached_property
     def _has_several_channels(self) -> bool:
-        return any(len(self._table.labels(place).texts) > 1 for place in self._columns.channels)
+        return any(len({*map(without_rate, self._table.labels(one).texts)}) > 1 for one in self._columns.channels)
 
     def _check_times(self) -> None:
         table, columns = self._table, self._columns
@@ -146,11 +152,20 @@ class _Reader:
             raise self._ask("no column has dates with times, such as 2026-01-31 14:15", "time_column", "NAME")
         if any(is_time_of_day(table.names[place]) for place in columns.others):
             raise table.error(None, "the columns are times of the day", "export a row for each time")
+        has_clock = len(columns.time or columns.end) > 1 or ":" in table.row(0)[(columns.time or columns.end)[0]]
+        for place in () if has_clock else columns.others:
+            if is_time_of_day(table.row(0)[place]) and not is_notes(name := table.names[place]):
+                raise self._ask(f"the dates have no times, but {name!r} may have them", "clock_column", repr(name))
 
     def _value_columns(self) -> tuple[list[int], bool]:
         """Return the columns to read, and whether each of them is a meter."""
         table, others = self._table, self._columns.others
         places = [place for place in others if self._has_values(place)]
+        if any(direction_in(table.names[place]) for place in places):
+            unused = [place for place in places if words_of(table.names[place]) & NOT_EXCHANGED]
+            others, places = (tuple(one for one in others if one not in unused), sorted({*places} - {*unused}))
+            if unused:
+                self.warnings.append(counted("ignored columns", [table.names[place] for place in unused]))
         chosen = [table.position(self._form.column)] if self._form.column else []
         names = [table.names[place] for place in (*chosen, *places)]
         is_wide = self._columns.meter is None and len(chosen) + len(others) > 1 and not any(map(is_quantity, names))
@@ -160,9 +175,10 @@ class _Reader:
             self.warnings.append(
                 counted("ignored columns without numbers", [table.names[one] for one in self._ignored])
             )
+        are_rates = len({*map(without_rate, names)}) == 1
         if not names and not others:
             raise self._ask("there is no column of values", "column", "NAME")
-        if len(names) > 1 and not (chosen or is_wide or all(map(direction_in, names))):
+        if len(names) > 1 and not (chosen or is_wide or are_rates or all(map(direction_in, names))):
             problem = counted("several columns have numbers", names)
             meter = table.notation.setting("meter_column", "NAME")
             raise self._ask(problem, "column", f"NAME. If one of them names the meter, {meter}")
@@ -174,14 +190,17 @@ class _Reader:
         """Return whether a column has a number. If its name has a unit, any other text counts too, and is refused."""
         cells = (self._table.texts[code] for code in self._table.codes[:, place])
         if unit_in(self._table.names[place]):
-            return any(cell.lower() not in _MISSING for cell in cells)
+            return any(cell.lower() not in MISSING for cell in cells)
         return any(map(meanings, cells))
 
     def _numbers(self, places: list[int]) -> FloatArray:
         cells = self._table.cells(*places)
         read = self._table.number_reader(cells)
-        found = self._table.converted(cells, lambda cell: math.nan if cell.lower() in _MISSING else read(cell))
+        found = self._table.converted(cells, lambda cell: math.nan if cell.lower() in MISSING else read(cell))
         numbers = np.array(found)[cells.codes]
+        if self._columns.quality is not None:
+            texts, codes, _ = self._table.labels(self._columns.quality)
+            numbers[np.array([keyword(text) in NO_USE for text in texts])[codes] & np.isnan(numbers)] = 0
         if lines := self._table.lines[np.isnan(numbers).any(axis=1)].tolist():
             self.warnings.append(counted("lines with missing values, which stay gaps", list(map(str, lines))))
         return numbers
@@ -253,7 +272,15 @@ class _Reader:
         """The end of each row if the table has one, and otherwise its only time."""
         if self._columns.end:
             return read_instants(self._table, end_cells(self._table, self._columns), closing=True)
-        return read_instants(self._table, self._table.labels(*self._columns.time), closing=self._form.stamp == "end")
+        return read_instants(self._table, self._table.labels(*self._columns.time), closing=self._stamp == "end")
+
+    @cached_property
+    def _stamp(self) -> Stamp | None:
+        """The stamp that the user gives, or else `end` if the column's name or a time of 24:00 shows it."""
+        columns = self._columns
+        if self._form.stamp or columns.end:
+            return self._form.stamp or "end"
+        return "end" if columns.time[1:] and "24:00" in self._table.labels(columns.time[1]).texts else None
 
     @cached_property
     def _starts(self) -> Instants:
@@ -263,7 +290,7 @@ class _Reader:
         if self._columns.time and self._columns.end:
             return self._stated_intervals(rows)
         starts = any(is_start(self._table.names[place]) for place in self._columns.time)
-        stamp = self._form.stamp or ("end" if self._columns.end else "start" if starts else None)
+        stamp = self._stamp or ("start" if starts else None)
         if stamp is None:
             raise self._ask("each time may be the start or the end of its interval", "stamp", "start or end")
         times_s = self._times.of(rows)
@@ -297,11 +324,15 @@ class _Reader:
         for place, name in enumerate(table.names):
             if place == self._columns.quality:
                 texts, codes, _ = table.labels(place)
-                marks = [
-                    keyword(text) not in _MEASURED | (_NO if "estimated" in keyword(name) else set()) for text in texts
-                ]
+                measured = MEASURED.union(
+                    _NO if "estimated" in keyword(name) else [""],
+                    map(keyword, (self._form.measured or "").split(",")),
+                    *(MEASURED_IN.get(word, ()) for word in words_of(name)),
+                )
+                marks = [keyword(text) not in measured for text in texts]
                 if any(marks):
-                    self.warnings.append(counted(f"cells of {name} that mark estimates", [*compress(texts, marks)]))
+                    found_marks = counted(f"cells of {name} that mark estimates", [*compress(texts, marks)])
+                    self.warnings.append(f"{found_marks}; if not, {table.notation.setting('measured', 'TEXT,TEXT')}")
             elif name and is_notes(name):
                 texts, codes, _ = table.labels(place)
                 marks = ["was estimated" in text for text in texts]

@@ -5,7 +5,9 @@ A local time has two meanings in the hour that is repeated when daylight saving 
 
 from __future__ import annotations
 
+from collections.abc import Callable, Sequence
 from datetime import UTC, datetime, timedelta, tzinfo
+from functools import lru_cache
 from typing import NamedTuple
 
 import numpy as np
@@ -14,10 +16,13 @@ from numpy.typing import NDArray
 from topology.errors import GridError
 from topology.tables.numbers import CellError
 from topology.tables.table import Cells, Table
+from topology.tables.text import Notation
 from topology.tables.times import TimeReader, time_zone
 
 Seconds = NDArray[np.int64]
 _ADD_OFFSET = "add the offset from UTC, as in 2020-07-06T00:00:00+02:00"
+_REMEMBERED_TIMES = 40_000
+"""The files of many meters have the same column of times. Up to this length, it is read once."""
 
 
 class Instants(NamedTuple):
@@ -43,6 +48,8 @@ class Instants(NamedTuple):
             found = [one for order in orders for one in _ascending(earliest_s, latest_s, order)]
             if found and all(np.array_equal(one, found[0]) for one in found):
                 return found[0]
+        if (paired_s := _paired(earliest_s, latest_s)) is not None:
+            return paired_s
         problem = f"time {self.text(ambiguous[0])!r} occurs twice in {self.table.notation.time_zone}"
         remedy = f"list both hours in the order of time, or {_ADD_OFFSET}"
         raise self.table.error(ambiguous[0], f"{problem}, because the clocks go back", remedy)
@@ -65,14 +72,34 @@ def read_instants(table: Table, cells: Cells, *, closing: bool = False) -> Insta
 
     A `closing` time ends a period. At a change of the clocks, it may be written in the old or in the new time.
     """
-    zone, read = zone_of(table), TimeReader(cells.texts, table.notation)
+    zone, texts = zone_of(table), tuple(cells.texts)
+    of_column = _remembered_bounds_s if len(texts) <= _REMEMBERED_TIMES else _bounds_s
+    try:
+        bounds = of_column(texts, table.notation, zone, closing)
+    except CellError:
+        table.converted(cells, _bounds_reader(texts, table.notation, zone, closing))
+        raise
+    return Instants(table, cells, bounds[cells.codes[:, 0], 0], bounds[cells.codes[:, 0], 1])
+
+
+def _bounds_s(texts: tuple[str, ...], notation: Notation, zone: tzinfo | None, closing: bool) -> Seconds:
+    return np.array(list(map(_bounds_reader(texts, notation, zone, closing), texts)), dtype=np.int64).reshape(-1, 2)
+
+
+_remembered_bounds_s = lru_cache(8)(_bounds_s)
+
+
+def _bounds_reader(
+    texts: Sequence[str], notation: Notation, zone: tzinfo | None, closing: bool
+) -> Callable[[str], tuple[int, int]]:
+    read = TimeReader(texts, notation)
 
     def bounds_s(text: str) -> tuple[int, int]:
         moment = read(text)
         if moment.tzinfo:
             return int(moment.timestamp()), int(moment.timestamp())
         if zone is None:
-            remedy = table.notation.remedy(_ADD_OFFSET, "time_zone", "Europe/Berlin (for example)")
+            remedy = notation.remedy(_ADD_OFFSET, "time_zone", "Europe/Berlin (for example)")
             raise CellError("has no offset from UTC", remedy)
         try:
             found = _meanings_s(moment, zone)
@@ -85,8 +112,7 @@ def read_instants(table: Table, cells: Cells, *, closing: bool = False) -> Insta
             raise CellError(f"does not exist in {zone}, because the clocks go forward", remedy)
         return min(found), max(found)
 
-    bounds = np.array(table.converted(cells, bounds_s), dtype=np.int64).reshape(-1, 2)
-    return Instants(table, cells, bounds[cells.codes[:, 0], 0], bounds[cells.codes[:, 0], 1])
+    return bounds_s
 
 
 def _meanings_s(local: datetime, zone: tzinfo) -> list[int]:
@@ -105,6 +131,15 @@ def _ascending(earliest_s: Seconds, latest_s: Seconds, order: NDArray[np.intp]) 
         if place + 1 < len(order) and high_s[order[place]] >= high_s[order[place + 1]]:
             high_s[order[place]] = earliest_s[order[place]]
     return [low_s, high_s] if (np.diff(low_s[order]) > 0).all() else []
+
+
+def _paired(earliest_s: Seconds, latest_s: Seconds) -> Seconds | None:
+    """Return the times of rows that are sorted by local time, if exactly the repeated times come twice in a row."""
+    steps_s, is_ambiguous = np.diff(earliest_s), earliest_s != latest_s
+    is_second, is_first = np.append(False, steps_s == 0), np.append(steps_s == 0, False)
+    if (steps_s < 0).any() or (is_first & is_second).any() or ((is_first | is_second) != is_ambiguous).any():
+        return None
+    return np.where(is_second, latest_s, earliest_s)
 
 
 def rows_by_group(groups: NDArray[np.integer]) -> list[NDArray[np.intp]]:

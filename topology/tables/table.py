@@ -98,6 +98,8 @@ class Table:
     last_line: int
     broken_lines: tuple[int, ...]
     warnings: tuple[str, ...]
+    preamble: Sequence[Sequence[str]] = ()
+    """The rows above the header."""
 
     def __len__(self) -> int:
         return len(self.lines)
@@ -144,8 +146,9 @@ class Table:
         """Return one column in which each text is listed once. The cells of several columns are joined by spaces."""
         texts, codes, names = self.cells(*columns)
         if len(columns) > 1:
-            rows, inverse = np.unique(codes, axis=0, return_inverse=True)
-            texts = [" ".join(texts[code] for code in row) for row in rows.tolist()]
+            combined = np.ravel_multi_index(tuple(codes.T), [len(texts) or 1] * len(columns))
+            _, firsts, inverse = np.unique(combined, return_index=True, return_inverse=True)
+            texts = [" ".join([texts[code] for code in row]) for row in codes[firsts].tolist()]
             codes = inverse.reshape(-1, 1).astype(np.int32)
         number: dict[str, int] = defaultdict(count().__next__)
         merged = np.array([number[text] for text in texts], dtype=np.int32)
@@ -198,6 +201,7 @@ def parse_table(
     )
     last_line = max([header_line, *lines[-1:].tolist(), *broken])
     table = Table(source, notation, separator, header_line, names, texts, codes, lines, last_line, broken, warnings)
+    table = replace(table, preamble=[_split(line, separator) for line in head[: header.position]])
     filled = np.fromiter(map(bool, texts), dtype=bool, count=len(texts))
     return _without_totals(_with_units(table.only(np.asarray(filled[codes].any(axis=1)))))
 

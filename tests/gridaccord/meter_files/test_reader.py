@@ -182,7 +182,7 @@ REFUSED = {
     "without the record 900": NEM12.replace("900", ""),
     "line 3: 48 values of 15 minutes": NEM12.replace("KWH,30", "KWH,15"),
     "records 400": NEM12.replace(",A,", ",V,"),
-    "NEM13 is not supported": NEM12.replace("NEM12", "NEM13"),
+    "a record '250' cannot stand here": NEM12.replace("900", "250,QX00000001\n900"),
     "not a valid Green Button file": GREEN_BUTTON[:-9],
     "document type": '<!DOCTYPE feed [<!ENTITY a "b">]>' + GREEN_BUTTON,
 }
