@@ -21,7 +21,7 @@ from coordinator.node.setup.home import Home
 from coordinator.node.setup.log import Log
 from gridaccord.gateway.dispatch import Controlled, Dispatching, order_of
 from gridaccord.gateway.ledger import RegionLedger
-from gridaccord.gateway.meter_keys import key_transaction, meter_key
+from gridaccord.gateway.meter_keys import key_transaction, meter_key, meter_secret
 from gridaccord.gateway.metering import READERS, Meter, Metering, SigningMeter
 from gridaccord.gateway.offering import Offering
 from gridaccord.gateway.settings import GatewaySettings, MeterConnection
@@ -46,6 +46,7 @@ class Gateway:
         self._has_new_keys = has_new_keys
         home = folder / settings.home
         self._calls = NodeCalls(home, settings.chain)
+        self._secret = meter_secret(home, self._calls.genesis.chain_id)
         self._ledger = RegionLedger(Home(home), settings.chain)
         self._store = Store(state / STORE_FILE)
         parameters, devices = self._ledger.parameters, settings.devices
@@ -70,7 +71,7 @@ class Gateway:
             return SigningMeter(
                 device, connection.messages(folder), bytes.fromhex(connection.public_key), connection.rollover_wh
             )
-        key = meter_key(self._state, device, is_new=self._has_new_keys)
+        key = meter_key(self._state, device, is_new=self._has_new_keys, secret=self._secret)
         return Meter(device, connection.connect(folder), key, connection.rollover_wh)
 
     async def run(self) -> None:

@@ -22,8 +22,8 @@ from gridaccord.results.run_ledgers import LEDGER, is_region, open_view, reading
 class RegionLedger:
     """The ledger of a region that the node validates."""
 
-    def __init__(self, home: Home, chain: str) -> None:
-        """Raises ConfigurationError if the node does not validate this chain, or if it is not a region's chain."""
+    def __init__(self, home: Home, chain: str, *, needs_market: bool = True) -> None:
+        """Raises ConfigurationError if the node does not validate this chain, or if it lacks a needed market."""
         validated = [one.name for one in home.settings.chains]
         if chain not in validated:
             problem = f"the node does not validate the chain {chain}, so it has no readings"
@@ -31,7 +31,8 @@ class RegionLedger:
         self._path = home.chain_folder(chain) / LEDGER
         if not self._path.exists():
             raise ConfigurationError(f"{self._path}: there is no ledger yet; start the node with `gridaccord serve`")
-        if not is_region(self._path):
+        self.has_market = is_region(self._path)
+        if needs_market and not self.has_market:
             raise ConfigurationError(f"{home.path}: the chain {chain} is not a region; choose a region's chain")
 
     @property
@@ -73,7 +74,7 @@ class RegionLedger:
         with open_view(self._path) as view:
             books = RegionIntervals.of(view)
             try:
-                for name in names:
+                for name in names if self.has_market else ():
                     check_meter_name(books, name, organization)
             except Rejected as error:
                 raise ConfigurationError(f"devices: {error.detail}; correct its name, or remove it") from None

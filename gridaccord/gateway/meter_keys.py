@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hmac
 from pathlib import Path
 
 from coordinator.consensus.signing import Ed25519Signer
@@ -20,13 +21,38 @@ def key_path(state: Path, device: str) -> Path:
     return state / "keys" / f"{device}.key"
 
 
-def meter_key(state: Path, device: str, *, is_new: bool = False) -> Ed25519Signer:
-    """Return the key of a meter. Create it if there is none, or if `is_new` is set."""
+def meter_secret(home: Path, chain_id: bytes) -> bytes | None:
+    """Return the secret from which an organization derives the keys of its meters. Every backup has its source.
+
+    It gives no further power, because the organization's own key can replace the key of each of its meters.
+    """
+    source = home / "keys" / "participant.key"
+    return hmac.digest(source.read_bytes().strip(), b"meter keys" + chain_id, "sha256") if source.exists() else None
+
+
+def known_key(state: Path, device: str, secret: bytes | None) -> Ed25519Signer | None:
+    """Return the key in a meter's file, or else the one that follows from the secret."""
+    path = key_path(state, device)
+    if path.exists() and path.stat().st_size:
+        return load_key(path)
+    return None if secret is None else Ed25519Signer(_seed(secret, device))
+
+
+def meter_key(state: Path, device: str, *, is_new: bool = False, secret: bytes | None = None) -> Ed25519Signer:
+    """Return the key of a meter. Create it if there is none. With `is_new`, replace it by a random one."""
     path = key_path(state, device)
     path.parent.mkdir(parents=True, exist_ok=True)
-    if is_new:
+    if is_new or (secret is not None and path.exists() and not path.stat().st_size):
         path.unlink(missing_ok=True)
+    if not path.exists() and secret is not None and not is_new:
+        # The file outlives a change of the organization's key. It needs no sync: a crash can only leave it empty.
+        path.touch(0o600)
+        path.write_text(_seed(secret, device).hex() + "\n")
     return load_key(path) if path.exists() else create_key(path)
+
+
+def _seed(secret: bytes, device: str) -> bytes:
+    return hmac.digest(secret, device.encode(), "sha256")
 
 
 def key_transaction(

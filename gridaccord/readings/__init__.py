@@ -2,8 +2,10 @@
 
 own_meters  an organization's meters in one region: their keys, and the calls to its node
 naming      decides which device each series of a file belongs to
+sums        keeps running sums of interval values apart from real registers
 planning    turns a series into the readings and events that the ledger lacks
 importing   sends the series of a file, and reports what was left out
+folders     imports all files below a folder
 recording   checks an event against the readings next to it, and records it
 showing     lists meters, and one meter's readings and events
 command     the commands

@@ -10,6 +10,7 @@ from contextlib import suppress
 from dataclasses import asdict, fields
 from datetime import datetime
 from fractions import Fraction
+from functools import partial
 from pathlib import Path
 from typing import Annotated, Any, TypeVar
 
@@ -24,12 +25,12 @@ from coordinator.node.setup.home import Home
 from gridaccord.gateway.ledger import RegionLedger
 from gridaccord.gateway.meter_keys import state_folder
 from gridaccord.gateway.store import STORE_FILE, refused_readings
-from gridaccord.meter_files.reader import read_meter_file
+from gridaccord.meter_files.formats import Formats, options_in
 from gridaccord.meter_files.series import WH_PER_UNIT, Direction, Kind, MeterFormat, Stamp, Unit
 from gridaccord.readings.importing import Imported, import_series
-from gridaccord.readings.naming import Naming, by_device
+from gridaccord.readings.naming import Naming, by_device, lasting_targets
 from gridaccord.readings.own_meters import MeterError, OwnMeters, kwh_text, time_text
-from gridaccord.readings.planning import ESTIMATED, Choices
+from gridaccord.readings.planning import Choices
 from gridaccord.readings.recording import last_reading_s, record_event
 from gridaccord.readings.showing import HistoryRow, MeterRow, history_rows, meter_rows
 from gridaccord.results.run_ledgers import region_ledgers
@@ -87,7 +88,7 @@ AsJson = Annotated[bool, typer.Option("--json", help="Print JSON.")]
 @commands.command("import")
 def import_file(
     home: HomePath,
-    file: Annotated[Path, typer.Argument(metavar="FILE", help="A table, a NEM12 file or a Green Button file.")],
+    file: Annotated[Path, typer.Argument(metavar="FILE", help="A table, or a NEM12, NEM13 or Green Button file.")],
     meter: Annotated[
         list[str] | None,
         typer.Option(metavar="[NAME=]DEVICE", help="The device or resource for a meter in the file. Can be repeated."),
@@ -113,35 +114,54 @@ def import_file(
     chain: Region = "",
     as_json: AsJson = False,
     quiet: Annotated[bool, typer.Option("--quiet", help="Show no progress.")] = False,
+    clock_column: Annotated[str | None, _format("The column with the time of day, beside a date.")] = None,
+    quality_column: Annotated[str | None, _format("The column that tells measured values from estimates.")] = None,
+    measured: Annotated[str | None, _format("The qualities that mean a measured value, separated by commas.")] = None,
+    new_keys: Annotated[bool, typer.Option("--new-keys", help="Replace the meters' keys that are not here.")] = False,
 ) -> None:
     """Sign the values of a meter file, and wait until they are final. Importing a file again changes nothing.
 
-    Doubtful values are left out and listed. All others are imported, and the exit code is then 1.
+    Doubtful values are left out and listed. All others are imported, and the exit code is then 1. The node's folder
+    remembers the options for later files with the same columns.
     """
-    columns = column, time_column, meter_column
-    found = read_meter_file(
-        file, MeterFormat(kind, unit, time_zone, decimal, date_order, encoding, *columns, interval_s, stamp)
-    )
-    for warning in found.warnings:
-        typer.echo(f"warning: {warning}", err=True)
-    naming = Naming(
-        {name: target for name, _, target in (one.rpartition("=") for one in meter or ())}, resource, direction
-    )
+    chain = chain or _own_region(Home(home))
+    formats, columns = Formats(state_folder(home, chain)), (column, time_column, meter_column)
+    given = MeterFormat(
+        kind, unit, time_zone, decimal, date_order, encoding, *columns, interval_s, stamp,
+        clock_column=clock_column, quality_column=quality_column, measured=measured, direction=direction,
+    )  # fmt: skip
+    found, form, header = formats.read(file, given)
+    targets = {name: target for name, _, target in (one.rpartition("=") for one in meter or ())}
+    naming = Naming(targets, resource, form.direction, formats.meters)
 
     def progress(text: str) -> None:
         if not quiet:
             typer.echo(text, err=True)
 
-    def work(own: OwnMeters) -> Awaitable[Imported]:
-        series = by_device(found.series, naming, own.ledger.resources(), own.ledger.devices_of(own.organization))
-        return import_series(own, series, Choices(replace, with_estimates), may_register=register, progress=progress)
+    def warn(text: str) -> None:
+        typer.echo(f"warning: {text}", err=True)
+
+    if earlier := [f"{name}: {one}" for name, one in options_in(form).items() if name not in options_in(given)]:
+        progress(f"read with {', '.join(earlier)}, as {formats.path} says")
+    for warning in found.warnings:
+        warn(warning)
+
+    async def work(own: OwnMeters) -> Imported:
+        series = by_device(found.series, naming, own.ledger.resources(), own.ledger.devices_of(own.organization), warn)
+        if new_keys:
+            await own.replace_lost_keys(series)
+        choices = Choices(replace, with_estimates)
+        return await import_series(own, series, choices, may_register=register, progress=progress)
 
     result = _with_node(home, chain, work)
     if as_json:
         typer.echo(json.dumps(asdict(result), indent=2))
     else:
         _show_import(result)
-    if any(one.code != ESTIMATED for one in result.left_out):
+    if not result.imported + result.unchanged:
+        raise MeterError(f"{file}: no value was imported, so nothing of it is billed; see why the values were left out")
+    formats.remember(header, given, lasting_targets(found.series, targets), is_correction=replace)
+    if any(one.is_error for one in result.left_out):
         raise typer.Exit(1)
 
 
@@ -149,7 +169,7 @@ def _show_import(result: Imported) -> None:
     left_out = sum(one.values for one in result.left_out)
     typer.echo(f"values: {result.imported:,} imported, {result.unchanged:,} unchanged, {left_out:,} left out")
     for one in result.left_out[:_LINES_SHOWN]:
-        typer.echo(f"{'warning' if one.code == ESTIMATED else 'error'}: {one}", err=True)
+        typer.echo(f"{'error' if one.is_error else 'warning'}: {one}", err=True)
     if result.left_out[_LINES_SHOWN:]:
         typer.echo(f"and {len(result.left_out) - _LINES_SHOWN:,} more; --json lists all", err=True)
 
@@ -280,7 +300,8 @@ def cancel(
 
 
 def _record(home: Path, chain: str, device: str, event: MeterEvent, is_forced: bool, as_json: bool) -> None:
-    height = _with_node(home, chain, lambda own: record_event(own, device, event, is_forced=is_forced))
+    note = partial(typer.echo, err=True)
+    height = _with_node(home, chain, lambda own: record_event(own, device, event, is_forced=is_forced, note=note))
     kind, time = event.kind.text, time_text(event.at_s)
     if as_json:
         typer.echo(json.dumps({"device": device, "kind": kind, "time": time, "block": height}))

@@ -3,23 +3,29 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
+from typing import NamedTuple
 
 from coordinator.interval.metering.sieve import Sieve
 from coordinator.ledger.errors import Flaw
 from coordinator.ledger.formats.column import Column
+from coordinator.ledger.storage.database import SHEET_METERS
 from gridaccord.meter_files.series import MeterSeries
 from gridaccord.readings.own_meters import MeterError, OwnMeters, Progress, time_text
-from gridaccord.readings.planning import DIFFERS, ESTIMATED, UNPLACED, Choices, Plan, Planner
+from gridaccord.readings.planning import BREAKS_OFF, DIFFERS, ESTIMATED, SUMMED, UNPLACED, Choices, Plan, Planner
 
-_VALUES_AT_ONCE = 25_000
-"""The validators check this many readings well within the time that a block may take."""
+_QUARTER_HOUR_S = 900
+"""Takes the place of the market's interval on a chain without a market."""
+RIVALS = "rivals"
 _AGAIN = "with `gridaccord readings`, and import again"
 _ADVICE: Mapping[str, str] = {
     DIFFERS: "the ledger has other values; give --replace to correct them",
-    UNPLACED: "interval values do not fit between the meter's readings and events; import registers instead",
+    RIVALS: "another file has other values for that time; remove the wrong ones",
+    UNPLACED: "interval values do not fit between the meter's readings and events; import the values in between too",
     ESTIMATED: "the file marks them as estimates; give --with-estimates to bill them as measured",
+    SUMMED: "the meter has interval values for that time, which count instead of these registers",
+    BREAKS_OFF: "the first register differs from the meter's last one, of the same time; correct one of the two files",
     Flaw.BACKWARDS: f"the register falls; if that is true, record the exchange, rollover or correction {_AGAIN}",
     Flaw.BEYOND_CAPACITY: "the connection cannot carry that much; check the unit, the connection's limits and the log",
     Flaw.OUT_OF_SERVICE: f"the meter is not in service; record its installation {_AGAIN}",
@@ -40,6 +46,10 @@ class LeftOut:
     first: str
     last: str
 
+    @property
+    def is_error(self) -> bool:
+        return self.code not in (ESTIMATED, SUMMED)
+
     def __str__(self) -> str:
         which = (
             f"the value at {self.first}" if self.values == 1 else f"{self.values:,} values, {self.first} to {self.last}"
@@ -56,6 +66,7 @@ class Imported:
     imported: int = 0
     unchanged: int = 0
     left_out: list[LeftOut] = field(default_factory=list)
+    warnings: list[str] = field(default_factory=list)
 
     def add(self, device: str, values: int, plan: Plan) -> None:
         self.meters += 1
@@ -64,6 +75,12 @@ class Imported:
         for code in dict.fromkeys(plan.left_out.values()):
             times_s = sorted(at_s for at_s, reason in plan.left_out.items() if reason == code)
             self.left_out.append(LeftOut(device, code, len(times_s), time_text(times_s[0]), time_text(times_s[-1])))
+
+
+class Entry(NamedTuple):
+    device: str
+    series: MeterSeries
+    choices: Choices
 
 
 async def import_series(
@@ -81,16 +98,24 @@ async def import_series(
         raise MeterError(f"{new[0]}{others} not registered; check the name, or give --register")
     own.load_keys(series)
     await own.register(new, progress)
-    result, market_s = Imported(registered=len(new)), own.ledger.parameters.duration_s
-    for devices in _portions(series):
-        with own.ledger.meters() as (stored, facts):
-            planner = Planner(stored, facts, market_s, int(time.time()), choices)
-            plans = {device: planner.plan(device, series[device]) for device in devices}
-        await _send(own, plans)
-        for device, plan in plans.items():
-            result.add(device, len(series[device].end_s), plan)
+    result = Imported(registered=len(new))
+    for portion in portions((Entry(device, one, choices) for device, one in series.items()), own.values_at_once):
+        await import_portion(own, portion, result)
         progress(f"{result.meters:,} of {len(series):,} meters are final")
     return result
+
+
+async def import_portion(own: OwnMeters, portion: Sequence[Entry], result: Imported) -> None:
+    """Send the values of different registered devices, whose keys are loaded, and count them in `result`."""
+    market_s = own.ledger.parameters.duration_s if own.ledger.has_market else _QUARTER_HOUR_S
+    with own.ledger.meters() as (stored, facts):
+        plans = {
+            device: Planner(stored, facts, market_s, int(time.time()), choices).plan(device, series)
+            for device, series, choices in portion
+        }
+    await _send(own, plans)
+    for device, series, _ in portion:
+        result.add(device, len(series.end_s), plans[device])
 
 
 async def _send(own: OwnMeters, plans: Mapping[str, Plan]) -> None:
@@ -100,7 +125,7 @@ async def _send(own: OwnMeters, plans: Mapping[str, Plan]) -> None:
     with own.ledger.meters() as (stored, facts):
         sieve = Sieve(stored, facts, int(time.time()), {})
         for plan in plans.values():
-            passed, refused = sieve.sift(plan.readings)
+            passed, refused = sieve.sift_columns(plan.columns)
             columns += passed
             plan.left_out |= {reading.end_s: flaw.refusal.code for reading, flaw in refused}
     await own.deliver(columns)
@@ -109,12 +134,15 @@ async def _send(own: OwnMeters, plans: Mapping[str, Plan]) -> None:
             await own.report_held(column)
 
 
-def _portions(series: Mapping[str, MeterSeries]) -> Iterator[list[str]]:
-    devices, values = list[str](), 0
-    for device, one in series.items():
-        if devices and values + len(one.end_s) > _VALUES_AT_ONCE:
-            yield devices
-            devices, values = [], 0
-        devices.append(device)
-        values += len(one.end_s)
-    yield devices
+def portions(entries: Iterable[Entry], most_values: int) -> Iterator[list[Entry]]:
+    """Yield the entries in their order, with no device twice in a portion. Large portions fill whole sheets."""
+    waiting, values = dict[str, Entry](), 0
+    for entry in entries:
+        while entry.device in waiting or (waiting and values + len(entry.series.end_s) > most_values):
+            count = len(waiting) // SHEET_METERS * SHEET_METERS or len(waiting)
+            yield [waiting.pop(device) for device in list(waiting)[:count]]
+            values = sum(len(one.series.end_s) for one in waiting.values())
+        waiting[entry.device] = entry
+        values += len(entry.series.end_s)
+    if waiting:
+        yield list(waiting.values())

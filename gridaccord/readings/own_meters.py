@@ -9,23 +9,26 @@ from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
 from datetime import UTC, datetime
 from pathlib import Path
+from typing import Protocol
 
 from coordinator.consensus.signing import Ed25519Signer
 from coordinator.ledger.formats.column import Column, sign_column
 from coordinator.ledger.formats.merkle import SALT_SIZE
 from coordinator.ledger.formats.meter_batch import MeterBatch
-from coordinator.ledger.formats.records import checked_name
+from coordinator.ledger.formats.records import Device, checked_name
+from coordinator.ledger.machine.genesis import Genesis
 from coordinator.ledger.machine.meter_log import EVENTS_AT_ONCE, METER_EVENTS, MeterEvent, MeterEvents
-from coordinator.ledger.storage.keys import load_key
-from coordinator.node.network.node_calls import COLUMNS_PER_BATCH, NodeCalls
+from coordinator.node.network.node_calls import COLUMNS_PER_BATCH
 from coordinator.node.setup.errors import CallFailed
 from gridaccord.gateway.ledger import RegionLedger
-from gridaccord.gateway.meter_keys import key_path, key_transaction, meter_key
+from gridaccord.gateway.meter_keys import key_path, key_transaction, known_key, meter_key, meter_secret
 from gridaccord_base.errors import GridAccordError
 from protos.gridaccord.v1 import service_pb2 as pb
 
 Progress = Callable[[str], None]
 _REGISTERED_AT_ONCE = 250
+_VALUES_AT_ONCE = 25_000
+"""The validators check this many readings well within the time that a block may take."""
 _LEDGER_LAG_S, _POLL_S = 60, 0.1
 
 
@@ -42,12 +45,24 @@ def kwh_text(energy_wh: int | None) -> str:
     return "" if energy_wh is None else f"{energy_wh / 1000:,.3f}"
 
 
-class OwnMeters:
-    """Signs and sends for one organization. `state` is the gateway's folder, so both use the same keys."""
+class Calls(Protocol):
+    """The way to a chain, such as `NodeCalls`."""
 
-    def __init__(self, ledger: RegionLedger, calls: NodeCalls, state: Path) -> None:
-        self.ledger, self._calls, self._state = ledger, calls, state
-        self.organization = calls.organization
+    organization: str
+    genesis: Genesis
+
+    async def send(self, kind: str, content: bytes) -> pb.SubmitReply: ...
+    async def send_all(self, requests: Sequence[tuple[str, bytes]]) -> pb.SubmitReply: ...
+    async def deliver(self, batch: MeterBatch) -> pb.SubmitReply: ...
+
+
+class OwnMeters:
+    """Signs and sends for one organization. `state` is the gateway's `state_folder`, so both use the same keys."""
+
+    def __init__(self, ledger: RegionLedger, calls: Calls, state: Path, values_at_once: int = _VALUES_AT_ONCE) -> None:
+        self.ledger, self._calls, self.state, self.values_at_once = ledger, calls, state, values_at_once
+        self.organization, self.chain_id = calls.organization, calls.genesis.chain_id
+        self._secret = meter_secret(state.absolute().parents[1], self.chain_id)
         self._keys: dict[str, Ed25519Signer] = {}
 
     def unregistered(self, devices: Collection[str]) -> list[str]:
@@ -60,25 +75,39 @@ class OwnMeters:
 
     def load_keys(self, devices: Collection[str]) -> None:
         """Load the keys of those devices that are registered. Raises MeterError if one is not here."""
+        for name in self._without_keys(devices):
+            place = key_path(self.state, name)
+            remedy = f"put it into {place}. If it is lost, and is not the meter's own, import once with --new-keys"
+            raise MeterError(f"{name} is registered with a key that is not here; {remedy}")
+
+    def _without_keys(self, devices: Collection[str]) -> dict[str, Device]:
+        """Load the keys that are here, and return the other registered devices."""
+        missing = {}
         for name, device in self.ledger.devices(devices).items():
-            path = key_path(self._state, name)
-            if not path.exists() or (key := load_key(path)).public_key != device.public_key:
-                remedy = f"put it into {path}, or enter single values with `gridaccord readings correct`"
-                raise MeterError(f"{name} is registered with a key that is not here; {remedy}")
-            self._keys[name] = key
+            key = known_key(self.state, name, self._secret)
+            if key is None or key.public_key != device.public_key:
+                missing[name] = device
+            else:
+                self._keys[name] = meter_key(self.state, name, secret=self._secret)
+        return missing
+
+    async def replace_lost_keys(self, devices: Collection[str]) -> None:
+        """Give a new key to each registered device whose key is not here."""
+        for name, device in self._without_keys(devices).items():
+            key = meter_key(self.state, name, is_new=True)
+            request = key_transaction(key, name, self.organization, self.chain_id, device)
+            await self._confirm(await self._calls.send(*request))
 
     async def register(self, devices: Sequence[str], progress: Progress = lambda text: None) -> None:
         """Make keys for new devices, and register them."""
         self.ledger.check_meter_names([checked_name(name) for name in devices], self.organization)
-        chain_id = self._calls.genesis.chain_id
         for first in range(0, len(devices), _REGISTERED_AT_ONCE):
-            keys = {name: meter_key(self._state, name) for name in devices[first : first + _REGISTERED_AT_ONCE]}
-            requests = [key_transaction(key, name, self.organization, chain_id) for name, key in keys.items()]
-            await self._reach((await self._calls.send_all(requests)).height)
+            names = devices[first : first + _REGISTERED_AT_ONCE]
+            keys = {name: meter_key(self.state, name, secret=self._secret) for name in names}
+            requests = {name: key_transaction(keys[name], name, self.organization, self.chain_id) for name in names}
+            await self._reach((await self._calls.send_all([*requests.values()])).height)
             for name in self.unregistered(keys):
-                await self._confirm(
-                    await self._calls.send(*key_transaction(keys[name], name, self.organization, chain_id))
-                )
+                await self._confirm(await self._calls.send(*requests[name]))
             self._keys |= keys
             progress(f"registered {first + len(keys):,} of {len(devices):,} meters")
 
@@ -92,8 +121,7 @@ class OwnMeters:
 
     async def deliver(self, columns: Sequence[Column]) -> None:
         """Sign columns, and return once they are final."""
-        chain_id = self._calls.genesis.chain_id
-        signed = tuple(sign_column(self._keys[column.device], chain_id, column) for column in columns)
+        signed = tuple(sign_column(self._keys[column.device], self.chain_id, column) for column in columns)
         for first in range(0, len(signed), COLUMNS_PER_BATCH):
             batch = MeterBatch(os.urandom(SALT_SIZE), signed[first : first + COLUMNS_PER_BATCH])
             await self._confirm(await self._calls.deliver(batch))

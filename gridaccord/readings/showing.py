@@ -9,7 +9,7 @@ from itertools import pairwise
 
 from coordinator.ledger.formats.codec import INT64_MAX
 from coordinator.ledger.formats.column import Column
-from coordinator.ledger.machine.meter_log import Happened, log_of
+from coordinator.ledger.machine.meter_log import Happened, is_sum, log_of, shown_wh
 from gridaccord.gateway.ledger import RegionLedger
 from gridaccord.readings.own_meters import MeterError, time_text
 
@@ -51,7 +51,7 @@ def meter_rows(ledger: RegionLedger, owner: str, held: Held) -> list[MeterRow]:
             state, time, register_wh = "in service" if life.serves(INT64_MAX) else "removed", None, None
             for at_s, before_wh, after_wh in marks[-1:]:
                 time, register_wh = time_text(at_s), before_wh if after_wh is None else after_wh
-            rows.append(MeterRow(device, state, time, register_wh, counts[device]))
+            rows.append(MeterRow(device, state, time, _shown(register_wh), counts[device]))
     return rows
 
 
@@ -73,17 +73,22 @@ def history_rows(ledger: RegionLedger, device: str, held: Held) -> list[HistoryR
         at_s = reading.end_s
         counts = latest[at_s] is reading and at_s not in life.by_time and life.serves(at_s)
         kind = f"reading, version {reading.version}" if reading.version else "reading"
-        values = reading.register_wh, None, since_wh.get(at_s) if counts else None
-        rows.append(HistoryRow(time_text(at_s), kind, _state(counts), *values, height, "meter"))
+        values = _shown(reading.register_wh), None, since_wh.get(at_s) if counts else None
+        reason = "sum of interval values" if is_sum(reading.register_wh) else ""
+        rows.append(HistoryRow(time_text(at_s), kind, _state(counts), *values, height, "meter", reason))
     for entry in log.entries:
         event = entry.event
         is_mark = life.by_time.get(event.at_s) is event
         counts = is_mark or life.rollovers.get(event.at_s) is event or event.kind is Happened.CANCELLED
         new_wh = None if event.kind is Happened.CORRECTED else event.after_wh
-        shown = event.before_wh, new_wh, since_wh.get(event.at_s) if is_mark else None
+        shown = _shown(event.before_wh), _shown(new_wh), since_wh.get(event.at_s) if is_mark else None
         signed = entry.height, entry.signer, event.reason
         rows.append(HistoryRow(time_text(event.at_s), event.kind.text, _state(counts), *shown, *signed))
     return sorted(rows, key=lambda row: (row.time, row.block or 0))
+
+
+def _shown(register_wh: int | None) -> int | None:
+    return register_wh and shown_wh(register_wh)
 
 
 def _state(counts: bool) -> str:

@@ -5,12 +5,22 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 
 from coordinator.ledger.errors import HELD, Flaw, InvalidReadings
-from coordinator.ledger.formats.column import COLUMN_READINGS_MAX, Column, Reading
+from coordinator.ledger.formats.column import COLUMN_READINGS_MAX, Column, Reading, SignedColumn
+from coordinator.ledger.formats.column_arrays import ColumnArrays
 from coordinator.ledger.machine.meter_log import Happened, MeterEvent, MeterFacts
-from coordinator.ledger.machine.readings import PendingReadings, ReadingIndex, check_column, flawed, reading_rules
+from coordinator.ledger.machine.readings import (
+    PendingReadings,
+    ReadingIndex,
+    check_column,
+    flawed,
+    plain_sequels,
+    reading_rules,
+)
 
 _ROLLOVER_SHARE = 10
 """A fall counts as a rollover only if the register has then advanced by at most a tenth of its range."""
+_LONG_COLUMN = 200
+"""From this number of readings on, a check on arrays is faster."""
 
 
 class Sieve:
@@ -44,8 +54,12 @@ class Sieve:
 
     def sift(self, readings: Sequence[Reading]) -> tuple[list[Column], list[tuple[Reading, InvalidReadings]]]:
         """Return the columns in which one meter's readings can be sent, in that order, and the readings left out."""
+        return self.sift_columns(columns_of(readings))
+
+    def sift_columns(self, columns: Sequence[Column]) -> tuple[list[Column], list[tuple[Reading, InvalidReadings]]]:
+        """Like `sift`, for readings that are in columns already."""
         passed, left_out = list[Column](), list[tuple[Reading, InvalidReadings]]()
-        for column in columns_of(readings):
+        for column in columns:
             if column.device not in self._jumped and self._add(column) is None:
                 passed.append(column)
                 continue
@@ -53,7 +67,7 @@ class Sieve:
             passed += columns_of(reading for reading, flaw in verdicts if flaw is None)
             left_out += [(reading, flaw) for reading, flaw in verdicts if flaw is not None]
         # A correction upwards may fit only after the reading behind it has been corrected too.
-        for place in reversed(range(len(left_out)) if any(reading.version for reading in readings) else ()):
+        for place in reversed(range(len(left_out)) if any(column.version for column in columns) else ()):
             (column,) = columns_of([left_out[place][0]])
             if left_out[place][1].refusal.code == Flaw.BACKWARDS and self._add(column) is None:
                 passed.append(column)
@@ -75,11 +89,16 @@ class Sieve:
 
     def _add(self, column: Column) -> InvalidReadings | None:
         try:
-            check_column(column, self._pending, self._rules, self._now_s, self._facts)
+            if len(column.clocks_ms) < _LONG_COLUMN or not self._is_plain(column):
+                check_column(column, self._pending, self._rules, self._now_s, self._facts)
         except InvalidReadings as flaw:
             return flaw.with_traceback(None)
         self._pending.add(column)
         return None
+
+    def _is_plain(self, column: Column) -> bool:
+        arrays, newest = ColumnArrays.of([SignedColumn(column, b"")]), self._pending.newest([column.device])
+        return bool(plain_sequels(arrays, newest, self._rules, self._now_s, self._facts)[0])
 
     def _continues_jump(self, reading: Reading) -> bool:
         device, last = reading.device, self._jumped.get(reading.device)

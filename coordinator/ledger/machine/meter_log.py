@@ -24,6 +24,19 @@ METER_EVENTS, METER_LOG = "meter_events", b"meter_log/"
 OF_DEVICES = (DEVICE, KEY, METER_LOG)
 """The prefixes with an entry for each device. These entries seldom change, so nodes and audits keep them packed."""
 EVENTS_AT_ONCE, ENTRIES_MAX, REASON_BYTES = 256, 2048, 200
+SUM_ORIGIN_WH = 2 * 10**15
+"""A running sum of interval values begins here, unless it continues a real register. The rules for readings then
+refuse a real register that follows it, because the register would fall."""
+
+
+def is_sum(register_wh: int | None) -> bool:
+    """Return whether a value belongs to a running sum of interval values, and was never shown by a meter."""
+    return register_wh is not None and register_wh >= SUM_ORIGIN_WH // 2
+
+
+def shown_wh(register_wh: int) -> int:
+    """Return a value as people should see it: a running sum counts from 0."""
+    return register_wh - SUM_ORIGIN_WH * is_sum(register_wh)
 
 
 class Happened(IntEnum):

@@ -187,7 +187,12 @@ def plain_sequels(
     increase_wh = own.register_wh - earlier(own.register_wh, newest.register_wh)
     follows = (own.clock_ms > earlier(own.clock_ms, newest.clock_ms)) & (increase_wh >= 0)
     if facts is not None:
-        follows &= increase_wh <= _most_wh(facts, columns.reading_devices(), last_s, own.end_s)
+        most_wh = _most_wh(facts, columns.devices, last_s[columns.firsts], own.end_s[columns.firsts])
+        if len(last_s) > len(columns):
+            # Ceilings never rise with time, so that of a column's last interval is safe for all after its first.
+            lowest_wh = _most_wh(facts, columns.devices, columns.ends_s - columns.durations_s, columns.ends_s)
+            most_wh = earlier(np.repeat(lowest_wh, columns.counts), most_wh)
+        follows &= increase_wh <= most_wh
         if eventful := facts.eventful(columns.devices):
             is_plain &= [device not in eventful for device in columns.devices]
     return is_plain & _throughout(columns, follows | (last_s < 0))
