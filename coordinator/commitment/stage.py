@@ -6,7 +6,7 @@ finds new limits or other losses, the plans are adjusted. Regions decide again o
 
 from __future__ import annotations
 
-from collections.abc import Generator, Mapping, Sequence
+from collections.abc import Callable, Generator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, NamedTuple
 
@@ -26,6 +26,12 @@ from coordinator.market.offers import MarketRules
 MOST_REHEARSALS = 6
 _NOTABLE_RISE = 0.005
 """Regions decide again if new limits or losses raise the cost by this share."""
+Say = Callable[[str], None]
+"""Receives a line about each step that begins."""
+
+
+def quiet(line: str) -> None:
+    """Show no progress."""
 
 
 class Planned(NamedTuple):
@@ -41,7 +47,7 @@ class Planned(NamedTuple):
 
 
 def region_stage(
-    day: RegionDay, order: Sequence[str], rules: MarketRules
+    day: RegionDay, order: Sequence[str], rules: MarketRules, say: Say = quiet
 ) -> Generator[Rehearsal | bytes, Any, Planned]:
     """Take one region through the stage. `order` names the regions that take part, in the order of their turns.
 
@@ -57,7 +63,7 @@ def region_stage(
     known.learn((yield rehearsal(day, None)))
     messages = yield disclose(day, known.networks, known.states)
     disclosures = read_disclosures(messages, day.region, rules)
-    turn = yield from _turns(day.region, order, messages, disclosures, None, rules)
+    turn = yield from _turns(day.region, order, messages, disclosures, None, rules, say)
     for _ in range(MOST_REHEARSALS - 1):
         known.learn((yield rehearsal(day, own_plan(day, turn.encode()))))
         messages = yield disclose(day, known.networks, known.states)
@@ -70,7 +76,7 @@ def region_stage(
         if turn.missing_w > before.missing_w or turn.cost_micro - before.cost_micro > _NOTABLE_RISE * abs(
             before.cost_micro
         ):
-            turn = yield from _turns(day.region, order, messages, disclosures, turn, rules)
+            turn = yield from _turns(day.region, order, messages, disclosures, turn, rules, say)
     return Planned(own_plan(day, turn.encode()), turn, required_reserve_w(disclosures), is_settled)
 
 
@@ -81,8 +87,11 @@ def _turns(
     disclosures: Sequence[Disclosure],
     turn: Turn | None,
     rules: MarketRules,
+    say: Say,
 ) -> Generator[bytes, Mapping[str, bytes], Turn]:
     for region in order:
+        if region == own:
+            say(f"area {own} decides which units run")
         heard = yield take_turn(own, messages, turn.encode() if turn else None, rules) if region == own else b""
         turn = _checked_turn(region, heard[region], disclosures, turn, may_decide=True)
     assert turn is not None
@@ -138,12 +147,14 @@ class Stage:
     bytes_sent: int
 
 
-def plan_day(days: Sequence[RegionDay], sessions: Sequence[CouplingSession], rules: MarketRules) -> Stage:
+def plan_day(
+    days: Sequence[RegionDay], sessions: Sequence[CouplingSession], rules: MarketRules, say: Say = quiet
+) -> Stage:
     """Take all regions through the stage in this process. `sessions` has the coupling of each interval's network."""
     names = [day.region for day in days]
-    regions = [region_stage(day, names, rules) for day in days]
+    regions = [region_stage(day, names, rules, say) for day in days]
     replies: Sequence[Any] = [None] * len(days)
-    planned, bytes_sent = {}, 0
+    planned, bytes_sent, rehearsals = {}, 0, 0
     while True:
         said: list[Any] = []
         for name, region, reply in zip(names, regions, replies, strict=True):
@@ -154,6 +165,8 @@ def plan_day(days: Sequence[RegionDay], sessions: Sequence[CouplingSession], rul
         if planned:
             return Stage(planned, bytes_sent)
         if isinstance(said[0], Rehearsal):
+            rehearsals += 1
+            say(f"rehearsal {rehearsals} of at most {MOST_REHEARSALS}")
             replies = rehearse(sessions, said)
         else:
             replies = [dict(zip(names, said, strict=True))] * len(days)

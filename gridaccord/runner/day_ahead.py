@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
 from coordinator.commitment.disclosure import Turn
-from coordinator.commitment.stage import Planned, Stage
+from coordinator.commitment.stage import Planned, Say, Stage, quiet
 from coordinator.consensus.errors import DecodeError
 from coordinator.day_ahead.books import DayPlan
 from coordinator.interval.statements.topics import Interval
@@ -38,14 +38,14 @@ class _Days(Record):
     days: tuple[_Day, ...]
 
 
-def make_plans(market: ScenarioMarket) -> list[PlannedDay]:
+def make_plans(market: ScenarioMarket, say: Say = quiet) -> list[PlannedDay]:
     """Take all regions through the day-ahead stage in this process. Raises CommitmentError, SolverError."""
 
     def cut_with(values: Values) -> RegionCut:
         grid = varied_grid(market.case.grid, values)
         return cut_network(build_dc_network(grid), tuple(market.region_of_site[bus.id] for bus in grid.buses))
 
-    return [*planned_days(market.intervals, market.region_days, cut_with, market.parameters.rules)]
+    return [*planned_days(market.intervals, market.region_days, cut_with, market.parameters.rules, say)]
 
 
 def plans_for_chains(day: PlannedDay) -> dict[str, DayPlan]:

@@ -13,7 +13,7 @@ from coordinator.commitment.costs import day_cost_micro, side_payment_micro, swi
 from coordinator.commitment.disclosure import RegionDay
 from coordinator.commitment.model import MILLION, Output, Unit, UnitPlan
 from coordinator.commitment.rehearsal import planned_outputs
-from coordinator.commitment.stage import MOST_REHEARSALS, Stage, plan_day
+from coordinator.commitment.stage import MOST_REHEARSALS, Say, Stage, plan_day, quiet
 from coordinator.market.coupling.session import CouplingSession
 from coordinator.market.offers import MarketRules, Offer
 from gridaccord.scenario.cases import SECONDS_PER_HOUR, MarketInterval
@@ -93,6 +93,7 @@ def planned_days(
     inputs_of: Callable[[int, int], Mapping[str, RegionDay]],
     cut_with: Callable[[Values], RegionCut],
     rules: MarketRules,
+    say: Say = quiet,
 ) -> Iterator[PlannedDay]:
     """Yield the plans of each day.
 
@@ -102,7 +103,7 @@ def planned_days(
     Raises CommitmentError, OfferError, InfeasibleError, SolverError, RoundLimitError.
     """
     last: PlannedDay | None = None
-    for numbers in days(intervals):
+    for count, numbers in enumerate(all_days := days(intervals), start=1):
         own, inputs = intervals[numbers.start : numbers.stop], dict(inputs_of(numbers.start, len(numbers)))
         if last is not None and last.intervals[-1].end_s == own[0].start_s:
             for region, day in inputs.items():
@@ -113,5 +114,11 @@ def planned_days(
         session_of = {key: CouplingSession(cut_with(dict(key)), MarketRules()) for key in dict.fromkeys(networks)}
         sessions = [session_of[key] for key in networks]
         in_order = [inputs[region.name] for region in sessions[0].cut.regions]
-        last = PlannedDay(own, inputs, plan_day(in_order, sessions, rules))
+        last = PlannedDay(
+            own, inputs, plan_day(in_order, sessions, rules, _after(f"day {count} of {len(all_days)}: ", say))
+        )
         yield last
+
+
+def _after(heading: str, say: Say) -> Say:
+    return lambda line: say(heading + line)
