@@ -5,8 +5,8 @@ from __future__ import annotations
 import asyncio
 import time
 from collections import Counter, defaultdict
-from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import Any, cast
@@ -23,6 +23,7 @@ from actors.cluster.machines.homes import check_quorum, elsewhere, process_homes
 from actors.cluster.machines.load import FleetId, chain_loads, fleet_groups, gateway_groups, load_of
 from actors.cluster.machines.machine import LOG, Machine, MachineLost
 from actors.cluster.machines.placement import choose_hosts, place_processes, share_machines
+from actors.cluster.machines.prestart import prestarted_workers
 from actors.cluster.machines.processes import Division, ProcessId, reunite
 from actors.cluster.machines.sharing import Tenant
 from actors.cluster.region_actor import RegionActors
@@ -88,11 +89,29 @@ class RayBackend:
         self._cpus = 0.0
         self._division = Division({}, ())
         self._machines: dict[ProcessId, Machine] = {}
+        self._is_warm = False
+
+    @contextmanager
+    def warming_up(self, organizations: int) -> Iterator[None]:
+        """Start the run's own cluster now, so that its processes load their code before `start` needs them."""
+        if not is_own_cluster(self._cluster.address):
+            yield
+            return
+        shared = (RegionActors, DeviceFleets)
+        with prestarted_workers(organizations + len(shared), [one.__module__ for one in (ValidatorHost, *shared)]):
+            connect(self._cluster.address)
+        take_back_signals()
+        self._is_warm = True
+        try:
+            yield
+        finally:
+            ray.shutdown()
 
     async def start(self, homes: Mapping[str, Path], parts: Sequence[Part]) -> Mapping[str, RegionGateway]:
         """Start all processes in parallel. Raises ServiceError if the cluster has no room for them."""
-        await asyncio.to_thread(connect, self._cluster.address)
-        take_back_signals()
+        if not self._is_warm:
+            await asyncio.to_thread(connect, self._cluster.address)
+            take_back_signals()
         own, cpus, loads = _own_address(), _cpus(), {part.region: part.load for part in parts}
         self._place({name: home.absolute() for name, home in homes.items()}, loads, cpus, own)
         of_fleets = {(part.region, number): load_of(plan) for part in parts for number, plan in enumerate(part.fleets)}

@@ -9,7 +9,7 @@ import sys
 import threading
 from collections.abc import Coroutine, Mapping
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing, redirect_stdout, suppress
+from contextlib import ExitStack, closing, redirect_stdout, suppress
 from dataclasses import dataclass, field
 from datetime import UTC
 from pathlib import Path
@@ -32,6 +32,8 @@ if TYPE_CHECKING:
     from gridaccord.runner.driver import Run
     from gridaccord.runner.events import Value
     from gridaccord.runner.run_folder import RunFolder
+    from gridaccord.scenario.day_ahead.planning import PlannedDay
+    from gridaccord.scenario.market import ScenarioMarket
 
 
 @dataclass(frozen=True, slots=True)
@@ -112,7 +114,6 @@ def run(
     from gridaccord.results.checks.audits import Auditors
     from gridaccord.results.production import production_totals
     from gridaccord.runner.first_release import EARLIER, begin_again, is_of_first_release
-    from gridaccord.runner.prepare import prepare
     from gridaccord.runner.run_folder import COMPLETE, RunFolder
 
     if ac:
@@ -122,29 +123,43 @@ def run(
     with locked_folder(folder.path, create=not resume), closing(Auditors()) as auditors:
         doing = "continuing the run" if resume else "creating keys, ledgers and devices"
         listener.say(f"{given.name}: {doing} in {folder.path}")
-        if given.commitment and not folder.consortium.exists():
-            listener.say("the areas first decide which units run; this can take a minute for each day")
         is_old = resume and is_of_first_release(folder, given)
         if not is_old or folder.manifest().get("state") != COMPLETE:
             if is_old:
                 listener.say(f"ledgers of format 2 cannot grow: they move to {EARLIER}/, and all intervals run again")
                 begin_again(folder, given)
-            prepared = prepare(given, folder, resume=resume)
-            listener.heading(prepared)
-            _drive(prepared, _backend(given, folder, in_process), listener, auditors)
-            folder.complete(prepared.scenario)
+            _run_intervals(given, folder, resume, in_process, listener, auditors)
         verification, _ = create_report(folder.path, listener.say, ac, auditors)
         return RunResult(folder.path, folder.path / REPORT, production_totals(folder.path), verification)
 
 
-def _backend(scenario: Scenario, folder: RunFolder, in_process: bool) -> Backend:
-    if in_process:
-        from actors.cluster.local_backend import LocalBackend
+def _run_intervals(
+    scenario: Scenario, folder: RunFolder, resume: bool, in_process: bool, listener: RunListener, auditors: Auditors
+) -> None:
+    from gridaccord.runner.day_ahead import make_plans
+    from gridaccord.runner.prepare import prepare
 
-        return LocalBackend(folder.logs, scenario.cluster)
-    from actors.cluster.ray_backend import RayBackend
+    with ExitStack() as stack:
+        if in_process:
+            from actors.cluster.local_backend import LocalBackend
 
-    return RayBackend(scenario.cluster, folder.logs)
+            backend: Backend = LocalBackend(folder.logs, scenario.cluster)
+        else:
+            from actors.cluster.ray_backend import RayBackend
+
+            backend = on_ray = RayBackend(scenario.cluster, folder.logs)
+
+        def plan(market: ScenarioMarket) -> list[PlannedDay]:
+            listener.say("the areas first decide which units run; this can take a minute for each day")
+            if not in_process:
+                # The chains depend on the plans, but the processes that will run them do not.
+                stack.enter_context(on_ray.warming_up(len(scenario.organizations)))
+            return make_plans(market)
+
+        prepared = prepare(scenario, folder, resume=resume, plan=plan)
+        listener.heading(prepared)
+        _drive(prepared, backend, listener, auditors)
+    folder.complete(prepared.scenario)
 
 
 def _drive(prepared: Run, backend: Backend, listener: RunListener, auditors: Auditors) -> None:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 
 from actors.cluster.backend import Part
@@ -21,6 +21,7 @@ from gridaccord.runner.run_folder import RUNNING, RunFolder
 from gridaccord.runner.run_market import store_market, stored_market
 from gridaccord.scenario.case_plan import case_intervals
 from gridaccord.scenario.consortium import write_consortium
+from gridaccord.scenario.day_ahead.planning import PlannedDay
 from gridaccord.scenario.grid_changes import grid_changes
 from gridaccord.scenario.groups import can_begin, check_fits, groups_of
 from gridaccord.scenario.market import ScenarioMarket, market_of, stores_of
@@ -31,15 +32,23 @@ from topology.grid import Branch, ControllableLink
 from topology.regions import tie_name
 
 
-def prepare(scenario: Scenario, folder: RunFolder, *, resume: bool) -> Run:
+def prepare(
+    scenario: Scenario,
+    folder: RunFolder,
+    *,
+    resume: bool,
+    plan: Callable[[ScenarioMarket], list[PlannedDay]] = make_plans,
+) -> Run:
     """Create the folder of a run, or check it if `resume` is true. Return the run, which can then start.
+
+    `plan` makes the day-ahead plans of a new run with commitment, after all quick checks have passed.
 
     Raises ConfigurationError, GridError, OfferError, FleetError and FileExistsError.
     """
     has_begun = resume and folder.has_chains(scenario)
     market = stored_market(folder, scenario) if has_begun else market_of(scenario, read_case(scenario.case))
-    for plan in market.plans.values():
-        check_strategies(plan)
+    for fleet in market.plans.values():
+        check_strategies(fleet)
     _check_faults(scenario, market)
     check_network_faults(scenario)
     groups = groups_of(scenario, market.case.grid, market.region_of_site)
@@ -52,7 +61,7 @@ def prepare(scenario: Scenario, folder: RunFolder, *, resume: bool) -> Run:
         _ports(scenario)  # Refuses a wrong address before anything is written. Planning may take long.
         folder.begin(scenario, again=resume)
     if scenario.commitment:
-        days = stored_plans(folder, market) if has_begun else make_plans(market)
+        days = stored_plans(folder, market) if has_begun else plan(market)
         market = market.with_plans(days)
     plans = {region: replace(plan, ties=ties[region]) for region, plan in market.plans.items()}
     keys = {region: dict(device_keys(plan)) for region, plan in plans.items()}
