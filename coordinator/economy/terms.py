@@ -7,7 +7,7 @@ example, the supplier refunds the customer's market bill and charges the tariff 
 A formula can use the named constants in `Terms.values`, and the facts below. "The resource" is the first one that the
 contract lists. Prices are in micro-units per MWh.
 
-injected_wh, withdrawn_wh     the resource's net injection and net withdrawal; at least one of the two is 0
+injected_wh, withdrawn_wh     what the resource injected and withdrew; `flows` says when both can be above 0
 scheduled_wh                  the resource's scheduled injection; negative for a withdrawal
 available_wh                  the most energy that the resource offered to inject
 billed                        what the market paid to the resource's owner, in micro-units; negative if the owner paid
@@ -77,6 +77,10 @@ RENT = NEUTRAL.decode()
 """The account with the region's congestion rent. It is the payer of transmission rights."""
 RIGHT = "power_w * duration_s / 3600 * (bus_price - from_bus_price) / 1000000"
 """The only formula that may be paid out of the congestion rent."""
+
+
+Gross = tuple[int, int]
+"""Injected and withdrawn energy, in Wh."""
 
 
 class MissingPrice(FormulaError):
@@ -221,14 +225,15 @@ def payment(
     baseline_wh: int = 0,
     month_wh: tuple[int, int] = (0, 0),
     version: int = NEWEST_VERSION,
+    gross_wh: Mapping[str, Gross] | None = None,
 ) -> int:
     """Return what the payer owes the payee for an interval, in micro-units. Raises FormulaError.
 
     `positions` are the schedules and bills of the contract's resources. `at_buses` has prices by bus.
     `month_wh` is what the first resource injected and withdrew earlier in the month. `version` is the protocol version
-    under which the interval got its schedule.
+    under which the interval got its schedule. Without `gross_wh`, the formula sees each resource's net energy.
     """
-    known = facts(terms, interval, positions, prices, at_buses, baseline_wh, month_wh)
+    known = facts(terms, interval, positions, prices, at_buses, baseline_wh, month_wh, gross_wh)
     amount = evaluate(terms.formula, {**known, **dict(terms.values)}, version)
     return prices.funded(amount) if terms.payer == RENT else amount
 
@@ -241,6 +246,7 @@ def facts(
     at_buses: Mapping[str, int],
     baseline_wh: int = 0,
     month_wh: tuple[int, int] = (0, 0),
+    gross_wh: Mapping[str, Gross] | None = None,
 ) -> dict[str, int]:
     """Return the facts that a formula can use. If the resource made no offer for the interval, its energy is 0."""
     own = positions.get(terms.resources[0], Position(0, prices.mean << PRICE_BITS, ""))
@@ -249,10 +255,11 @@ def facts(
             raise MissingPrice(f"bus {bus} has no price; name a bus where a resource always makes offers")
     earlier = prices.earlier if prices.earlier and prices.earlier.start_s >= terms.from_s else None
     part = terms.covers_ppm or PPM
-    energies = [position.metered_wh for position in positions.values()]
+    gross_wh = gross_wh or {name: gross_of(position) for name, position in positions.items()}
+    injected_wh, withdrawn_wh = gross_wh.get(terms.resources[0], (0, 0))
     return {
-        "injected_wh": max(0, own.metered_wh) * part // PPM,
-        "withdrawn_wh": max(0, -own.metered_wh) * part // PPM,
+        "injected_wh": injected_wh * part // PPM,
+        "withdrawn_wh": withdrawn_wh * part // PPM,
         "scheduled_wh": _share(own.power_w * interval.duration_s // WATT_SECONDS_PER_WH, part),
         "available_wh": own.available_w * interval.duration_s // WATT_SECONDS_PER_WH * part // PPM,
         "billed": _share(own.credited, part),
@@ -264,8 +271,8 @@ def facts(
         "remaining_s": max(0, terms.until_s - interval.end_s),
         "earlier_mark_price": earlier.price if earlier else 0,
         "earlier_remaining_s": terms.until_s - earlier.start_s - interval.duration_s if earlier else 0,
-        "group_injected_wh": sum(energy for energy in energies if energy > 0),
-        "group_withdrawn_wh": -sum(energy for energy in energies if energy < 0),
+        "group_injected_wh": sum(given for given, _ in gross_wh.values()),
+        "group_withdrawn_wh": sum(taken for _, taken in gross_wh.values()),
         "month_injected_wh": month_wh[0] * part // PPM,
         "month_withdrawn_wh": month_wh[1] * part // PPM,
         "baseline_wh": 0 if own.substituted else baseline_wh * part // PPM,
@@ -273,6 +280,11 @@ def facts(
         **_calendar(interval.start_s + offset_at(terms.offsets, interval.start_s)),
         **(_local_day(terms.offsets, terms.from_s, interval.start_s) if terms.uses(*DAY_FACTS) else {}),
     }
+
+
+def gross_of(position: Position) -> Gross:
+    """Return the net energy of a bill as injection and withdrawal, one of which is 0."""
+    return max(0, position.metered_wh), max(0, -position.metered_wh)
 
 
 def _local_day(offsets: Sequence[Offset], begins_s: int, at_s: int) -> dict[str, int]:

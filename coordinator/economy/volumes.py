@@ -37,9 +37,12 @@ class Volume(Record):
     withdrawn_wh: Int128 = 0
 
 
-def count(records: Records, contract: bytes, terms: Terms, interval: Interval, energy_wh: int) -> tuple[int, int]:
-    """Add the energy of an interval. Return what was injected and withdrawn earlier in the same month.
+def count(
+    records: Records, contract: bytes, terms: Terms, interval: Interval, energy_wh: int, both_ways_wh: int = 0
+) -> tuple[int, int]:
+    """Add the net energy of an interval. Return what was injected and withdrawn earlier in the same month.
 
+    `both_ways_wh` was injected as well as withdrawn, so the net energy lacks it.
     If this changes the totals and a later interval has already been paid, mark the later one for recomputation.
     """
     month, now = month_of(terms.offsets, interval.start_s).to_bytes(_MONTH_BYTES, "big"), interval.encode()
@@ -48,7 +51,7 @@ def count(records: Records, contract: bytes, terms: Terms, interval: Interval, e
     before = Volume.decode(earlier) if earlier else Volume()
     later, stored = _next(records, prefix, interval), records.get(prefix + own)
     injected_wh, withdrawn_wh = before.injected_wh + max(0, energy_wh), before.withdrawn_wh + max(0, -energy_wh)
-    after = Volume(energy_wh, injected_wh, withdrawn_wh).encode()
+    after = Volume(energy_wh, injected_wh + both_ways_wh, withdrawn_wh + both_ways_wh).encode()
     records.put(prefix + own, after)
     waiting = records.get(again)
     if later and (waiting == now or (after != stored and (waiting is None or waiting > now))):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from coordinator.consensus.errors import DecodeError
 from coordinator.economy.contracts.books import (
+    BY_FLOWS,
     CONTRACT,
     RIGHT,
     Contract,
@@ -16,6 +17,7 @@ from coordinator.economy.contracts.books import (
     put_contract,
     signer_for,
 )
+from coordinator.economy.flows import needs_flows
 from coordinator.economy.terms import DAY_FACTS, PPM, RENT, Contracts, Terms
 from coordinator.interval.chain.region import (
     RegionIntervals,
@@ -24,7 +26,7 @@ from coordinator.interval.statements.schedules import RESOURCE_MAX_W
 from coordinator.ledger.errors import Rejected
 from coordinator.ledger.machine import accounts
 from coordinator.ledger.machine.registry import participant_of, present_name
-from coordinator.ledger.machine.versions import VERSION_2, in_force
+from coordinator.ledger.machine.versions import VERSION_2, VERSION_3, in_force
 from coordinator.ledger.machine.view import Context
 
 _RIGHTS_MAX = 256
@@ -72,6 +74,10 @@ def add_contract(context: Context, books: RegionIntervals, terms: Terms) -> None
     put_contract(context, contract, Contract(terms, terms.until_s, final_at_s(context, terms.until_s)))
     for key in index_keys(contract, terms):
         context.records.put(key, b"\x01")
+    if in_force(context.view, VERSION_3) and needs_flows(terms):
+        context.records.put(BY_FLOWS + contract, b"\x01")
+        for resource in terms.resources:
+            books.want_flows(resource, terms.from_s)
 
 
 def _check_place(context: Context, books: RegionIntervals, terms: Terms) -> None:

@@ -13,6 +13,7 @@ version_2                 the first interval that got its schedule under protoco
 mark                      Mark: the price that is currently used to value forward contracts
 bus/<bus> 0x00 <id>       an index of the contracts by the buses whose prices they use
 right/<id>                an index of the contracts that are transmission rights
+flows/<id>                present if the contract began under protocol version 3, and pays by `flows`
 abroad/, allowed/         see `remittances`
 sample/...                see `baseline`
 volume/, again/, turn     see `volumes`
@@ -43,7 +44,7 @@ PREFIX = NAME.encode() + b"/"
 END, PAY_DEBT, PAID_EVENT = "end_contract", "pay_debt", "contracts_paid"
 RULES, CONTRACT, _OF, PAID, DUE, CLOSING = b"rules", b"contract/", b"of/", b"paid/", b"due/", b"closing/"
 PRICES, MARK, BUS, RIGHT = b"prices/", b"mark", b"bus/", b"right/"
-FIRST_OF_VERSION_2 = b"version_2"
+FIRST_OF_VERSION_2, BY_FLOWS = b"version_2", b"flows/"
 ID_BYTES = 32
 
 
@@ -151,6 +152,10 @@ class RegionContracts:
     def find(self, contract: bytes) -> Contract | None:
         """Return a contract, or None."""
         return self.records.find(CONTRACT + contract, Contract)
+
+    def has_flows(self, contract: bytes) -> bool:
+        """Return whether a contract sees import and export apart, in the interval in which they flowed."""
+        return self.records.get(BY_FLOWS + contract) is not None
 
     def covering(self, resource: str) -> dict[bytes, Cover]:
         """Return the contracts whose first resource is `resource`, by id."""

@@ -9,6 +9,7 @@ from itertools import chain, islice, takewhile
 
 from coordinator.economy import baseline, volumes
 from coordinator.economy.contracts.books import (
+    BY_FLOWS,
     CLOSING,
     CONTRACT,
     PAID,
@@ -94,7 +95,7 @@ def _forget(context: Context, contract: bytes) -> None:
             accounts.release(context.view, collateral_id(contract, party), owner)
     context.records.delete(closing_key(contract, found.closes_s))
     context.records.delete(cover_key(found.terms.resources[0], contract))
-    for key in index_keys(contract, found.terms):
+    for key in (*index_keys(contract, found.terms), BY_FLOWS + contract):
         context.records.delete(key)
     if found.owed:
         context.records.put(CONTRACT + contract, defaulted(context, found).encode())

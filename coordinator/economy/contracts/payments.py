@@ -8,9 +8,9 @@ gate closure; the timestamps of blocks play no part.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
-from itertools import islice
+from itertools import accumulate, islice
 
 from coordinator.economy import baseline, volumes
 from coordinator.economy.contracts.books import (
@@ -30,14 +30,16 @@ from coordinator.economy.contracts.books import (
     put_contract,
 )
 from coordinator.economy.contracts.debts import defaulted, move
+from coordinator.economy.flows import Piece, bridges_gaps, pieces
 from coordinator.economy.formula import FormulaError
-from coordinator.economy.terms import MissingPrice, Terms, payment
+from coordinator.economy.terms import Gross, MissingPrice, Terms, gross_of, payment
 from coordinator.interval.chain.region import (
     Billed,
     RegionIntervals,
 )
 from coordinator.interval.chain.region_records import Position
 from coordinator.interval.statements.topics import Interval
+from coordinator.ledger.formats.codec import INT64_MAX, INT64_MIN
 from coordinator.ledger.machine.view import Context
 
 _INTERVALS_PER_BLOCK = 64
@@ -84,9 +86,9 @@ def pay_due(context: Context, rules: Rules) -> int | None:
                 context.records.put(key, due.encode())
                 return None
             paid, left = 0, left - 1
-            if found.is_in_force(interval):
+            if times := _times_in_force(context, interval, contract, found):
                 paid = _pay(context, interval, contract, found, rules)
-                left -= effort(found.terms) - 1
+                left -= effort(found.terms) * len(times) - 1
             due = replace(due, last=contract, count=due.count + bool(paid), moved=due.moved + abs(paid))
         context.records.delete(key)
         context.emit(PAID_EVENT, ContractsPaid(interval, due.count, due.moved).encode())
@@ -124,27 +126,43 @@ def _after(context: Context, last: bytes) -> Iterator[tuple[bytes, Contract]]:
         yield key[len(CONTRACT) :], Contract.decode(value)
 
 
+def _times_in_force(context: Context, interval: Interval, contract: bytes, found: Contract) -> list[Interval]:
+    """Return the intervals for which a contract pays with the bill of an interval."""
+    has_gaps = RegionContracts(context.records).has_flows(contract) and bridges_gaps(found.terms)
+    return list(filter(found.is_in_force, (*(RegionIntervals(context).gaps(interval) if has_gaps else ()), interval)))
+
+
 def _pay(context: Context, interval: Interval, contract: bytes, found: Contract, rules: Rules) -> int:
     """Pay a contract for an interval. Return the amount. If the interval was paid before, return only the change.
 
     If the formula fails, the contract pays nothing for this interval and ends.
     """
-    books, paid_key = RegionIntervals(context), PAID + interval.encode() + contract
+    books, known = RegionIntervals(context), RegionContracts(context.records)
     rows = {name: books.position(interval, name) for name in found.terms.resources}
     positions: dict[str, Position] = {name: row for name, row in rows.items() if row is not None}
     baseline_wh = _baseline_wh(context, interval, contract, found.terms)
-    month_wh = _month_wh(context, interval, contract, found.terms, rows[found.terms.resources[0]])
-    known = RegionContracts(context.records)
+    parts = [Piece(interval, positions, {name: gross_of(row) for name, row in positions.items()})]
+    if known.has_flows(contract):
+        parts = [one for one in pieces(books, found.terms, interval, positions) if found.is_in_force(one.interval)]
+    # A contract may have ended in the time without a schedule. Its last interval then keeps the payment.
+    paid_at = parts[-1].interval if parts else interval
+    paid_key = PAID + paid_at.encode() + contract
+    months_wh = _months_wh(context, interval, contract, found.terms, parts)
     prices, at_buses = known.prices(interval), known.bus_prices(interval, found.terms)
     if prices is None:
         return 0  # Nobody has a schedule in this interval.
     changed, version = found, known.version_of(interval)
     try:
-        amount = payment(found.terms, interval, positions, prices, at_buses, baseline_wh, month_wh, version)
+        amount = sum(
+            payment(found.terms, at, own, prices, at_buses, baseline_wh, month_wh, version, gross_wh)
+            for (at, own, gross_wh), month_wh in zip(parts, months_wh, strict=False)
+        )
+        if not INT64_MIN <= amount <= INT64_MAX:
+            raise FormulaError("the sum does not fit 64 bits")
     except FormulaError as error:
         problem = "price" if isinstance(error, MissingPrice) else "formula"
         amount, changed = 0, ended(context, found, books.first_open_s, problem)
-    difference = amount - known.payment(interval, contract)
+    difference = amount - known.payment(paid_at, contract)
     if difference or found.owed:
         changed = move(context, contract, changed, difference)
         if changed.owed and gate_s(context) - changed.since_s > rules.grace_s:
@@ -158,17 +176,20 @@ def _pay(context: Context, interval: Interval, contract: bytes, found: Contract,
     return difference
 
 
-def _month_wh(
-    context: Context, interval: Interval, contract: bytes, terms: Terms, own: Position | None
-) -> tuple[int, int]:
-    """Return the energy injected and withdrawn earlier in the month, and add this interval to the monthly totals.
+def _months_wh(
+    context: Context, interval: Interval, contract: bytes, terms: Terms, parts: Sequence[Piece]
+) -> list[Gross]:
+    """Return the energy of the month before each part, and add this interval to the monthly totals.
 
     If the formula does not use these totals, return zeros and store nothing.
     """
     if not terms.needs_volumes:
-        return 0, 0
-    energy_wh = 0 if own is None else own.metered_wh
-    return volumes.count(context.records, contract, terms, interval, energy_wh)
+        return [(0, 0)] * len(parts)
+    own = [part.gross_wh.get(terms.resources[0], (0, 0)) for part in parts]
+    injected_wh, withdrawn_wh = sum(one[0] for one in own), sum(one[1] for one in own)
+    both_ways_wh = min(injected_wh, withdrawn_wh)
+    before = volumes.count(context.records, contract, terms, interval, injected_wh - withdrawn_wh, both_ways_wh)
+    return list(accumulate(own, lambda total, more: (total[0] + more[0], total[1] + more[1]), initial=before))
 
 
 def _baseline_wh(context: Context, interval: Interval, contract: bytes, terms: Terms) -> int:

@@ -22,6 +22,7 @@ from coordinator.ledger.formats.codec import (
     Int128,
     Reader,
     Record,
+    Rest,
     Salt,
     Size,
     Uint32,
@@ -197,11 +198,26 @@ class Metered(Record):
 
 
 @dataclass(frozen=True, slots=True)
+class Flows(Record):
+    """The injected and the withdrawn energy of some resources in a bill, in Wh.
+
+    A resource has one pair for every `step_s` seconds without a schedule before the interval, and one for the interval.
+    """
+
+    step_s: Height
+    rows: tuple[tuple[str, tuple[tuple[Height, Height], ...]], ...]
+
+
+@dataclass(frozen=True, slots=True)
 class Bill(Record):
-    """METERED: metered energy, computed from the readings in the region's blocks up to `readings_height`."""
+    """METERED: metered energy, computed from the readings in the region's blocks up to `readings_height`.
+
+    From protocol version 3 on, `flows` may hold encoded `Flows`.
+    """
 
     readings_height: Height
     rows: Annotated[tuple[Metered, ...], Size(0, ROWS_MAX)]
+    flows: Rest = b""
 
     def check(self) -> None:
         """Raise DecodeError unless resources are in ascending order."""

@@ -105,7 +105,7 @@ class RegionSeat:
             region, time_ms, drafts = state.view, state.header.time_ms, {}
             if (bill := self.billing.due(region, time_ms)) is not None:
                 topic = Topic(bill.interval, Step.METERED, 0, bill.version)
-                drafts[topic] = Bill(state.header.height, tuple(bill.rows)).encode()
+                drafts[topic] = Bill(state.header.height, tuple(bill.rows), bill.flows).encode()
                 if bill.version == 1:
                     self.witness.on_first_bill(bill.interval)
             if (found := self.search.due(region, time_ms)) is not None:

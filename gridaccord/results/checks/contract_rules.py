@@ -14,11 +14,13 @@ from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from itertools import pairwise
 from operator import add, and_, eq, ge, gt, le, lt, mul, ne, or_, sub
+from typing import NamedTuple
 
-from coordinator.economy.contracts import RegionContracts
+from coordinator.economy.contracts import RegionContracts, id_of
 from coordinator.economy.origin import Certificates
 from coordinator.economy.sites import Site
 from coordinator.economy.terms import Terms
+from coordinator.interval.chain.region import RegionIntervals
 from coordinator.interval.statements.schedules import Metered, Scheduled
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.machine.versions import NEWEST_VERSION, VERSION_2
@@ -47,6 +49,8 @@ _LEVELS = (
 """Operators from the lowest to the highest precedence."""
 _PPM = 10**6
 _SEARCHED_DAYS = 45
+_OF_MARKET = {"scheduled_wh", "available_wh", "mean_price", "mark_price", "remaining_s"}
+_OF_MARKET |= {"earlier_mark_price", "earlier_remaining_s"}
 _Tree = str | tuple["_Tree", ...]
 
 
@@ -157,46 +161,101 @@ def due_micro(
     `events` lists the payer's demand response events for this resource, each as a start and an end in seconds. Days
     with an event do not count towards the baseline.
     """
-    now, name, hours_s = history[interval], terms.resources[0], interval.duration_s
-    own, bill = now.scheduled.get(name), now.billed.get(name)
+    parts = _parts(terms, region, history[interval])
+    amounts = (_part_micro(terms, region, history, interval, events, parts[: count + 1]) for count in range(len(parts)))
+    try:
+        amount = sum(amounts)
+    except (ZeroDivisionError, OverflowError):
+        return 0
+    return amount if -(2**63) <= amount < 2**63 else 0
+
+
+class _Part(NamedTuple):
+    """A time that a bill covers, with what each resource injected and withdrew, and what the first one was credited."""
+
+    interval: Interval
+    gross_wh: Mapping[str, tuple[int, int]]
+    billed: int
+
+
+def _parts(terms: Terms, region: RegionHistory, now: Settled) -> list[_Part]:
+    """Return the times for which a contract pays with a bill: the interval, and any without a schedule before it."""
+    books, contracts, number = RegionIntervals.of(region.view), RegionContracts.of(region.view), id_of(terms)
+    interval, first, has_flows = now.interval, terms.resources[0], contracts.has_flows(number)
+    gaps = (
+        books.gaps(interval)
+        if has_flows and not _OF_MARKET & {*_TOKEN.findall(terms.formula)} - dict(terms.values).keys()
+        else []
+    )
+    gross_wh: list[dict[str, tuple[int, int]]] = [{} for _ in (*gaps, interval)]
+    for name in now.billed.keys() & terms.resources:
+        net_wh = now.billed[name].energy_wh
+        flows = (has_flows and books.flows(interval, name)) or [(max(net_wh, 0), max(-net_wh, 0))]
+        early = flows[: len(flows) - 1 if gaps else 0]
+        for part, flow in zip(gross_wh, early, strict=False):
+            part[name] = flow
+        gross_wh[-1][name] = sum(one[0] for one in flows[len(early) :]), sum(one[1] for one in flows[len(early) :])
+    own, spread = now.scheduled.get(first), region.schedules[interval].imbalance_spread
+    billed = [0] * len(gross_wh)
+    if own is not None:
+        nets_wh = [sub(*part.get(first, (0, 0))) for part in gross_wh]
+        billed = [
+            credit_micro(0, net_wh, gap.duration_s, own.price, spread)
+            for gap, net_wh in zip(gaps, nets_wh, strict=False)
+        ]
+        billed.append(credit_micro(own.power_w, sum(nets_wh), interval.duration_s, own.price, spread) - sum(billed))
+    until_s = (contracts.find(number) or terms).until_s
+    return [
+        one for one in map(_Part, (*gaps, interval), gross_wh, billed) if terms.from_s <= one.interval.start_s < until_s
+    ]
+
+
+def _part_micro(
+    terms: Terms,
+    region: RegionHistory,
+    history: Mapping[Interval, Settled],
+    interval: Interval,
+    events: Sequence[tuple[int, int]],
+    parts: Sequence[_Part],
+) -> int:
+    """Return the payment for the last of some parts of an interval's bill. Raises ZeroDivisionError, OverflowError."""
+    now, name, (at, gross_wh, billed) = history[interval], terms.resources[0], parts[-1]
+    own, bill, hours_s = now.scheduled.get(name), now.billed.get(name), at.duration_s
     power_w, price = (0, now.mean_price * PRICES_PER_MICRO) if own is None else (own.power_w, own.price)
-    energy_wh, spread = 0 if bill is None else bill.energy_wh, region.schedules[interval].imbalance_spread
     curve = region.offers[interval].get(name)
-    group = [now.billed[one].energy_wh for one in terms.resources if one in now.billed]
     is_event = terms.baseline_days and bill is not None and not bill.substituted
     whole = {
-        "injected_wh": max(energy_wh, 0),
-        "withdrawn_wh": max(-energy_wh, 0),
+        "injected_wh": gross_wh.get(name, (0, 0))[0],
+        "withdrawn_wh": gross_wh.get(name, (0, 0))[1],
         "scheduled_wh": power_w * hours_s // 3600,
         "available_wh": 0 if curve is None else curve.highest_w * hours_s // 3600,
-        "billed": 0 if own is None else credit_micro(power_w, energy_wh, hours_s, price, spread),
+        "billed": billed,
         "baseline_wh": _baseline_wh(terms, history, interval, events) if is_event else 0,
-        **_month_wh(terms, history, interval),
+        **_month_wh(terms, region, history, interval, parts[:-1]),
     }
     at_buses = {region.resources[one].bus: row.price for one, row in now.scheduled.items()} if terms.buses else {}
     if any(bus not in at_buses for bus in terms.buses):
         return 0
-    part, local = terms.covers_ppm or _PPM, _local(terms, interval.start_s)
+    part, local = terms.covers_ppm or _PPM, _local(terms, at.start_s)
     values = {
         **{name: _quotient(amount * part, _PPM) for name, amount in whole.items()},
-        **_day(terms, interval.start_s),
+        **_day(terms, at.start_s),
         **dict(terms.values),
         "price": price // PRICES_PER_MICRO,
         "mean_price": now.mean_price,
         "bus_price": at_buses.get(terms.bus, price) // PRICES_PER_MICRO,
         "from_bus_price": at_buses.get(terms.from_bus, price) // PRICES_PER_MICRO,
         **_marks(terms, history, interval),
-        "group_injected_wh": sum(energy for energy in group if energy > 0),
-        "group_withdrawn_wh": -sum(energy for energy in group if energy < 0),
+        "group_injected_wh": sum(one[0] for one in gross_wh.values()),
+        "group_withdrawn_wh": sum(one[1] for one in gross_wh.values()),
         "duration_s": hours_s,
         "weekday": local.weekday() + 1,
         **{name: getattr(local, name) for name in ("year", "month", "day", "hour", "minute")},
     }
-    try:
-        amount = result(terms.formula, values, RegionContracts.of(region.view).version_of(interval))
-    except ZeroDivisionError:
-        return 0
-    return amount if -(2**63) <= amount < 2**63 else 0
+    amount = result(terms.formula, values, RegionContracts.of(region.view).version_of(interval))
+    if not -(2**63) <= amount < 2**63:
+        raise OverflowError
+    return amount
 
 
 def funded_micro(rights: Mapping[bytes, int], region: RegionHistory, interval: Interval) -> dict[bytes, int]:
@@ -253,18 +312,20 @@ def _day(terms: Terms, at_s: int) -> dict[str, int]:
     return {"day_s": sum(pieces_s.values()), "day_elapsed_s": sum(pieces_s[one] for one in pieces_s if one < at_s)}
 
 
-def _month_wh(terms: Terms, history: Mapping[Interval, Settled], interval: Interval) -> dict[str, int]:
+def _month_wh(
+    terms: Terms, region: RegionHistory, history: Mapping[Interval, Settled], interval: Interval, more: Sequence[_Part]
+) -> dict[str, int]:
     """Return the energy billed under the contract earlier in this month, or zeros if the formula does not use it."""
-    total = {"month_injected_wh": 0, "month_withdrawn_wh": 0}
-    if not any(name in terms.formula for name in total):
-        return total
+    names, parts = ("month_injected_wh", "month_withdrawn_wh"), list(more)
+    if not any(name in terms.formula for name in names):
+        return dict.fromkeys(names, 0)
     now = _local(terms, interval.start_s)
     for earlier, settled in history.items():
-        then, row = _local(terms, earlier.start_s), settled.billed.get(terms.resources[0])
-        is_same_month = (then.year, then.month) == (now.year, now.month)
-        if row is not None and is_same_month and terms.from_s <= earlier.start_s < interval.start_s:
-            total["month_injected_wh" if row.energy_wh > 0 else "month_withdrawn_wh"] += abs(row.energy_wh)
-    return total
+        then = _local(terms, earlier.start_s)
+        if (then.year, then.month) == (now.year, now.month) and earlier.start_s < interval.start_s:
+            parts += _parts(terms, region, settled)
+    own_wh = [part.gross_wh.get(terms.resources[0], (0, 0)) for part in parts]
+    return {name: sum(one[side] for one in own_wh) for side, name in enumerate(names)}
 
 
 def _baseline_wh(

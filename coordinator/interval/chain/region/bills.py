@@ -10,6 +10,7 @@ from coordinator.escrow.ledger.money import money_key, set_sum
 from coordinator.escrow.protocol.types import AMOUNT_MAX, NEUTRAL
 from coordinator.interval.chain.region.books import (
     BILLED_EVENT,
+    FLOWS_KEY,
     LOSS_REFUND_EVENT,
     OWED_KEY,
     SCHEDULE_KEY,
@@ -24,20 +25,26 @@ from coordinator.interval.chain.region_records import (
 from coordinator.interval.conduct.scores import PPM, resource_entry
 from coordinator.interval.statements.schedules import (
     Bill,
+    Flows,
     credit,
 )
 from coordinator.interval.statements.topics import (
+    Interval,
     Topic,
 )
 from coordinator.ledger.errors import Rejected
+from coordinator.ledger.formats.codec import INT64_MAX
 from coordinator.ledger.machine import accounts
 from coordinator.ledger.machine.registry import present_name
+from coordinator.ledger.machine.versions import VERSION_3, in_force
 
 
 def apply_bill(books: RegionIntervals, topic: Topic, message: bytes) -> None:
     """Pay or charge owners for their metered energy. If a bill corrects an earlier one, settle only the difference."""
     interval, paid = topic.interval, 0
     bill = Bill.decode(message)
+    if bill.flows and not in_force(books.context.view, VERSION_3):
+        raise Rejected("malformed", f"{topic}: a bill has flows only from protocol version {VERSION_3} on")
     if bill.readings_height >= books.context.block.height:
         raise Rejected("malformed", f"{topic}: the bill refers to block {bill.readings_height}, which does not exist")
     positions = books.positions(interval)
@@ -62,6 +69,7 @@ def apply_bill(books: RegionIntervals, topic: Topic, message: bytes) -> None:
         books.records.put(SCHEDULE_KEY + interval.encode() + row.resource.encode(), after.encode())
         pay(books, before.owner, amount - before.credited)
         paid += amount - before.credited
+    _keep_flows(books, interval, bill)
     if refunds := take_loss_refunds(books, interval, positions.values()):
         for owner, amount in refunds.items():
             pay(books, owner, amount)
@@ -70,6 +78,26 @@ def apply_bill(books: RegionIntervals, topic: Topic, message: bytes) -> None:
     for name, missed_ppm in _missed_ppm(positions, interval.duration_s).items():
         is_unpaid = topic.round == 1 and books.owed(name) < 0
         books.scores.lose(name, PPM if is_unpaid else missed_ppm - missed_before[name], interval)
+
+
+def _keep_flows(books: RegionIntervals, interval: Interval, bill: Bill) -> None:
+    """Replace the flows of a bill's resources. Raises Rejected unless they add up to the billed energy."""
+    key, period = FLOWS_KEY + interval.encode(), books.period(interval)
+    for row in bill.rows if books.records.get(key) else ():
+        books.records.delete(key + row.resource.encode())
+    if not bill.flows:
+        return
+    flows, billed_wh = Flows.decode(bill.flows), {row.resource: row.energy_wh for row in bill.rows}
+    step = flows.step_s.to_bytes(8)
+    if period is None or not interval.duration_s <= flows.step_s < 2**32 or books.records.get(key) not in (None, step):
+        raise Rejected("malformed", f"the flows at {interval.start_s} s have a wrong step")
+    books.records.put(key, step)
+    count = len(range(period.from_s, interval.start_s, flows.step_s)) + 1
+    for name, parts in flows.rows:
+        is_sum = sum(given - taken for given, taken in parts) == billed_wh.get(name)
+        if len(parts) != count or not is_sum or sum(map(sum, parts)) > INT64_MAX:
+            raise Rejected("malformed", f"the flows of {name[:60]!r} do not add up to its row of the bill")
+        books.records.put(key + name.encode(), Flows(flows.step_s, ((name, parts),)).encode())
 
 
 def _missed_ppm(positions: Mapping[str, Position], duration_s: int) -> dict[str, int]:

@@ -9,6 +9,9 @@ offer/<interval><name>           OwnOffer; kept until the interval has its sched
 scheduled                        the topic of the last schedule
 schedule/<interval><name>        Position (schedule and bill); kept as long as late readings can correct the bill
 period/<interval>                Period; written at gate closure under protocol version 2, and kept like the schedule
+flows/<interval>                 `Flows.step_s` in 8 bytes, if the interval's bill has flows; kept like the schedule
+flows/<interval><name>           Flows with the one row of this resource
+wants_flows/<name>               the time from which contracts need a resource's flows, in 8 bytes
 since/<name>                     the first interval of a resource that was connected under protocol version 2
 loss_surplus/<interval>          the surplus of marginal loss prices (16 bytes); kept until the first bill
 stated/<topic>                   present once this TIES, ACCEPT or REPAY statement has been applied; prevents a replay
@@ -38,6 +41,7 @@ from coordinator.interval.conduct.suspects import RegionSuspects
 from coordinator.interval.statements.schedules import (
     BillTotals,
     Curve,
+    Flows,
     scheduled_wh,
 )
 from coordinator.interval.statements.shipments import Channel
@@ -70,6 +74,7 @@ PARAMETERS_KEY, RESOURCE_KEY, GATE_KEY, TARGET_KEY = b"parameters", b"resource/"
 OFFER_KEY, SCHEDULED_KEY, SCHEDULE_KEY = b"offer/", b"scheduled", b"schedule/"
 OWED_KEY, STATED_KEY = b"owed/", b"stated/"
 PERIOD_KEY, SINCE_KEY = b"period/", b"since/"
+FLOWS_KEY, WANTS_FLOWS_KEY = b"flows/", b"wants_flows/"
 LOSS_SURPLUS_KEY, LOSS_REFUND_EVENT = b"loss_surplus/", "loss_refund"
 GATES_FOR_READINGS = "gates_for_readings"
 """A parameter of genesis, 1 or 2. With a stepper, a first bill waits for readings until this many more gates close."""
@@ -122,6 +127,12 @@ class Period(Record):
     reach_s: Height
     gate_height: Height
     gate_time_s: Height
+
+
+def gaps_before(interval: Interval, period: Period, step_s: int) -> list[Interval]:
+    """Divide the time without a schedule before an interval into parts of `step_s` seconds."""
+    starts_s = range(period.from_s, interval.start_s, step_s)
+    return [Interval(start_s, min(step_s, interval.start_s - start_s)) for start_s in starts_s]
 
 
 @dataclass(frozen=True, slots=True)
@@ -191,6 +202,27 @@ class RegionIntervals:
     def period(self, interval: Interval) -> Period | None:
         """Return the period of an interval. It has none if its gate closed under protocol version 1."""
         return self.records.find(PERIOD_KEY + interval.encode(), Period)
+
+    def want_flows(self, resource: str, from_s: int) -> None:
+        """Let a resource's bills have flows from a time on. Any module may call this."""
+        key, value = WANTS_FLOWS_KEY + resource.encode(), from_s.to_bytes(8)
+        self.records.put(key, min(value, self.records.get(key) or value))
+
+    def wanting_flows(self, interval: Interval) -> set[str]:
+        """Return the resources whose flows are needed in an interval's bill."""
+        found = self.records.items(WANTS_FLOWS_KEY)
+        return {key[len(WANTS_FLOWS_KEY) :].decode() for key, value in found if int.from_bytes(value) < interval.end_s}
+
+    def gaps(self, interval: Interval) -> list[Interval]:
+        """Return the times without a schedule for which an interval's bill has flows."""
+        step_s = int.from_bytes(self.records.get(FLOWS_KEY + interval.encode()) or b"")
+        period = self.period(interval) if step_s else None
+        return [] if period is None else gaps_before(interval, period, step_s)
+
+    def flows(self, interval: Interval, resource: str) -> tuple[tuple[int, int], ...]:
+        """Return what a resource injected and withdrew in each of `gaps` and in the interval, or nothing."""
+        found = self.records.find(FLOWS_KEY + interval.encode() + resource.encode(), Flows)
+        return () if found is None else found.rows[0][1]
 
     def unoffered(self, interval: Interval) -> list[str]:
         """Return the resources that need a price in an interval's schedule, although they have made no offer."""

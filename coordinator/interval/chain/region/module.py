@@ -39,6 +39,7 @@ from dataclasses import replace
 
 from coordinator.interval.chain.region.books import (
     CONNECTION,
+    FLOWS_KEY,
     GATES_FOR_READINGS,
     GRID_CHANGE,
     GRID_EVENT,
@@ -190,6 +191,6 @@ INTERVAL_REGION = Module(
     genesis=_genesis,
     listeners={MISCONDUCT_EVENT: _on_conviction, NEW_RULES_EVENT: _on_new_rules},
     since={GRID_CHANGE: VERSION_2},
-    dated=(SCHEDULE_KEY, STATED_KEY, PERIOD_KEY, TIED_KEY),
+    dated=(SCHEDULE_KEY, STATED_KEY, PERIOD_KEY, FLOWS_KEY, TIED_KEY),
 )
 """The ledger module. It needs the escrow module of a region."""

@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from coordinator.escrow.protocol.types import NEUTRAL
 from coordinator.interval.chain.region.books import (
     DISPATCH_EVENT,
+    FLOWS_KEY,
     LOSS_SURPLUS_KEY,
     OFFER_KEY,
     PERIOD_KEY,
@@ -96,7 +97,7 @@ def _dispatch(books: RegionIntervals, interval: Interval, rows: Sequence[Schedul
 def _prune(books: RegionIntervals, interval: Interval) -> None:
     """Delete the records of intervals whose deadline for late readings has passed."""
     late_s = reading_rules(books.context.view).late_limit_s
-    for prefix in (SCHEDULE_KEY, STATED_KEY, PERIOD_KEY, LOSS_SURPLUS_KEY):
+    for prefix in (SCHEDULE_KEY, STATED_KEY, PERIOD_KEY, FLOWS_KEY, LOSS_SURPLUS_KEY):
         for key, _ in books.records.items(prefix):
             if Interval.of_key(key[len(prefix) :]).end_s + late_s >= interval.start_s:
                 break
