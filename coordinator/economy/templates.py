@@ -56,7 +56,8 @@ TEMPLATES: Mapping[str, Template] = {
         " keeps any earnings from injection.",
         "the customer",
         "the supplier",
-        "(injected_wh > 0 ? -withdrawn_wh * price / 1000000 : billed) + (month_withdrawn_wh >= first_wh ? withdrawn_wh * further_price"
+        "(injected_wh > 0 ? -withdrawn_wh * price / 1000000 : billed)"
+        " + (month_withdrawn_wh >= first_wh ? withdrawn_wh * further_price"
         " : month_withdrawn_wh + withdrawn_wh <= first_wh ? withdrawn_wh * first_price"
         " : (first_wh - month_withdrawn_wh) * first_price"
         " + (month_withdrawn_wh + withdrawn_wh - first_wh) * further_price) / 1000000",

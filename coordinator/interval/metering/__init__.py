@@ -4,6 +4,7 @@ energy            the energy of each resource and tie-line in an interval
 sieve             sorts out the readings that the chain would refuse, before they are sent
 recent_registers  keeps the newest registers in memory
 counting          the energy that each meter counted in a period, across gaps and the events in its log
+flows             import and export apart, and for each interval without a schedule, where contracts need them
 state_estimate    weighted least squares, and the test for readings that do not fit
 recent_theft      uses a feeder's recent intervals to estimate the energy that slow meters hide
 grid_check        checks that the readings of one interval are consistent with each other

@@ -33,6 +33,7 @@ from coordinator.interval.metering.energy import (
     meters_of_owners,
     point_energies_wh,
 )
+from coordinator.interval.metering.flows import flows_of
 from coordinator.interval.metering.suspicion import estimated, suspicion
 from coordinator.interval.statements.schedules import Metered
 from coordinator.interval.statements.topics import Interval
@@ -62,6 +63,7 @@ class DueBill:
     interval: Interval
     version: int
     rows: tuple[Metered, ...]
+    flows: bytes = b""
 
 
 @dataclass(slots=True)
@@ -220,8 +222,7 @@ class Billing:
         for readings has passed. Later versions cover only the resources whose energy has changed.
         """
         positions, period = books.positions(interval), books.period(interval)
-        keys = {name: (name, position.owner) for name, position in positions.items()}
-        own = {name: self._by_owner[key] for name, key in keys.items() if key in self._by_owner}
+        own = meters_of_owners(books, self._by_owner, {name: position.owner for name, position in positions.items()})
         self._held.discard(interval)
         if any(position.version == 0 for position in positions.values()):
             # Readings come in many batches. Computing all rows after each would take quadratic time.
@@ -231,7 +232,9 @@ class Billing:
                 return None
             lacks_readings, rows = self.rows(books.context.view, interval, period, own, positions)
             first = tuple(row for row in rows if positions[row.resource].version == 0)
-            return None if self._waits(interval, books, time_ms, lacks_readings) else DueBill(interval, 1, first)
+            if self._waits(interval, books, time_ms, lacks_readings):
+                return None
+            return DueBill(interval, 1, first, flows_of(self.counting, books, interval, own, first).encoded(first))
         resumed_ms = min(self._bulk_ms[0] + _POSTPONED_MS, self._bulk_ms[1])
         if period is not None and time_ms < resumed_ms:
             self._again_ms = min(self._again_ms, resumed_ms)
@@ -239,10 +242,16 @@ class Billing:
         revisable = self._revisable(books, interval, own, time_ms)
         if revisable or (period is None and any(positions[name].substituted for name in own)):
             _, rows = self.rows(books.context.view, interval, period, own, positions)
-            if late := [row for row in rows if _corrects(row, positions[row.resource], row.resource in revisable)]:
+            flows = flows_of(self.counting, books, interval, own, rows)
+            moved = flows.changed(books, interval).intersection(revisable)
+            if late := [
+                row
+                for row in rows
+                if row.resource in moved or _corrects(row, positions[row.resource], row.resource in revisable)
+            ]:
                 version = min(positions[row.resource].version for row in late) + 1
-                following = (row for row in late if positions[row.resource].version + 1 == version)
-                return DueBill(interval, version, tuple(following))
+                following = tuple(row for row in late if positions[row.resource].version + 1 == version)
+                return DueBill(interval, version, following, flows.encoded(following))
         if positions or interval != books.gate:
             self._changed.remove(interval)
             self._counted.pop(interval, None)

@@ -37,6 +37,7 @@ from coordinator.interval.conduct.meter_names import FEEDER, parse_register_name
 from coordinator.interval.statements.schedules import Metered, is_plausible, scheduled_wh
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.formats.records import DEVICE, Device
+from coordinator.ledger.machine.versions import VERSION_3, in_force
 from coordinator.ledger.machine.view import View
 
 
@@ -89,14 +90,20 @@ def meters(view: View) -> Meters:
     return meters_of_owners(RegionIntervals.of(view), meters_by_owner(view))
 
 
-def meters_of_owners(books: RegionIntervals, found: Mapping[tuple[str, str], Sequence[Point]]) -> Meters:
-    """Return the meters in `found` that belong to the current owner of their resource.
+def meters_of_owners(
+    books: RegionIntervals, found: Mapping[tuple[str, str], Sequence[Point]], owners: Mapping[str, str] | None = None
+) -> Meters:
+    """Return the meters in `found` that belong to the owner of their resource. By default, that is today's owner.
 
     When a resource is sold, the old meters stay registered to the seller and must be ignored. A tie-line's meters get a
-    new owner only when the grid gets a new operator.
+    new owner only when the grid gets a new operator. From protocol version 3 on, the meters of the grid's operator
+    count for a resource whose owner has none.
     """
-    owners = {name: resource.owner for name, resource in books.resources().items()} | books.ties.owners()
-    return {name: found[name, owner] for name, owner in owners.items() if (name, owner) in found}
+    if owners is None:
+        owners = {name: resource.owner for name, resource in books.resources().items()} | books.ties.owners()
+    operator = books.parameters.operator if in_force(books.context.view, VERSION_3) else ""
+    chosen = ((name, found.get((name, owner)) or found.get((name, operator))) for name, owner in owners.items())
+    return {name: points for name, points in chosen if points}
 
 
 def meters_by_owner(view: View) -> Mapping[tuple[str, str], Sequence[Point]]:
