@@ -5,4 +5,5 @@ party     `gridaccord party`, and the way to a region whose ledger is elsewhere
 bills     `gridaccord bills`
 contract  `gridaccord contract`
 origin    `gridaccord origin`
+invoice   `gridaccord invoice`
 """

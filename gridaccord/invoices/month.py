@@ -1,0 +1,185 @@
+"""All steps from the files of a folder to the final invoices of a month. Any step can be repeated."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from datetime import datetime
+from itertools import pairwise
+from pathlib import Path
+from zoneinfo import ZoneInfo
+
+from coordinator.economy.supply.books import COMMUNITY, SupplyBooks
+from coordinator.economy.supply.module import INVOICE_MONTH, check_month
+from coordinator.economy.supply.pricing import Pricing
+from coordinator.economy.supply.profiles import STEPS_PER_DAY
+from coordinator.economy.supply.records import Community, Invoice, Month, Run, Supply
+from coordinator.economy.supply.usage import Gap, month_usage
+from coordinator.ledger.errors import Rejected
+from coordinator.ledger.storage.database import SHEET_METERS
+from coordinator.ledger.storage.reading_store import StoredReadings
+from coordinator.node.setup.home import Home
+from gridaccord.gateway.ledger import RegionLedger
+from gridaccord.gateway.meter_keys import state_folder
+from gridaccord.invoices.customers import CUSTOMERS, read_customers, read_payments
+from gridaccord.invoices.ledger import InvoiceError, Ledger
+from gridaccord.invoices.tariffs import TARIFFS, TariffFile
+from gridaccord.invoices.terms import changed_connections, new_payments, new_prices, new_shares, send_connections
+from gridaccord.invoices.validator import OwnValidator
+from gridaccord.readings.folders import import_folder
+from gridaccord.readings.importing import Imported
+from gridaccord.readings.own_meters import OwnMeters, Progress, time_text
+from gridaccord.results.run_ledgers import reading, stored_view
+
+METERS = "meters"
+_OWN_VALUES_AT_ONCE = SHEET_METERS * 32 * STEPS_PER_DAY
+"""A month of one page of meters, which fills the ledger's sheets."""
+
+
+@dataclass(frozen=True)
+class Wishes:
+    """`preview` issues nothing. `estimate` accepts long gaps. `reprice` applies new prices to an invoiced month."""
+
+    preview: bool = False
+    estimate: bool = False
+    reprice: bool = False
+
+
+@dataclass
+class MonthInvoices:
+    """All invoices and credit notes of a month, in the order of their numbers. Those from `first_new` on are new."""
+
+    month: str
+    documents: list[Invoice]
+    first_new: int
+    warnings: list[str] = field(default_factory=list)
+
+    @property
+    def invoices(self) -> list[Invoice]:
+        """The invoices that no credit note has cancelled."""
+        cancelled = {one.cancels for one in self.documents}
+        return [one for one in self.documents if not one.cancels and one.number not in cancelled]
+
+    @property
+    def credit_notes(self) -> list[Invoice]:
+        return [one for one in self.documents if one.cancels]
+
+
+async def invoice_month(
+    folder: Path, ledger: Ledger, tariffs: TariffFile, name: str, wishes: Wishes, progress: Progress
+) -> MonthInvoices:
+    """Bring the files to the ledger, and let it issue the invoices and credit notes that are due."""
+    month, me, books = tariffs.month(name), ledger.supplier, ledger.books
+    await ledger.until_idle()
+    supplies, warnings = await _send_terms(folder, ledger, tariffs, month, wishes)
+    imported = await _import(folder, ledger, tariffs.time_zone, supplies, progress)
+    warnings += [*imported.warnings, *map(str, imported.left_out)]
+    for one in imported.left_out if not (wishes.estimate or wishes.preview) else ():
+        if one.is_error and one.last > time_text(month.from_s) and one.first <= time_text(month.until_s):
+            raise InvoiceError(f"{one}. Or give --estimate to invoice without them")
+    progress(f"computing the energy of {month.name}")
+    first_new = books.last_number(me) + 1
+    due, gaps = _due(ledger, month)
+    warnings += _gap_warnings(gaps, tariffs.time_zone, may_estimate=wishes.estimate or wishes.preview or not due)
+    if due and not wishes.preview:
+        progress("the validators check it, and issue the invoices")
+        await ledger.until_idle()
+        await ledger.submit([(INVOICE_MONTH, month.encode())])
+        await ledger.until_idle()
+        if books.last_number(me) < due[-1].number and _due(ledger, month)[0]:
+            raise InvoiceError("the validators have not confirmed all invoices; check their logs, and run this again")
+    documents = books.invoices(me, month=month.name) + (due if wishes.preview else [])
+    if not documents:
+        raise InvoiceError(f"no customer is supplied in {month.name}; check --month, and the dates in {CUSTOMERS}")
+    return MonthInvoices(month.name, documents, first_new, warnings)
+
+
+async def _send_terms(
+    folder: Path, ledger: Ledger, tariffs: TariffFile, month: Month, wishes: Wishes
+) -> tuple[Mapping[str, Sequence[Supply]], list[str]]:
+    """Check all files but those of the meters, and then send what is new. Return the contracts, and warnings."""
+    books, me = ledger.books, ledger.supplier
+    communities = (Community.decode(value) for _, value in books.records.items(COMMUNITY))
+    customers = read_customers(folder, tariffs, me, {one.name for one in communities if one.manager != me})
+    payments, warnings = read_payments(
+        folder, tariffs.time_zone, lambda name: name in customers.addresses or bool(books.invoices(me, name))
+    )
+    warnings += [*customers.warnings, *_vacancies(customers.supplies, month, tariffs.time_zone)]
+    if month.until_s > time.time():
+        warnings.append(f"{month.name} is not over yet by this computer's clock")
+    prices, shares = (
+        new_prices(books, me, tariffs, month),
+        new_shares(books, folder, tariffs, customers.supplies, month),
+    )
+    if prices and books.valid_numbers(me, month.name) and not wishes.reprice:
+        warnings.append(f"{TARIFFS} has changed, but {month.name} keeps its prices; --reprice applies the new ones")
+        prices = []
+    await ledger.submit([*prices, *shares])
+    await send_connections(ledger, changed_connections(books, me, customers.supplies))
+    await ledger.submit([] if wishes.preview else new_payments(books, me, payments))
+    return customers.supplies, warnings
+
+
+def _vacancies(supplies: Mapping[str, Sequence[Supply]], month: Month, zone: str) -> list[str]:
+    """Warn of meters that lose their customer within the month. An `until` may have been meant as the last day."""
+    return [
+        f"{CUSTOMERS}: nobody is invoiced for {meter} from {_local(one.until_s, zone)} on; `until` is the first day"
+        " without supply"
+        for meter, own in supplies.items()
+        for one, following in pairwise([*own, None])
+        if one
+        and month.from_s < one.until_s < (month.until_s if following is None else min(month.until_s, following.from_s))
+    ]
+
+
+async def _import(
+    folder: Path, ledger: Ledger, zone: str, supplies: Mapping[str, Sequence[Supply]], progress: Progress
+) -> Imported:
+    """Import the files of the meters that the supplier operates itself."""
+    meters = {meter for meter, own in supplies.items() if any(one.operator == ledger.supplier for one in own)}
+    if not (folder / METERS).is_dir():
+        return Imported()
+    chain = ledger.genesis.name
+    own = OwnMeters(
+        RegionLedger(Home(ledger.home), chain, needs_market=False), ledger.calls, state_folder(ledger.home, chain)
+    )
+    if isinstance(ledger.calls, OwnValidator):
+        own.values_at_once = _OWN_VALUES_AT_ONCE
+    return await import_folder(own, folder / METERS, meters, zone, progress)
+
+
+def _due(ledger: Ledger, month: Month) -> tuple[list[Invoice], list[Gap]]:
+    """Return the invoices and credit notes that the chain would issue now, and the gaps in their readings."""
+    now_s, run = int(time.time()), Run(ledger.supplier, month, ledger.last_block()[0], 0)
+    with reading(ledger.path) as connection:
+        view, due = stored_view(connection), list[Invoice]()
+        try:
+            check_month(view, run, now_s)
+        except Rejected as error:
+            hint = ", and give --reprice" if error.code == "no_prices" else ""
+            raise InvoiceError(error.detail + hint) from None
+        books, found = SupplyBooks.of(view), month_usage(view, run, StoredReadings(connection).registers_between)
+        pricing, first = Pricing(books, run), books.last_number(run.supplier) + 1
+        for usage in found.usages:
+            due += pricing.documents(usage, first + len(due), now_s)
+    return due, found.gaps
+
+
+def _gap_warnings(gaps: Sequence[Gap], zone: str, *, may_estimate: bool) -> list[str]:
+    """Return a line for each gap. Raises InvoiceError if more than a day of a meter is missing, and it may not be."""
+
+    def text(gap: Gap) -> str:
+        span = f"between {_local(gap.from_s, zone)} and {_local(gap.until_s, zone)}"
+        return f"{gap.meter} lacks {'readings' if gap.is_total else 'its export'} for {gap.steps / 4:g} hours {span}"
+
+    long = [gap for gap in gaps if gap.is_total and gap.steps > STEPS_PER_DAY]
+    if long and not may_estimate:
+        others = f" ({len(long) - 1:,} more meters lack over a day)" if long[1:] else ""
+        remedy = f"add the files to {METERS}/, or give --estimate and correct the invoices later"
+        raise InvoiceError(f"{text(long[0])}{others}; {remedy}")
+    return [f"{text(gap)}; this energy is estimated" for gap in gaps]
+
+
+def _local(at_s: int, zone: str) -> str:
+    return f"{datetime.fromtimestamp(at_s, ZoneInfo(zone)):%Y-%m-%d %H:%M}".removesuffix(" 00:00")
