@@ -2,12 +2,13 @@
 
 One thread reads the ledgers. All visitors share one summary of the market, and all operators one status. Lookups of
 blocks and requests of customers each have a share of the thread's time, so that neither can crowd out the other or the
-node. Requests beyond a share are refused at once.
+node. Requests beyond a share are refused at once. A second thread records consent, which is all that the server writes.
 """
 
 from __future__ import annotations
 
 import asyncio
+import json
 import logging
 import secrets
 import time
@@ -25,19 +26,31 @@ from starlette.routing import Route
 from starlette.types import Message, Receive, Scope, Send
 
 from coordinator.consensus.errors import DecodeError
+from coordinator.ledger.errors import Rejected
 from coordinator.node.network.access import Bucket
 from coordinator.node.setup.errors import PeerRefused
 from gridaccord.serving.limits import Limits
 from gridaccord.web import blocks, operators
 from gridaccord.web.customers import Customers
+from gridaccord.web.holders import Recording
 from gridaccord.web.ledgers import Folder
 from gridaccord.web.market import Market
+from gridaccord.web.tariffs import FORMULAS
 from gridaccord_base.errors import GridAccordError
 
 LIMITS = Limits(body_bytes=4096, client_s=10.0)
 REQUESTS_PER_S, REQUESTS_BURST = 300, 600
 """The limit for each client address."""
-_PAGES = {"/": "market", "/block": "block", "/customer": "customer", "/operator": "operator", "/verify": "verify"}
+_PAGES = {
+    "market": (),
+    "block": (),
+    "customer": ("own", "templates", "words"),
+    "account": ("own", "link"),
+    "shared": ("own", "link"),
+    "operator": (),
+    "verify": (),
+}
+"""The pages, with the scripts that each needs before its own. The market has the path /."""
 _FROM_REPORT = ("style.css", "values.js", "charts.js")
 _TYPES = {"css": "text/css", "js": "text/javascript", "py": "text/plain"}
 _POLICY = (
@@ -116,6 +129,7 @@ class Site:
     def __init__(self, folder: Folder, token: str, hosts: Sequence[str] = ()) -> None:
         self._folder, self._token, self._hosts = folder, f"Bearer {token}".encode(), {one.lower() for one in hosts}
         self._thread = ThreadPoolExecutor(1, "ledgers")
+        self._writer, self._places_to_record = ThreadPoolExecutor(1, "consent"), asyncio.Semaphore(8)
         self._public, self._private = Share(self._thread, 0.05), Share(self._thread, 0.25)
         self._market, self._customers = Market(folder), Customers(folder)
         self._clients: LRUCache[str, Bucket] = LRUCache(4096)
@@ -133,8 +147,9 @@ class Site:
         self._routed = Starlette(routes=routes, exception_handlers=dict.fromkeys(expected, _explain))
 
     def close(self) -> None:
-        """End the thread that reads the ledgers."""
+        """End the threads that use the ledgers."""
         self._thread.shutdown()
+        self._writer.shutdown()
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         request = Request(scope)
@@ -185,7 +200,19 @@ class Site:
 
     async def _own(self, request: Request) -> Response:
         asked = request.path_params["chain"], request.path_params["subject"], await request.body()
-        return JSONResponse(await self._private.run(self._customers.answer, *asked))
+        answer = await self._private.run(self._customers.answer, *asked)
+        if not isinstance(answer, Recording):
+            return JSONResponse(answer)
+        if self._places_to_record.locked():
+            raise HTTPException(429, "the server is busy; try again", _RETRY)
+        async with self._places_to_record:
+            try:
+                await asyncio.get_running_loop().run_in_executor(self._writer, answer.record)
+            except (GridAccordError, OSError) as error:
+                logging.getLogger(__name__).error("%s", error)
+                # Without Retry-After: the act may be final all the same.
+                raise HTTPException(503, "the ledger has not confirmed this; load the page again, and check") from None
+        return JSONResponse({})
 
     async def _operator(self, request: Request) -> Response:
         if not secrets.compare_digest(request.headers.get("Authorization", "").encode(), self._token):
@@ -197,11 +224,12 @@ def _fixed_routes() -> list[Route]:
     """Return the routes of the pages, scripts and styles. No path of a request ever reaches the file system."""
     here, report = files("gridaccord.web"), files("gridaccord.report")
     shell = here.joinpath("shell.html").read_text(encoding="utf-8")
-    routes = []
-    for path, name in _PAGES.items():
+    routes = [_fixed("/templates.js", f"const TEMPLATES = new Map({json.dumps(FORMULAS)});", _TYPES["js"])]
+    for name, scripts in _PAGES.items():
         page = shell.replace("{{page}}", name).replace("{{main}}", here.joinpath(f"{name}.html").read_text("utf-8"))
-        routes.append(_fixed(path, page, "text/html"))
-    own = ("web.css", "shell.js", "proof.js", "verify.py", *(f"{name}.js" for name in _PAGES.values()))
+        page = page.replace("{{scripts}}", "".join(f'<script src="{one}.js"></script>' for one in (*scripts, name)))
+        routes.append(_fixed("/" if name == "market" else f"/{name}", page, "text/html"))
+    own = ("web.css", "verify.py", *(file.name for file in here.iterdir() if file.name.endswith(".js")))
     for folder, names in ((report, _FROM_REPORT), (here, own)):
         for name in names:
             routes.append(_fixed(f"/{name}", folder.joinpath(name).read_text("utf-8"), _TYPES[name.partition(".")[2]]))
@@ -220,6 +248,8 @@ def _fixed(path: str, text: str, media_type: str) -> Route:
 async def _explain(request: Request, error: Exception) -> Response:
     if isinstance(error, HTTPException):
         return _problem(error.status_code, error.detail, dict(error.headers or {}))
+    if isinstance(error, Rejected):
+        return _problem(403, error.detail)
     if isinstance(error, PeerRefused | DecodeError):
         return _problem(403 if isinstance(error, PeerRefused) else 400, str(error))
     logging.getLogger(__name__).error("%s", error)  # The message has paths of this machine.

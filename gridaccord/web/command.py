@@ -25,7 +25,7 @@ _NICENESS = 10
 
 
 def web(
-    folder: Annotated[Path, typer.Argument(metavar="HOME_OR_RUN", help="The folder of a node or of a run.")],
+    folder: Annotated[Path, typer.Argument(metavar="HOME_OR_RUN", help="The folder of a node, a run, or invoices.")],
     listen: Annotated[str, typer.Option(metavar="HOST:PORT", help="Address of the server.")] = "127.0.0.1:7400",
     tls: Annotated[Path | None, typer.Option(metavar="FILE", help="Use HTTPS with this PEM certificate.")] = None,
     tls_key: Annotated[
@@ -41,7 +41,7 @@ def web(
 ) -> None:
     """Serve pages with prices and blocks for everybody, bills for customers, and health for the operator.
 
-    The server only reads the folder. It also works while the node or the run goes on.
+    It also works while the node or the run goes on. It writes only the consent of customers, in a folder of invoices.
     """
     logging.basicConfig(format="%(asctime)s %(message)s")
     if tls_key and not tls:

@@ -1,58 +1,28 @@
-// A customer's page. The browser signs each request with the customer's key, checks the entries in the answer, and
-// decodes every bill, contract and certificate from the checked bytes.
+// The page of a market's customer, who signs in with a key file. It decodes every bill, contract and certificate from checked bytes.
 
-const { hex, unhex, join, uint, sized, record, layouts, abs } = Proof;
-const PAGES_MAX = 200, BILLS_AT_ONCE = 12, PRICE_UNIT = 2n ** 20n;
-let signer, region, intervalS = 3600, spanDays = 1, loads = 0, own;
-
-// Requests.
+const BILLS_AT_ONCE = 12, PRICE_UNIT = 2n ** 20n;
+let region, intervalS = 3600, spanDays = 1, loads = 0, own;
 
 async function signerOf(file) {
   const seed = (await file.slice(0, 200).text()).trim();
   if (!/^[0-9a-f]{64}$/i.test(seed)) throw new Error("This is not a key. Choose the file participant.key, from the folder keys.");
-  if (!crypto.subtle) throw new Error("Your browser can use a key only at an address with https or localhost.");
-  const imported = (extractable) => crypto.subtle.importKey("pkcs8", unhex(`302e020100300506032b657004220420${seed}`), "Ed25519", extractable, ["sign"]);
-  const { x } = await crypto.subtle.exportKey("jwk", await imported(true));
-  return { key: await imported(false), publicKey: Uint8Array.from(atob(x.replaceAll("-", "+").replaceAll("_", "/")), (one) => one.charCodeAt(0)) };
-}
-
-// Send a request as coordinator/node/parties/requests.py defines it, in a protobuf envelope of type 4.
-async function askOwn(chain, subject, content) {
-  const { audience } = await ask("market");
-  const payload = join(signer.publicKey, unhex(audience), uint(Math.floor(Date.now() / 1000), 8), sized(content));
-  const signature = await crypto.subtle.sign("Ed25519", signer.key, join("gridaccord/sign1", unhex(chain.id), uint(4, 4), payload));
-  const length = payload.length < 128 ? [payload.length] : [128 + (payload.length % 128), payload.length >> 7];
-  return ask(`chains/${chain.id}/own/${subject}`, { method: "POST", body: join([8, 4, 18], length, payload, [26, 64], new Uint8Array(signature)) });
-}
-
-// Return the checked entries of the last intervals, from all pages.
-async function excerpt(chain, last) {
-  let whole, wanted = join(uint(last, 4), new Uint8Array(16));
-  for (let pages = 0; pages < PAGES_MAX; pages++) {
-    const answer = await askOwn(chain, "entries", wanted), page = await proven(answer, chain.id);
-    Proof.need(!whole || Proof.same(page.header.digest, whole.header.digest), "pages: they are from different blocks");
-    whole = { ...page, names: answer.names, entries: [...(whole?.entries ?? []), ...page.entries] };
-    if (!answer.next) return whole;
-    wanted = unhex(answer.next);
-  }
-  throw new Error("There is too much to show. Choose a shorter period, or use the command gridaccord bills.");
+  needKeys();
+  return signerOfSeed(seed);
 }
 
 function decoded(shown) {
-  Proof.need(new Set(shown.entries.map((entry) => hex(entry.key))).size === shown.entries.length, "entries: an entry is repeated");
-  const under = (prefix) => shown.entries.filter(({ key }) => Proof.same(key.subarray(0, prefix.length), join(prefix)))
-    .map(({ key, value }) => ({ rest: key.subarray(prefix.length), value }));
-  const timed = (prefix, layout) => under(prefix).map(({ rest, value }) => {
+  const timed = (prefix, layout) => under(shown, prefix).map(({ rest, value }) => {
     const { start, duration } = record(rest.subarray(0, 12), "start:u8 duration:u4");
     return { start: Number(start), duration, rest: rest.subarray(16), ...record(value, layout) };
   });
-  const [party] = under("participant/"), [rules] = under("interval_region/parameters"), [account] = under("account/");
+  const [party] = under(shown, "participant/"), [rules] = under(shown, "interval_region/parameters"), [account] = under(shown, "account/");
   Proof.need(party && rules && Proof.same(party.value.subarray(0, 32), signer.publicKey), "entries: the answer is about another customer");
-  const payments = timed("contracts/paid/", "amount:i8");
+  const [debt] = under(shown, "interval_region/owed/"), payments = timed("contracts/paid/", "amount:i8");
   return {
     shown, name: Proof.utf8(party.rest), ...record(rules.value, layouts.PARAMETERS), balance: account ? record(account.value, layouts.ACCOUNT).balance : 0n,
+    unpaid: debt ? -record(debt.value, `sum:i${debt.value.length}`).sum : 0n,
     bills: timed("interval_region/schedule/", layouts.POSITION).map((one) => ({ ...one, resource: Proof.utf8(one.rest) })),
-    contracts: under("contracts/contract/").map(({ rest, value }) => {
+    contracts: under(shown, "contracts/contract/").map(({ rest, value }) => {
       const terms = record(value, layouts.CONTRACT), isPayee = [Proof.utf8(party.rest), ...shown.names].includes(terms.payee);
       const paid = payments.filter((one) => Proof.same(one.rest, rest)).map((one) => ({ start: one.start, cost: isPayee ? -one.amount : one.amount }));
       return { ...terms, id: hex(rest), isPayee, paid };
@@ -63,20 +33,12 @@ function decoded(shown) {
 
 // Numbers. A household sees kWh and fractions of cents, a power plant MWh.
 
-const total = (rows, field) => rows.reduce((before, row) => before + row[field], 0n);
 const scale = { wh: 1e3, unit: "kWh", places: 4 };
 const energy = (wh, digits = 3) => number(Number(wh) / scale.wh, digits);
 const withUnit = (wh) => `${energy(wh)} ${scale.unit}`;
 const cash = (micro, places = scale.places) => number(Number(micro) / MICRO, places);
 const inAsset = (micro) => `${cash(micro)} ${own.asset}`;
 const price = (fine) => `${number((Number(fine) / Number(PRICE_UNIT) / MICRO) * (scale.wh / 1e6), scale.places)} ${own.asset}/${scale.unit}`;
-const saveProof = (shown, kind, subject) => button("Save proof", async () => save(`${kind}.json`, await Proof.write(shown, kind, subject)));
-
-function item(summary, details) {
-  const made = el("details", { class: "item" }, el("summary", {}, summary.map((part) => el("span", {}, part))));
-  made.addEventListener("toggle", () => { if (made.open && made.children.length === 1) made.append(...details()); });
-  return made;
-}
 
 // Repeat the chain's computation in whole numbers: schedule × price + deviation × (price ± spread), rounded half to even.
 function computed(bill) {
@@ -115,17 +77,19 @@ function showBills(count) {
 }
 
 function contractDetails(one) {
+  const words = inWords(one, own.asset, scale.wh);
   const reasons = { formula: "its formula failed", price: "a bus had no price", unpaid: "a debt was not paid", owner: "its meter changed owner" };
   return [
     facts([
       ["Sides", `${one.payer} pays ${one.payee}`], ["Period", `${dayAndYear(one.start)} to ${dayAndYear(one.ended)}`],
       one.problem && ["Ended because", reasons[one.problem] ?? one.problem], ["Applies to", `${one.covers ? `${Number(one.covers) / 1e4} % of ` : ""}${one.resources[0]}`],
       one.resources.length > 1 && ["Shared with", plural(one.resources.length - 1, "other resource")],
-      ["Payment per interval", [el("code", {}, one.formula), note(`The result and all prices are in millionths of ${own.asset}. "billed" is what the market paid.`)]],
-      one.values.length && ["With", el("code", {}, one.values.map(([name, value]) => `${name} = ${value.toLocaleString("en-US")}`).join("; "))],
+      words && ["Terms", el("ul", { class: "terms" }, words.map((text) => el("li", {}, text)))],
+      !words && ["Own formula", [el("code", {}, one.formula), note(`It gives the payment for each interval. Money is in millionths of ${own.asset}, prices are per MWh, and "billed" is the market's bill.`)]],
+      !words && one.values.length && ["With", el("code", {}, one.values.map(([name, value]) => `${name} = ${value.toLocaleString("en-US")}`).join("; "))],
       (one.payerDeposit || one.payeeDeposit) && ["Deposits", `${one.payer}: ${inAsset(one.payerDeposit)}; ${one.payee}: ${inAsset(one.payeeDeposit)}`],
       ["Notice", `${number(Number(one.notice) / 86400, Number(one.notice) % 86400 ? 2 : 0)} days`],
-      one.owed && ["Unpaid", `${one.owed > 0n ? one.payer : one.payee} owes ${inAsset(abs(one.owed))}`],
+      one.owed && ["Debt", `${one.owed > 0n ? one.payer : one.payee} owes ${inAsset(abs(one.owed))}`],
     ]),
     el("details", {}, [el("summary", {}, "Your cost in each interval"), el("div", { class: "rows" }, grid(["Interval", own.asset, ""], one.paid.toReversed().map((paid) => (
       [when(paid.start), cash(paid.cost), saveProof(own.shown, "payment", [one.id, Proof.time(paid.start)])])), "snn"))]),
@@ -135,7 +99,7 @@ function contractDetails(one) {
 
 function showContracts() {
   const nowS = Math.max(0, ...own.bills.map((bill) => bill.start)) || Number(own.shown.header.timeMs) / 1000;
-  const state = (one) => (one.owed ? pill("bad", "unpaid") : one.ended <= nowS ? pill("", "ended") : one.start > nowS ? pill("", "not begun") : pill("good", "in force"));
+  const state = (one) => (one.owed ? pill("bad", "money is owed") : one.ended <= nowS ? pill("", "ended") : one.start > nowS ? pill("", "not begun") : pill("good", "in force"));
   put("contracts", own.contracts.length ? [note("A contract adds its payments to the bills of the market, or refunds them."), ...own.contracts.map((one) => item([
     [one.name, " ", el("small", {}, `with ${one.isPayee ? one.payer : one.payee}`)], state(one), el("b", {}, inAsset(total(one.paid, "cost"))),
   ], () => contractDetails(one)))] : note("You have no contracts. You pay the prices of the market."));
@@ -157,9 +121,15 @@ function showSummary() {
   const taken = billed.filter((bill) => bill.energy < 0n), given = billed.filter((bill) => bill.energy > 0n);
   const marketCost = -total(billed, "credited"), contractCost = total(paid, "cost"), cost = marketCost + contractCost;
   const used = total(own.matched, "used"), share = used ? Number(total(own.matched.map(covered), "covered")) / Number(used) : null;
-  const flow = (micro) => `${cash(abs(micro), 2)} ${micro < 0n ? "earned" : "paid"}`;
+  const flow = (micro) => `${cash(abs(micro), 2)} ${micro < 0n ? "earned" : "charged"}`;
+  const debts = [own.unpaid, ...own.contracts.map((one) => (one.isPayee ? -one.owed : one.owed))];
+  const debt = (name, sign) => {
+    const micro = debts.map((one) => one * sign).filter((one) => one > 0n).reduce((before, one) => before + one, 0n);
+    return micro ? tile(name, cash(micro, 2), own.asset, "the account could not cover this yet", sign > 0n) : [];
+  };
   put("tiles",
-    tile(cost < 0n ? "You earned" : "You paid", cash(abs(cost), 2), own.asset, paid.length ? `${flow(marketCost)} in the market, ${flow(contractCost)} under contracts` : "at the prices of the market"),
+    tile(cost < 0n ? "You earned" : "Your cost", cash(abs(cost), 2), own.asset, paid.length ? `${flow(marketCost)} in the market, ${flow(contractCost)} under contracts` : "at the prices of the market"),
+    debt("You owe", 1n), debt("You are owed", -1n),
     tile("Taken from the grid", energy(-total(taken, "energy"), 1), scale.unit, known(share) ? `${percent(share)} covered by certificates` : ""),
     tile("Fed into the grid", energy(total(given, "energy"), 1), scale.unit, ""),
     tile("Balance", cash(own.balance, 2), own.asset, "on your account"));
@@ -206,7 +176,7 @@ async function showReadings() {
   const { readings } = await askOwn(region, "readings", join(sized(meter), uint(lastIntervals(), 4)));
   if (meter !== byId("meter").value) return;
   const rows = readings.reverse().map((row) => [
-    [when(row.end_s), row.version ? " (corrected)" : ""].join(""), number(Number(row.register_wh) / 1000, 3), button("Check", () => checkReading(meter, row))]);
+    [when(row.end_s), row.version ? " (corrected)" : ""].join(""), number(Number(Proof.shownWh(BigInt(row.register_wh))) / 1000, 3), button("Check", () => checkReading(meter, row))]);
   put("readings", rows.length
     ? [note("These values are as the server lists them. Check one to compare it with the chain."), el("div", { class: "rows" }, grid(["Time", "Meter, kWh", ""], rows, "tnn"))]
     : note("This meter has no readings yet."));
@@ -239,14 +209,10 @@ const load = attempt(async () => {
   await showReadings();
 });
 
-// Return the regions that know the key. If none does, throw the most helpful refusal.
 async function ownRegions() {
-  const regions = (await ask("market")).chains.filter((chain) => chain.role === "region" && chain.height), found = [], errors = [];
-  for (const chain of regions) await askOwn(chain, "meters", []).then(({ total: meters }) => found.push({ ...chain, meters }), (error) => errors.push(error));
-  const other = errors.find((error) => !error.message.startsWith("no participant"));
-  if (!found.length) throw other ?? new Error("No region on this server knows this key. Ask your provider to register it.");
-  if (other) throw other;
-  return found.sort((one, next) => next.meters - one.meters);
+  const regions = (await ask("market")).chains.filter((chain) => chain.role === "region");
+  const found = await knowing(regions, "meters", "No region on this server knows this key. Ask your provider to register it.");
+  return found.sort((one, next) => next.answer.total - one.answer.total).map(({ chain }) => chain);
 }
 
 entitle("My energy", "Your own data, checked by your own browser");

@@ -22,6 +22,7 @@ from coordinator.ledger.machine.boundary import Boundary, decode_boundary
 from coordinator.ledger.machine.state import LedgerState
 from coordinator.ledger.storage.database import MIGRATE, REMEDY
 from coordinator.ledger.storage.store import Store, node_reader
+from gridaccord.invoices.ledger import is_invoice_folder, ledger_path, supplier_of
 from gridaccord.results.errors import RunError
 from gridaccord.results.run_ledgers import CONSORTIUM, LEDGER, chain_file, reading, stored_view
 from gridaccord.runner.run_folder import RunFolder
@@ -88,17 +89,30 @@ class Chain:
 
 
 class Folder:
-    """The folder of a node or of a run. Its ledgers may appear later."""
+    """The folder of a node, of a run, or of `gridaccord invoice`. The ledgers of a run may appear later."""
 
     def __init__(self, path: Path) -> None:
         """Raises RunError."""
+        self._supplier: tuple[Path, bytes, str] | None = None
+        if is_invoice_folder(path):
+            if not (ledger := ledger_path(path)).exists():
+                raise RunError(f"{path}: there are no invoices yet; run `gridaccord invoice` first")
+            self._supplier, path = (path, chain_file(ledger).genesis.chain_id, supplier_of(path)), ledger.parents[2]
         self.path, self.is_node = path, (path / "node.yaml").is_file() or (path / "chains").is_dir()
         self.run = RunFolder(path) if (path / "manifest.json").is_file() else None
         if not (self.is_node or self.run or (path / CONSORTIUM).is_dir()):
-            raise RunError(f"{path}: there is neither node.yaml nor manifest.json; give the folder of a node or a run")
+            raise RunError(
+                f"{path}: there is no node.yaml, manifest.json or tariffs.yaml; give the folder of a node or a run, or"
+                " that of your invoices"
+            )
         self._chains: dict[bytes, Chain] = {}
         self._searched_s = 0.0
         self.chains()
+
+    def of_supplier(self, chain: Chain, supplier: str) -> Path | None:
+        """Return the folder of invoices, if it is this supplier's. Another supplier may use the same customer ids."""
+        is_own = self._supplier and self._supplier[1:] == (chain.genesis.chain_id, supplier)
+        return self._supplier[0] if self._supplier and is_own else None
 
     def homes(self) -> list[Path]:
         """Return the folders of the nodes."""

@@ -41,6 +41,8 @@ const Proof = (() => {
   const CONTRACT = "name:t payer:t payee:t resources:[t] start:u8 until:u8 formula:t values:[t,i8] covers:u4 _:[16] payerDeposit:i8 payeeDeposit:i8"
     + " notice:u4 baseline:u4 noticed:u8 bus:t from_bus:t payer_region:t payee_region:t currency:t ended:u8 _:8 owed:i16 _:8 problem:t";
   const READING = "_:16 meter:t start:i8 duration:u4 version:u4 _:8 register:i8";
+  const INVOICE = "number:u4 supplier:t customer:t month:t start:u8 until:u8 issued:u8 _:8 cancels:u4 replaces:u4 sender:t currency:t"
+    + " zone:t vatPpm:u4 vat:i8 total:i8 lines:[u1,t,t,t,i8,i8,i8,i8] days:[i8,i8,i8,i8,u1]";
   const ACCOUNT = "balance:i8 limit:i8", MATCHED = "used:i16 claimed:i16", REGION = "interval_region/";
 
   function record(data, layout) {
@@ -237,6 +239,9 @@ const Proof = (() => {
     return BigInt(seconds);
   }
   const during = (start, length) => `in the ${{ 900: "quarter of an hour", 1800: "half hour", 3600: "hour", 86400: "day" }[length] || `${length} s`} from ${time(start)}`;
+  // A running sum of interval values begins far above any real register.
+  const isSum = (wh) => wh >= 10n ** 15n, shownWh = (wh) => (isSum(wh) ? wh - 2n * 10n ** 15n : wh);
+  const register = ({ register: wh, start, duration }) => `${isSum(wh) ? "a running sum of " : ""}${shownWh(wh) < 0n ? "-" : ""}${decimal(shownWh(wh))} MWh at ${time(start + duration)}`;
 
   // Round a positive number like printf does: from its exact binary value, and ties to even.
   function fixed(value, places) {
@@ -274,6 +279,58 @@ const Proof = (() => {
       `notice: ${general(Number(one.notice) / 86400)} days`,
       one.ended < one.until && `it ended early, at ${time(one.ended)}`,
     ].filter(Boolean).join("; ");
+  }
+
+  // Invoices.
+
+  const ITEMS = { 1: "From the grid", 2: "From the community", 3: "Standing charge", 4: "To the community", 5: "To the grid" }, ENERGIES = [1n, 2n, 4n, 5n];
+  const MONTHS = "January February March April May June July August September October November December".split(" ");
+  const added = (lines, field) => lines.reduce((before, line) => before + line[field], 0n);
+  function kwh(wh, places = 3) {
+    const digits = String((2n * abs(wh) * 10n ** BigInt(places) + 1000n) / 2000n).padStart(places + 1, "0");
+    return `${wh < 0n ? "-" : ""}${grouped(digits.slice(0, -places))}.${digits.slice(-places)} kWh`;
+  }
+
+  // Return the texts that the page of an invoice takes from the chain, by their names. It need not show the empty ones.
+  function figures(one) {
+    const cash = (amount) => money(amount, one.currency), calendar = new Intl.DateTimeFormat("en-GB", { timeZone: one.zone, dateStyle: "long" });
+    const [first, last, issued] = [one.start, one.until - 1n, one.issued].map((seconds) => calendar.format(Number(seconds) * 1000));
+    const found = {
+      title: `${one.cancels ? "Credit note" : "Invoice"} ${one.number}`, customer: one.customer, sender: one.sender,
+      iban: (one.total > 0n && !one.cancels && /\nIBAN ([^\n]+)$/.exec(one.sender)?.[1]) || "",
+      relation: one.replaces ? `This invoice replaces invoice ${one.replaces}.` : one.cancels ? `This credit note cancels invoice ${one.cancels}.` : "",
+      month: `${MONTHS[one.month.slice(5) - 1]} ${one.month.slice(0, 4)}`, period: `${first} to ${last}`, issued, meters: [...new Set(one.lines.map((line) => line[1]))].join(", "),
+      charges: cash(added(one.lines.filter(([item]) => item <= 3n), 7)), vat_rate: `${decimal(one.vatPpm * 100n)} %`, vat: cash(one.vat), total: cash(one.total),
+      verdict: one.total < 0n ? "Credit to you" : "To pay", due: cash(abs(one.total)),
+    };
+    one.lines.forEach(([item, meter, terms, when, quantity, estimated, price, amount], place) => {
+      const hasTimes = one.lines.some((other) => other[0] === item && other[1] === meter && other[2] === terms && other[3]);
+      const about = [`${item === 2n || item === 4n ? "Community" : "Tariff"} ${terms}`, when || (hasTimes && "other times"), meter !== found.meters && `meter ${meter}`];
+      const line = {
+        item: ITEMS[item], terms: about.filter(Boolean).join(", "), quantity: item === 3n ? `${quantity} day${abs(quantity) === 1n ? "" : "s"}` : kwh(quantity),
+        estimated: estimated ? `${kwh(estimated)} estimated` : "", price: `${cash(price)}/${item === 3n ? "day" : "kWh"}`, amount: cash(amount),
+      };
+      for (const name in line) found[`${place}.${name}`] = line[name];
+    });
+    if (one.cancels) return found;
+    const sums = ENERGIES.map((item) => added(one.lines.filter((line) => line[0] === item), 4)), [bought, shared] = sums;
+    sums.forEach((wh, at) => { if (wh) found[`energy.${ENERGIES[at]}`] = kwh(wh, 1); });
+    if (shared > 0n && bought >= 0n) found.share = `${((200n * shared) / (bought + shared) + 1n) / 2n} %`;
+    one.days.forEach((day, place) => {
+      const parts = ENERGIES.flatMap((item, at) => (day[at] ? `${kwh(day[at])} ${ITEMS[item].toLowerCase()}` : []));
+      found[`day.${place + 1}`] = `Day ${place + 1}: ${parts.join(", ") || "no energy"}${day[4] ? " (estimated)" : ""}`;
+    });
+    return found;
+  }
+
+  function invoiceFact(one) {
+    const shown = figures(one), sender = one.sender && ` (${one.sender.replaceAll("\n", ", ")})`;
+    const lines = one.lines.map((_, place) => {
+      const [item, terms, quantity, estimated, price, amount] = ["item", "terms", "quantity", "estimated", "price", "amount"].map((name) => shown[`${place}.${name}`]);
+      return `${item} (${terms}) ${quantity}${estimated && ` (${estimated})`} at ${price}: ${amount}; `;
+    });
+    const head = `${shown.title} of ${one.supplier}${sender} for customer ${one.customer}, ${shown.month}.${shown.relation && ` ${shown.relation}`}`;
+    return `${head} ${lines.join("")}VAT of ${shown.vat_rate}: ${shown.vat}; total ${shown.total}`;
   }
 
   // Each kind of proof derives its sentence. `get` reads an entry, and `receipt` returns the proven receipt.
@@ -321,7 +378,7 @@ const Proof = (() => {
       reading(meter, when) {
         const one = leaf("readings_committed", 0, READING);
         need(one.meter === meter && one.start === startOf(when), "subject: another reading");
-        return `meter ${meter} showed ${decimal(one.register)} MWh at ${time(one.start + one.duration)}${one.version ? ` (correction ${one.version})` : ""}`;
+        return `meter ${meter} showed ${register(one)}${one.version ? ` (correction ${one.version})` : ""}`;
       },
     };
     return isOld ? ofBothFormats : {
@@ -333,6 +390,11 @@ const Proof = (() => {
         const { at, period, asset } = interval(when), one = get(["contracts/contract/", unhex(number)], CONTRACT);
         const { amount } = get(["contracts/paid/", at, unhex(number)], "amount:i8"), [payer, payee] = amount > 0n ? [one.payer, one.payee] : [one.payee, one.payer];
         return `${payer} paid ${payee} ${money(abs(amount), asset)} under the contract ${quoted(one.name)} ${period}`;
+      },
+      invoice(supplier, customer, number) {
+        const one = get(["supply/invoice/", supplier, [0], customer, [0], uint(number, 4)], INVOICE);
+        need(number === String(one.number), "subject: write the number in plain digits");
+        return invoiceFact(one);
       },
       defaults: (owner) => `${owner} had defaulted on ${get(["reputation/", owner, "\0defaults"], "count:u8").count} of its contracts`,
       matching(owner, when) {
@@ -346,8 +408,7 @@ const Proof = (() => {
       async readings(meter, when, lastWhen) {
         const series = await readings(receipt()), ends = [series[0], series.at(-1)];
         need(series.every((one) => one.meter === meter) && ends[0].start === startOf(when) && ends[1].start === startOf(lastWhen), "subject: other readings");
-        const [begin, end] = ends.map((one) => `${decimal(one.register)} MWh at ${time(one.start + one.duration)}`);
-        return `meter ${meter} showed a series of ${series.length} from ${begin} to ${end}`;
+        return `meter ${meter} showed a series of ${series.length} from ${register(ends[0])} to ${register(ends[1])}`;
       },
       instruction(resource, when) {
         const one = leaf("dispatch", 16, "start:u8 duration:u4 run:u4 resource:t power:i8 _:24");
@@ -398,6 +459,19 @@ const Proof = (() => {
     return shown;
   }
 
+  // Check the proof in the page of an invoice, which is a Document, and that the page shows the figures of this proof.
+  async function verifyPage(page, trusted) {
+    const shown = await verify(join(page.getElementById("proof").textContent), trusted);
+    need(shown.kind === "invoice", "page: its proof is not that of an invoice");
+    const wanted = new Map(Object.entries(figures(record(shown.entries[0].value, INVOICE)))), parts = [...page.querySelectorAll("[data-figure]")];
+    const words = (text) => text?.split(/[ \t\r\n]+/).filter(Boolean).join(" ");
+    for (const { dataset: { figure }, textContent, childElementCount } of parts) {
+      need(!childElementCount && words(textContent) === words(wanted.get(figure)), `page: its figure '${figure}' should be '${wanted.get(figure)}'`);
+    }
+    for (const [name, text] of wanted) need(!text || parts.some((part) => part.dataset.figure === name), `page: it lacks the figure '${name}'`);
+    return shown;
+  }
+
   // Return the text of a proof file that has only the evidence for one fact.
   async function write(shown, kind, subject) {
     const { text, needed } = await sentence(shown, kind, subject), { id, ...chain } = shown.chain;
@@ -417,7 +491,8 @@ const Proof = (() => {
   };
 
   return {
-    Invalid, need, FILE_MAX, verify: guarded(verify), evidence: guarded(evidence), write: guarded(write), readings: guarded(readings), checkpointOf, merkleRoot,
-    record, layouts: { PARAMETERS, POSITION, CONTRACT, ACCOUNT, MATCHED }, hex, unhex, utf8, join, uint, sized, same, abs, time,
+    Invalid, need, FILE_MAX, verify: guarded(verify), evidence: guarded(evidence), write: guarded(write), readings: guarded(readings),
+    verifyPage: guarded(verifyPage), checkpointOf, merkleRoot, figures, money, digest, isSum, shownWh,
+    record, layouts: { PARAMETERS, POSITION, CONTRACT, ACCOUNT, MATCHED, INVOICE }, hex, unhex, utf8, join, uint, sized, same, abs, time,
   };
 })();

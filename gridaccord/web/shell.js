@@ -3,7 +3,7 @@
 
 const byId = (id) => document.getElementById(id);
 const pause = (ms) => new Promise((resume) => setTimeout(resume, ms));
-document.querySelector(`nav [data-page="${document.body.dataset.page}"]`).setAttribute("aria-current", "page");
+document.querySelector(`nav [data-page="${document.body.dataset.page}"]`)?.setAttribute("aria-current", "page");
 
 function entitle(title, below) {
   put("title", title);
@@ -22,7 +22,7 @@ function complain(error) {
 const attempt = (work) => async (event) => {
   if (event?.type === "submit") event.preventDefault();
   complain(null);
-  try { await work(event); } catch (error) { complain(error); }
+  try { await work(event); } catch (error) { complain(error); byId("problem").scrollIntoView({ block: "nearest" }); }
 };
 
 // Return the answer as JSON. A busy server is asked again a few times.
@@ -91,7 +91,7 @@ function button(text, act, attributes) {
   return made;
 }
 function save(name, text) {
-  const link = el("a", { href: URL.createObjectURL(new Blob([text], { type: "application/json" })), download: name });
+  const link = el("a", { href: URL.createObjectURL(new Blob([text], { type: "application/octet-stream" })), download: name });
   link.click();
   setTimeout(() => URL.revokeObjectURL(link.href), 60000);
 }

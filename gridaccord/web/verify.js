@@ -1,16 +1,26 @@
 // Checks a proof file that the reader chooses, and keeps the reader's checkpoints. Nothing is sent to the server.
 
-let proofBytes = null, checks = 0;
+let proofBytes = null, hasLines = false, checks = 0;
+const LINES_BYTES = 2 ** 28, STATEMENTS_MAX = 20;
+
+// Return the evidence of each proof in the file. A parsed page runs no script, and loads nothing.
+async function verified() {
+  const text = new TextDecoder().decode(proofBytes), found = [];
+  if (/^\s*</.test(text)) return [await Proof.verifyPage(new DOMParser().parseFromString(text, "text/html"), trusted)];
+  for (const one of hasLines ? text.trim().split(/\n\s*/).map((line) => Proof.join(line)) : [proofBytes]) found.push(await Proof.verify(one, trusted));
+  return found;
+}
 
 async function showCheck() {
   const own = ++checks, stored = storedCheckpoints();
   put("result");
   if (!proofBytes) return;
-  const result = await Proof.verify(proofBytes, trusted).then(
+  const result = await verified().then(
     // A forger can invent a chain with a familiar name. Somebody who has checkpoints expects one of their chains.
-    (shown) => (stored.length && !shown.checkpoint
+    (all) => (stored.length && all.some((shown) => !shown.checkpoint)
       ? banner("bad", "This proof is for an unknown chain", "Its signatures are valid, but none of your checkpoints belongs to its chain.")
-      : [goodMark("This proof is valid", shown), el("p", { class: "statement" }, shown.statement)]),
+      : [goodMark(all.length > 1 ? `All ${number(all.length)} proofs are valid` : "This proof is valid", all[0]),
+        ...all.slice(0, STATEMENTS_MAX).map((shown) => el("p", { class: "statement" }, shown.statement))]),
     (error) => badMark("This proof is not valid", error));
   if (own === checks) put("result", result);
 }
@@ -26,12 +36,14 @@ const bytesOf = async (file, most) => new Uint8Array(await file.slice(0, most).a
 
 entitle("Proofs", "Check a proof without an account, a node or a ledger");
 byId("file").addEventListener("change", attempt(async ({ target }) => {
-  proofBytes = target.files[0] ? await bytesOf(target.files[0], Proof.FILE_MAX + 1) : null;
-  byId("text").value = new TextDecoder().decode(proofBytes ?? undefined);
+  const [file] = target.files;
+  hasLines = file?.name.endsWith(".jsonl");
+  proofBytes = file ? await bytesOf(file, hasLines ? LINES_BYTES : Proof.FILE_MAX + 1) : null;
+  byId("text").value = file && !hasLines ? new TextDecoder().decode(proofBytes) : "";
   await showCheck();
 }));
 byId("text").addEventListener("input", attempt(({ target }) => {
-  proofBytes = target.value ? Proof.join(target.value) : null;
+  [proofBytes, hasLines] = [target.value ? Proof.join(target.value) : null, false];
   return showCheck();
 }));
 byId("checkpoint").addEventListener("change", attempt(async ({ target }) => {

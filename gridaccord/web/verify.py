@@ -2,19 +2,23 @@
 
     python verify.py PROOF [--checkpoint FILE] [--chain-id HEX]
 
-It prints the proven sentence, or an error with exit code 1. The page docs/reference/proof.md specifies every byte.
+PROOF is a proof file, the page of an invoice, or a file *.jsonl with a proof on each line. It prints the proven
+sentences, or an error with exit code 1. The page docs/reference/proof.md specifies every byte.
 """
 
 import argparse
+import html
 import json
 import re
 import struct
 import sys
+from collections.abc import Iterator
 from datetime import UTC, datetime
 from hashlib import sha256
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
+from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
 from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey
@@ -38,7 +42,13 @@ CONTRACT = "name:t payer:t payee:t resources:[t] start:Q until:Q formula:t value
 CONTRACT += " payer_deposit:q payee_deposit:q notice:I baseline:I noticed:Q bus:t from_bus:t payer_region:t"
 CONTRACT += " payee_region:t currency:t ended:Q _:32s _:t"
 READING = "_:16s meter:t start:q duration:I version:I _:q register:q"
+INVOICE = "number:I supplier:t customer:t month:t start:Q until:Q issued:Q _:Q cancels:I replaces:I sender:t currency:t"
+INVOICE += " zone:t vat_ppm:I vat:q total:q lines:[B,t,t,t,q,q,q,q] days:[q,q,q,q,?]"
 REGION = b"interval_region/"
+ITEMS = {1: "From the grid", 2: "From the community", 3: "Standing charge", 4: "To the community", 5: "To the grid"}
+MONTHS = "January February March April May June July August September October November December".split()  # noqa: SIM905
+WORD = r"[^ \t\r\n]+"
+MALFORMED = (ValueError, LookupError, TypeError, ArithmeticError, RuntimeError, OSError, StopIteration, struct.error)
 
 
 class Invalid(Exception):
@@ -225,6 +235,11 @@ def during(start_s: int, length_s: int) -> str:
     return f"in the {names.get(length_s, f'{length_s} s')} from {time(start_s)}"
 
 
+def register(one: Any) -> str:
+    kind, wh = ("a running sum of ", one.register - 2 * 10**15) if one.register >= 10**15 else ("", one.register)
+    return f"{kind}{'-' * (wh < 0)}{decimal(wh)} MWh at {time(one.start + one.duration)}"
+
+
 def described(one: Any) -> str:
     meter, *others = (name for (name,) in one.resources)
     terms = ("from_bus", "bus", "payer_region", "payee_region", "currency")
@@ -243,6 +258,78 @@ def described(one: Any) -> str:
         one.ended < one.until and f"it ended early, at {time(one.ended)}",
     )
     return "; ".join(filter(None, parts))
+
+
+def kwh(wh: int, places: int = 3) -> str:
+    whole, part = divmod((2 * abs(wh) * 10**places + 1000) // 2000, 10**places)
+    return f"{'-' * (wh < 0)}{whole:,}.{part:0{places}} kWh"
+
+
+def invoice_figures(one: Any) -> dict[str, str]:
+    """Return the texts of an invoice by their names, except its dates."""
+    relation = f"This credit note cancels invoice {one.cancels}." if one.cancels else ""
+    found = {
+        "title": f"{'Credit note' if one.cancels else 'Invoice'} {one.number}",
+        "relation": f"This invoice replaces invoice {one.replaces}." if one.replaces else relation,
+        "customer": one.customer,
+        "sender": one.sender,
+        "iban": "".join(re.findall(r"\nIBAN ([^\n]+)\Z", one.sender)) * (one.total > 0 and not one.cancels),
+        "month": f"{MONTHS[int(one.month[5:]) - 1]} {one.month[:4]}",
+        "meters": ", ".join(dict.fromkeys(line[1] for line in one.lines)),
+        "charges": money(sum(line[7] for line in one.lines if line[0] <= 3), one.currency),
+        "vat_rate": f"{decimal(one.vat_ppm * 100)} %",
+        "vat": money(one.vat, one.currency),
+        "total": money(one.total, one.currency),
+        "verdict": "Credit to you" if one.total < 0 else "To pay",
+        "due": money(abs(one.total), one.currency),
+    }
+    for place, (item, meter, terms, when, quantity, estimated, price, amount) in enumerate(one.lines):
+        has_times = any(other[:3] == [item, meter, terms] and other[3] for other in one.lines)
+        about = (f"{'Community' if item in (2, 4) else 'Tariff'} {terms}", when or "other times" * has_times)
+        found |= {
+            f"{place}.item": ITEMS[item],
+            f"{place}.terms": ", ".join(filter(None, (*about, f"meter {meter}" * (meter != found["meters"])))),
+            f"{place}.quantity": f"{quantity} day{'s' * (abs(quantity) != 1)}" if item == 3 else kwh(quantity),
+            f"{place}.estimated": f"{kwh(estimated)} estimated" if estimated else "",
+            f"{place}.price": f"{money(price, one.currency)}/{'day' if item == 3 else 'kWh'}",
+            f"{place}.amount": money(amount, one.currency),
+        }
+    return found
+
+
+def invoice_fact(one: Any) -> str:
+    shown, lines = invoice_figures(one), []
+    for place in range(len(one.lines)):
+        item, terms, quantity, estimated, price, amount = (
+            shown[f"{place}.{name}"] for name in ("item", "terms", "quantity", "estimated", "price", "amount")
+        )
+        lines.append(f"{item} ({terms}) {quantity}{estimated and f' ({estimated})'} at {price}: {amount}; ")
+    sender = one.sender and " ({})".format(one.sender.replace("\n", ", "))
+    head = (
+        f"{shown['title']} of {one.supplier}{sender} for customer {one.customer}, {shown['month']}. {shown['relation']}"
+    )
+    return f"{head.rstrip(' ')} {''.join(lines)}VAT of {shown['vat_rate']}: {shown['vat']}; total {shown['total']}"
+
+
+def page_figures(one: Any) -> dict[str, str]:
+    """Return all texts that the page of an invoice takes from the chain. It need not show the empty ones."""
+    try:
+        days = [datetime.fromtimestamp(at_s, ZoneInfo(one.zone)) for at_s in (one.start, one.until - 1, one.issued)]
+    except ZoneInfoNotFoundError:
+        raise Invalid("page: this Python does not know the invoice's time zone; install the package tzdata") from None
+    first, last, issued = (f"{day.day} {MONTHS[day.month - 1]} {day.year}" for day in days)
+    found = invoice_figures(one) | {"period": f"{first} to {last}", "issued": issued}
+    if not one.cancels:
+        sums_wh = {item: sum(line[4] for line in one.lines if line[0] == item) for item in ITEMS}
+        for item in (1, 2, 4, 5):
+            if sums_wh[item]:
+                found[f"energy.{item}"] = kwh(sums_wh[item], 1)
+        if sums_wh[2] > 0 and sums_wh[1] >= 0:
+            found["share"] = f"{(200 * sums_wh[2] // (sums_wh[1] + sums_wh[2]) + 1) // 2} %"
+        for day, (*energies, is_estimated) in enumerate(one.days, 1):
+            parts = [f"{kwh(wh)} {ITEMS[item].lower()}" for item, wh in zip((1, 2, 4, 5), energies, strict=True) if wh]
+            found[f"day.{day}"] = f"Day {day}: {', '.join(parts) or 'no energy'}{' (estimated)' * is_estimated}"
+    return found
 
 
 def about_state(kind: str, subject: list[str], entries: dict[bytes, bytes], is_old: bool) -> str:
@@ -291,6 +378,10 @@ def about_state(kind: str, subject: list[str], entries: dict[bytes, bytes], is_o
             amount = get(b"contracts/paid/" + at + bytes.fromhex(number), "amount:q").amount
             payer, payee = (one.payer, one.payee) if amount > 0 else (one.payee, one.payer)
             return f"{payer} paid {payee} {money(abs(amount), asset)} under the contract {one.name!r} {period}"
+        case "invoice", _, customer, number:
+            one = get(b"supply/invoice/" + name + b"\0" + customer.encode() + b"\0" + int(number).to_bytes(4), INVOICE)
+            need(number == str(one.number), "subject: write the number in plain digits")
+            return invoice_fact(one)
         case "defaults", owner:
             count = get(b"reputation/" + name + b"\0defaults", "count:Q").count
             return f"{owner} had defaulted on {count} of its contracts"
@@ -336,14 +427,13 @@ def about_receipt(kind: str, subject: list[str], outcome: Any, header: Any) -> s
             one = record(outcome.content, READING)
             need((one.meter, one.start) == (meter, start_of(when)), "subject: another reading")
             correction = f" (correction {one.version})" if one.version else ""
-            return f"meter {meter} showed {decimal(one.register)} MWh at {time(one.start + one.duration)}{correction}"
+            return f"meter {meter} showed {register(one)}{correction}"
         case "readings", meter, when, last_when if not outcome.content_path:
             series = [record(leaf, READING) for leaf in leaves_of(outcome.content, events.get("readings_committed"))]
             is_in_period = (series[0].start, series[-1].start) == (start_of(when), start_of(last_when))
             need(is_in_period and {one.meter for one in series} == {meter}, "subject: other readings")
-            ends = (series[0], series[-1])
-            begin, end = (f"{decimal(one.register)} MWh at {time(one.start + one.duration)}" for one in ends)
-            return f"meter {meter} showed a series of {len(series)} from {begin} to {end}"
+            span = f"from {register(series[0])} to {register(series[-1])}"
+            return f"meter {meter} showed a series of {len(series)} {span}"
     raise Invalid("kind: unknown, or with the wrong subject")
 
 
@@ -390,8 +480,38 @@ def verify(data: bytes, checkpoint: str | None = None, chain_id: str | None = No
     need(len(data) <= FILE_MAX, "file: a proof has at most 4 MiB")
     try:
         return _verify(data, trusted, chain_id)
-    except (ValueError, LookupError, TypeError, ArithmeticError, RuntimeError, OSError, StopIteration, struct.error):
+    except MALFORMED:
         raise Invalid("file: it is damaged, or it is not a proof") from None
+
+
+def proof_in(page: bytes) -> bytes:
+    """Return the proof in the page of an invoice, if the page shows the figures of this proof. It is not verified."""
+    try:
+        text = page.decode("utf-8-sig")
+        (proof,) = re.findall(r'<script type="application/json" id="proof">([^<]*)</script>', text)
+        (entry,) = json.loads(proof)["entries"]
+        need(json.loads(proof)["kind"] == "invoice", "page: its proof is not that of an invoice")
+        figures = page_figures(record(bytes.fromhex(entry["value"]), INVOICE))
+    except MALFORMED:
+        raise Invalid("page: it is damaged, or it is not an invoice") from None
+    shown = re.findall(r' data-figure="([^"]*)"[^<>]*>([^<]*)(</)?', text)
+    for name, content, is_closed in shown:
+        is_same = re.findall(WORD, html.unescape(content)) == re.findall(WORD, figures.get(name, ""))
+        need(is_same and is_closed and name in figures, f"page: its figure {name!r} should be {figures.get(name)!r}")
+    missing = {name for name in figures if figures[name]} - {name for name, _, _ in shown}
+    need(not missing, f"page: it lacks the figure {min(missing, default='')!r}")
+    return str(proof).encode()
+
+
+def proofs_in(path: Path) -> Iterator[bytes]:
+    """Yield the proofs in a proof file, in the page of an invoice, or in the lines of a file *.jsonl."""
+    with path.open("rb") as stream:
+        if path.suffix == ".jsonl":
+            yield stream.readline(FILE_MAX + 1)
+            yield from filter(bytes.strip, iter(lambda: stream.readline(FILE_MAX + 1), b""))
+        else:
+            data = stream.read(FILE_MAX + 1)
+            yield proof_in(data) if re.match(rb"(\xef\xbb\xbf)?\s*<", data) else data
 
 
 def main() -> None:
@@ -403,8 +523,8 @@ def main() -> None:
     try:
         data = given.checkpoint and given.checkpoint.read_bytes()
         text = None if data is None else data.decode("utf-16" if data[:2] == b"\xff\xfe" else "utf-8-sig", "replace")
-        with given.proof.open("rb") as stream:
-            print(verify(stream.read(FILE_MAX + 1), text, given.chain_id))
+        for proof in proofs_in(given.proof):
+            print(verify(proof, text, given.chain_id))
     except (Invalid, OSError) as error:
         sys.exit(f"error: {error}")
     print("valid" if text else "valid, unless former validators forged it; --checkpoint rules that out")

@@ -17,6 +17,7 @@ import json
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import asdict, dataclass, replace
+from datetime import UTC, datetime
 
 from pydantic import TypeAdapter, ValidationError
 
@@ -186,6 +187,13 @@ class Shown:
         if digest_of(self.chain.chain_id, content) != self.receipt.transaction or self._outcome.content_path:
             raise InvalidProof("transaction: it does not match the receipt")
         return decode_signed_part(content)
+
+    def sentence(self, fact: str) -> str:
+        """Return the statement of a proof: the fact, its chain and its block, in printable characters."""
+        chain, at = self.chain, datetime.fromtimestamp(self.header.time_ms // 1000, UTC)
+        block = f"height {self.header.height}, {at:%Y-%m-%d %H:%M:%S} UTC"
+        text = f"{fact}, on chain {chain.name} (id {chain.chain_id.hex()}) at {block}"
+        return "".join(character if character.isprintable() else "?" for character in text)
 
     def leaf(self, root: bytes) -> bytes:
         """Return the proven content, such as one reading.

@@ -3,14 +3,20 @@
 They are the market's parameters and last gate, and the party's registration, account, debt, schedules, bills, contracts
 with their payments, certificates of origin, and the proposals that need its consent. A bill belongs to whoever owned
 the resource in that interval.
+
+The link of a supplier's customer opens its invoices, payments, permissions and the log of their reads. The link of a
+third party opens only its permission.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 
+from coordinator.economy import consent
+from coordinator.economy.consent import Holder
 from coordinator.economy.contracts import books as contracts
 from coordinator.economy.origin import Certificates
+from coordinator.economy.supply import books as supply
 from coordinator.economy.terms import RENT
 from coordinator.escrow.ledger.money import money_key
 from coordinator.interval.chain.region import books as region
@@ -48,6 +54,16 @@ def own_keys(view: View, party: str, last: int, first_part: int = 0) -> Iterator
         paid = (_PAID + interval + key.removeprefix(_CONTRACT) for key in agreed)
         origin = (Certificates.of(view).keys_of(name, Interval.decode(interval)) for name in sorted(names))
         yield billed + [key for key in paid if view.get(key) is not None] + [key for keys in origin for key in keys]
+
+
+def linked_keys(view: View, public_key: bytes, holder: Holder) -> list[bytes]:
+    """Return the keys of the entries that the holder of a link may read."""
+    keys = [consent.PREFIX + consent.KEY + public_key]
+    if holder.permission:
+        return [*keys, consent.PREFIX + holder.key(consent.PERMISSION, holder.permission)]
+    starts = [supply.PREFIX + holder.key(kind) for kind in (supply.ACCOUNT, supply.INVOICE, supply.PAYMENT)]
+    starts += [consent.PREFIX + holder.key(kind) for kind in (consent.PERMISSION, consent.READ)]
+    return keys + [key for start in starts for key, _ in view.items(start)]
 
 
 def _mentioning(view: View, prefix: bytes, names: set[str]) -> Iterator[tuple[bytes, bytes]]:

@@ -7,7 +7,7 @@ out, because a proof of absence would show the entries of neighbours.
 from __future__ import annotations
 
 import time
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
 
@@ -40,16 +40,22 @@ _PAGE_BYTES, _PAGE_S = 2**19, 0.2
 """A page ends at this size, or after this time, so that one party cannot keep a node busy."""
 
 
-def make_page(store: Store, state: LedgerState, party: str, page: Page) -> tuple[ProofFile, Page | None]:
-    """Return a page of a party's entries in a final state, and the next page if there may be one."""
-    entries, following = _entries(state, party, replace(page, height=state.header.height))
+def make_page(
+    store: Store, state: LedgerState, party: str, page: Page, keys: list[bytes] | None = None
+) -> tuple[ProofFile, Page | None]:
+    """Return a page of a party's entries in a final state, and the next page if there may be one.
+
+    `keys` selects the entries for the holder of a link, who is no party.
+    """
+    parts = own_keys(state.view, party, page.last, page.part) if keys is None else [keys][page.part :]
+    entries, following = _entries(state, parts, replace(page, height=state.header.height))
     finality = proven_finality(store, state.header)
     return ProofFile(FORMAT, "", _KIND, (party,), store.genesis.identity, finality, tuple(entries), None), following
 
 
-def _entries(state: LedgerState, party: str, page: Page) -> tuple[list[Entry], Page | None]:
+def _entries(state: LedgerState, parts: Iterable[list[bytes]], page: Page) -> tuple[list[Entry], Page | None]:
     entries, size_bytes, until_s = list[Entry](), 0, time.monotonic() + _PAGE_S
-    for part, keys in enumerate(own_keys(state.view, party, page.last, page.part), page.part):
+    for part, keys in enumerate(parts, page.part):
         for place in range(page.place if part == page.part else 0, len(keys)):
             if size_bytes >= _PAGE_BYTES:
                 return entries, replace(page, part=part, place=place)

@@ -53,16 +53,27 @@ def authenticate(
     signed: bytes, view: View, chain_id: bytes, node: bytes, now_s: int, scheme: Scheme
 ) -> tuple[str, bytes]:
     """Return the participant that signed a request, and the request's content. Raises PeerRefused, DecodeError."""
+    request = checked_request(signed, chain_id, node, now_s, scheme)
+    return party_with(view, request.public_key), request.content
+
+
+def checked_request(signed: bytes, chain_id: bytes, node: bytes, now_s: int, scheme: Scheme) -> Request:
+    """Return a request that its key has just signed for this chain and node. Raises PeerRefused, DecodeError."""
     envelope = decode_envelope(signed, SignedType.PARTY_REQUEST)
     request = Request.decode(envelope.payload)
     if request.node != node or not envelope.is_signed_by(request.public_key, chain_id, scheme):
         raise PeerRefused("the request is not signed for this chain and node; get a new card from the node's operator")
     if abs(request.time_s - now_s) > _VALID_S:
         raise PeerRefused(f"your clock differs from the node's by {request.time_s - now_s:+,} s; set it")
-    holder = view.find(KeyHolder.key(request.public_key), KeyHolder)
+    return request
+
+
+def party_with(view: View, public_key: bytes) -> str:
+    """Return the participant that has a key. Raises PeerRefused."""
+    holder = view.find(KeyHolder.key(public_key), KeyHolder)
     participant = None if holder is None else participant_of(view, holder.name)
-    if holder is None or participant is None or participant.public_key != request.public_key:
+    if holder is None or participant is None or participant.public_key != public_key:
         raise PeerRefused("no participant of this region has this key; ask a member to register it")
     if participant.frozen:
         raise PeerRefused(f"{holder.name} is frozen; only a quorum of the validators can unfreeze it")
-    return holder.name, request.content
+    return holder.name

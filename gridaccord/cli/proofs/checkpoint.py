@@ -9,10 +9,10 @@ import typer
 
 from coordinator.consensus.signing import Ed25519Scheme
 from coordinator.ledger.storage.store import Store
-from coordinator.ledger.verification.proof_file import FILE_MAX, decode_proof_file, recertified
+from coordinator.ledger.verification.proof_file import recertified
 from coordinator.ledger.verification.trusted import TrustedCheckpoint
 from coordinator.node.setup.errors import ConfigurationError
-from gridaccord.cli.proofs.provable import sentence_of
+from gridaccord.cli.proofs.provable import read_proofs, sentence_of
 from gridaccord.results.run_ledgers import ChainFile, chain_files
 
 NodeFolder = Annotated[Path, typer.Argument(metavar="HOME", help="The folder of a node, also in a run.")]
@@ -40,8 +40,9 @@ def recertify(
     output: Annotated[Path, typer.Option("-o", "--output", metavar="FILE", help="Write the new proof here.")],
 ) -> None:
     """Update a proof after a change of validators, so that it suits a newer checkpoint."""
-    with file.open("rb") as stream:
-        proof = decode_proof_file(stream.read(FILE_MAX + 1))
+    proof, *others = read_proofs(file)
+    if others:
+        raise ConfigurationError(f"{file}: has several proofs; give one line of it, or read the meter again")
     ledger = next((one for one in _ledgers(home).values() if one.genesis.chain_id == proof.chain.chain_id), None)
     if ledger is None:
         raise ConfigurationError(f"{home}: has no ledger of the proof's chain; ask one of that chain's validators")

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
+from pathlib import Path
 from typing import TypeVar
 
 from coordinator.consensus.signing import Scheme
@@ -24,17 +25,30 @@ from coordinator.ledger.errors import InvalidProof
 from coordinator.ledger.formats.column import Reading
 from coordinator.ledger.formats.receipt import Event, Receipt
 from coordinator.ledger.formats.records import Account
+from coordinator.ledger.formats.state_tree import StateTree
 from coordinator.ledger.machine.genesis import ChainIdentity, Format2Identity
 from coordinator.ledger.machine.handlers import READINGS_COMMITTED
+from coordinator.ledger.machine.meter_log import is_sum, shown_wh
 from coordinator.ledger.machine.registry import reputation
 from coordinator.ledger.machine.view import View
 from coordinator.ledger.storage.store import Store
-from coordinator.ledger.verification.proof_file import Found, ProofFile, Shown, prove, transaction_of, verified
+from coordinator.ledger.verification.proof_file import (
+    Found,
+    ProofFile,
+    Shown,
+    decode_proof_file,
+    prove,
+    proven_header,
+    transaction_of,
+    verified,
+)
 from coordinator.ledger.verification.trusted import TrustedCheckpoint
 from coordinator.market.offers import MICRO
 from coordinator.node.parties.excerpts import Excerpt
 from coordinator.node.parties.series import ranges_of
 from gridaccord.cli.accounts.contract import described, printable
+from gridaccord.web import verify
+from gridaccord.web.documents.proving import invoice_fact
 from protos.gridaccord.v1 import ledger_pb2 as pb
 
 _T = TypeVar("_T")
@@ -89,17 +103,33 @@ def sentence_of(proof: ProofFile, scheme: Scheme, checkpoint: TrustedCheckpoint 
     return verified(proof, lambda shown: _sentence(one, shown, proof.subject), scheme, checkpoint)
 
 
+def read_proofs(file: Path) -> Iterator[ProofFile]:
+    """Yield the proofs in a file. The page of an invoice must show the figures of its proof. Raises InvalidProof."""
+    try:
+        yield from map(decode_proof_file, verify.proofs_in(file))
+    except verify.Invalid as error:
+        raise InvalidProof(str(error)) from None
+
+
+def completed_readings(
+    evidence: ProofFile, scheme: Scheme, checkpoint: TrustedCheckpoint | None
+) -> tuple[ProofFile, list[Reading]]:
+    """Verify the evidence for a range of readings. Return its proof file and the readings. Raises InvalidProof."""
+    shown = Shown(evidence.chain, proven_header(evidence, scheme, checkpoint), View(StateTree()), evidence.outcome)
+    readings = _readings_in(shown)
+    subject = readings[0].device, _time(readings[0].start_s), _time(readings[-1].start_s)
+    return replace(evidence, subject=subject, statement=_sentence(KINDS["readings"], shown, subject)), readings
+
+
 def _check_format(chain: ChainIdentity, kind: str) -> None:
     if isinstance(chain, Format2Identity) and kind not in _OF_FORMAT_2:
         raise InvalidProof(f"a ledger of format 2 can prove only these kinds: {', '.join(_OF_FORMAT_2)}")
 
 
 def _sentence(kind: Kind, shown: Shown, subject: Sequence[str]) -> str:
-    chain, header = shown.chain, shown.header
-    if isinstance(chain, Format2Identity):
+    if isinstance(shown.chain, Format2Identity):
         shown = replace(shown, state=View(TranslatedState(shown.state.tree)))
-    block = f"height {header.height}, {datetime.fromtimestamp(header.time_ms // 1000, UTC):%Y-%m-%d %H:%M:%S} UTC"
-    return printable(f"{kind.say(shown, *subject)}, on chain {chain.name} (id {chain.chain_id.hex()}) at {block}")
+    return shown.sentence(kind.say(shown, *subject))
 
 
 def _exact(view: View, name: str, text: str) -> str:
@@ -300,7 +330,12 @@ def _reading(shown: Shown, meter: str, time: str) -> str:
     if reading.device != meter or reading.start_s != _interval(reading.duration_s, time).start_s:
         raise InvalidProof("subject: the reading is for a different meter or interval")
     correction = f" (correction {reading.version})" if reading.version else ""
-    return f"meter {meter} showed {decimal(reading.register_wh)} MWh at {_time(reading.end_s)}{correction}"
+    return f"meter {meter} showed {_register(reading)}{correction}"
+
+
+def _register(reading: Reading) -> str:
+    kind = "a running sum of " if is_sum(reading.register_wh) else ""
+    return f"{kind}{signed_decimal(shown_wh(reading.register_wh))} MWh at {_time(reading.end_s)}"
 
 
 def _find_reading(store: Store, meter: str, time: str) -> Found:
@@ -311,18 +346,16 @@ def _find_reading(store: Store, meter: str, time: str) -> Found:
     return Found(store.receipts(height)[place], leaf, list(batch.leaves()))
 
 
-def readings_in(shown: Shown) -> list[Reading]:
-    """Return the readings in a proof of the kind `readings`."""
+def _readings_in(shown: Shown) -> list[Reading]:
     return [Reading.of_leaf(leaf) for leaf in shown.leaves(_event(shown.receipt, READINGS_COMMITTED).payload)]
 
 
 def _readings(shown: Shown, meter: str, time: str, last_time: str) -> str:
-    readings = readings_in(shown)
+    readings = _readings_in(shown)
     first, last = readings[0], readings[-1]
     if {one.device for one in readings} != {meter} or (_time(first.start_s), _time(last.start_s)) != (time, last_time):
         raise InvalidProof("subject: the readings are for a different meter or period")
-    begin, end = (f"{decimal(one.register_wh)} MWh at {_time(one.end_s)}" for one in (first, last))
-    return f"meter {meter} showed a series of {len(readings)} from {begin} to {end}"
+    return f"meter {meter} showed a series of {len(readings)} from {_register(first)} to {_register(last)}"
 
 
 def _find_readings(store: Store, meter: str, time: str, last_time: str) -> Found:
@@ -351,6 +384,7 @@ KINDS: Mapping[str, Kind] = {
     "readings": Kind(("METER", "TIME", "LAST"), _readings, _find_readings),
     "contract": Kind(("ID",), _contract, module=CONTRACTS),
     "payment": Kind(("ID", "TIME"), _payment, module=CONTRACTS),
+    "invoice": Kind(("SUPPLIER", "CUSTOMER", "NUMBER"), invoice_fact),
     "defaults": Kind(("OWNER",), _defaults, module=CONTRACTS),
     "matching": Kind(("OWNER", "TIME"), _matching, module=origin.NAME),
     "matching_score": Kind(("OWNER", "MONTH"), _matching_score, module=origin.NAME),

@@ -10,14 +10,14 @@ import typer
 from coordinator.consensus.signing import Ed25519Scheme
 from coordinator.ledger.errors import InvalidProof
 from coordinator.ledger.storage.store import Store
-from coordinator.ledger.verification.proof_file import FILE_MAX, ProofFile, decode_proof_file
+from coordinator.ledger.verification.proof_file import ProofFile
 from coordinator.ledger.verification.trusted import TrustedCheckpoint
 from coordinator.node.parties.remote import ALL_INTERVALS
 from coordinator.node.setup.errors import ConfigurationError
 from gridaccord.cli.accounts.party import read_excerpt, remote_region
 from gridaccord.cli.consortium.serve import Address, AsJson
 from gridaccord.cli.proofs.audit import ChainId, CheckpointFile, read_chain_id
-from gridaccord.cli.proofs.provable import KINDS, prove_from, prove_own, sentence_of
+from gridaccord.cli.proofs.provable import KINDS, prove_from, prove_own, read_proofs, sentence_of
 from gridaccord.cli.proofs.short_form import is_short_form, prove_short
 from gridaccord.results.run_ledgers import chain_files
 from topology.errors import suggestion
@@ -79,18 +79,17 @@ def _prove(home: Path, kind: str, subject: list[str], chain: str, address: str) 
 
 
 def verify(
-    file: Annotated[Path, typer.Argument(metavar="FILE", help="A proof that `gridaccord prove` wrote.")],
+    file: Annotated[Path, typer.Argument(metavar="FILE", help="A proof, an invoice, or a file *.jsonl of proofs.")],
     chain_id: ChainId = None,
     checkpoint: CheckpointFile = None,
 ) -> None:
     """Check a proof without a node or a ledger, and say what it proves."""
-    with file.open("rb") as stream:
-        proof = decode_proof_file(stream.read(FILE_MAX + 1))
     expected = read_chain_id(chain_id)
-    if expected not in (None, proof.chain.chain_id):
-        raise InvalidProof(f"chain: the proof is for chain {proof.chain.chain_id.hex()}, but another one was expected")
     trusted = None if checkpoint is None else TrustedCheckpoint.read(checkpoint)
-    typer.echo(sentence_of(proof, Ed25519Scheme(), trusted))
+    for proof in read_proofs(file):
+        if expected not in (None, found := proof.chain.chain_id):
+            raise InvalidProof(f"chain: the proof is for chain {found.hex()}, but another one was expected")
+        typer.echo(sentence_of(proof, Ed25519Scheme(), trusted))
     if trusted is not None:
         typer.echo(f"valid: signed by the validators of the checkpoint of {trusted.time}, or by their successors")
     elif expected is None:

@@ -6,7 +6,6 @@ import base64
 import json
 import os
 import select
-import shutil
 import subprocess
 import time
 from collections.abc import Iterator
@@ -14,7 +13,8 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-BROWSER = next(filter(None, map(shutil.which, ("chromium", "chromium-browser", "google-chrome"))), None)
+from tests.support.programs import program
+
 _WITHIN_S = 300
 # The browser may call nothing but the test's own server.
 _OPTIONS = (
@@ -112,11 +112,14 @@ class Browser:
         file.write_bytes(base64.b64decode(self.call("Page.captureScreenshot")["data"]))
         self.resize(width)
 
+    def printed(self) -> bytes:
+        """Return the page as a PDF file."""
+        return base64.b64decode(self.call("Page.printToPDF", preferCSSPageSize=True)["data"])
+
 
 @contextmanager
 def opened_browser(profile: Path) -> Iterator[Browser]:
-    assert BROWSER is not None, "install the package chromium"
-    command = ["sh", "-c", 'exec "$@" 3<&0 4>&1 </dev/null >/dev/null 2>&1', "sh", BROWSER, *_OPTIONS]
+    command = ["sh", "-c", 'exec "$@" 3<&0 4>&1 </dev/null >/dev/null 2>&1', "sh", program("chromium"), *_OPTIONS]
     with subprocess.Popen(
         [*command, f"--user-data-dir={profile}"], stdin=subprocess.PIPE, stdout=subprocess.PIPE
     ) as one:

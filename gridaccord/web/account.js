@@ -1,0 +1,118 @@
+// The page that the link on an invoice opens: invoices, payments, the tariff, and who may read the meter.
+
+const LAST_S = 253370764800;
+let periods, chosenPeriod;
+
+// Return the invoices, newest first, each with its `open` amount. Payments and credits settle the oldest invoices first.
+function ledgerOf(own) {
+  const invoices = own("supply/invoice/").map(({ value }) => record(value, layouts.INVOICE)).sort((one, other) => Number(other.number - one.number));
+  const payments = own("supply/payment/").map(({ value }) => record(value, "_:t reference:t at:u8 amount:i8")).sort((one, other) => Number(other.at - one.at));
+  const [entry] = own("supply/account/"), { invoiced, paid } = entry ? record(entry.value, "invoiced:i16 paid:i16") : { invoiced: 0n, paid: 0n };
+  Proof.need(total(invoices, "total") === invoiced && total(payments, "amount") === paid, "entries: an invoice or a payment is missing");
+  let left = invoiced - paid;
+  for (const one of invoices) {
+    one.isCancelled = invoices.some((other) => other.cancels === one.number);
+    one.open = one.cancels || one.isCancelled || one.total * left <= 0n ? 0n : abs(one.total) < abs(left) ? one.total : left;
+    one.figures = Proof.figures(one);
+    left -= one.open;
+  }
+  return { invoices, payments, owed: invoiced - paid };
+}
+
+function statusOf(one) {
+  if (one.cancels || one.isCancelled) return pill("", one.cancels ? `cancels invoice ${one.cancels}` : "cancelled");
+  if (one.open < 0n) return pill("good", "in your favour");
+  if (!one.open) return pill("good", "settled");
+  return pill("bad", one.open === one.total ? "to pay" : `${Proof.money(one.open, one.currency)} to pay`);
+}
+
+function invoiceDetails(shown, one) {
+  const { figures } = one, cells = (place) => ["item", "terms", "quantity", "estimated", "price", "amount"].map((name) => figures[`${place}.${name}`]);
+  const rows = one.lines.map((_, place) => cells(place)).map(([name, terms, quantity, estimated, price, amount]) => (
+    [el("span", {}, [name, el("small", {}, terms)]), el("span", {}, [quantity, el("small", {}, `× ${price}`), estimated && pill("bad", estimated)]), amount]));
+  const savePage = async () => save(`invoice-${one.number}.html`, (await askOwn(chain, "page", uint(one.number, 4))).page);
+  return [
+    note(`${figures.period}, issued on ${figures.issued}. ${figures.relation}`),
+    grid(["Item", "Quantity", "Amount"], [...rows, [`VAT of ${figures.vat_rate} on ${figures.charges}`, "", figures.vat]], "tnn", ["Total", "", figures.total]),
+    el("div", { class: "row" }, [about.can_record ? button("Save for printing", savePage) : "", saveProof(shown, "invoice", [one.supplier, one.customer, String(one.number)])]),
+  ];
+}
+
+function showMoney(shown, { invoices, payments, owed }) {
+  const currency = invoices[0]?.currency ?? "", [amount] = Proof.money(abs(owed), "").split(" ");
+  const [last] = invoices.filter((one) => !one.cancels && !one.isCancelled).sort((one, other) => Number(other.start - one.start));
+  const energy = (name, item, more = "") => (last?.figures[`energy.${item}`] ? tile(name, ...last.figures[`energy.${item}`].split(" "), `${more}in ${last.figures.month}`) : []);
+  put("tiles", tile(owed > 0n ? "You owe" : owed ? "Your supplier owes you" : "Nothing to pay", amount, currency, "after the payments below", owed > 0n),
+    energy("From the community", 2, `${last?.figures.share} of your use `), energy("From the grid", 1), energy("To the community", 4), energy("To the grid", 5));
+  put("invoices", invoices.length ? invoices.map((one) => item([
+    [one.figures.month, " ", el("small", {}, [one.figures.title, one.lines.some((line) => line[5]) ? " · with estimates" : ""])], statusOf(one), el("b", {}, one.figures.total),
+  ], () => invoiceDetails(shown, one))) : note("You have no invoices yet."));
+  put("payments", payments.length ? grid(["Date", "", "Amount"], payments.map((one) => (
+    [dateText(one.at), one.amount < 0n ? "to you" : "from you", Proof.money(abs(one.amount), currency)])), "stn") : note("Your supplier has recorded no payment yet."));
+}
+
+function showTariffs() {
+  put("tariffs", about.contracts.toReversed().flatMap((one) => [
+    el("h3", {}, `${one.tariff} · meter ${one.meter} · ${one.until_s < LAST_S ? daysText(one.from_s, one.until_s) : `since ${dateText(one.from_s)}`}`),
+    el("ul", { class: "terms" }, one.terms.map((text) => el("li", {}, text)))]), note("These terms have no proof. The prices on each invoice have one."));
+}
+
+function showPermissions(permissions) {
+  const revoke = async (one) => {
+    await act(join("X", uint(one.number, 4)));
+    put("granted");
+    await load();
+  };
+  put("permissions", permissions.length ? permissions.toReversed().map((one) => {
+    const state = one.revoked ? "revoked" : one.expires <= nowS() ? "expired" : "in force";
+    return item([[one.name, " ", el("small", {}, one.purpose)], one.reads ? `read ${plural(Number(one.reads), "time")}` : "not read", pill(state === "in force" ? "good" : "", state)], () => [
+      facts([["Readings", `meter ${one.meter}, ${daysText(one.from, one.until)}`], ["Given", momentText(one.granted)],
+        one.revoked ? ["Revoked", momentText(one.revoked)] : ["Access", `up to ${dateText(one.expires - 1n)}`]]),
+      one.log.length ? el("div", { class: "rows" }, grid(["Read on", "Readings"], one.log.toReversed().map((read) => [momentText(read.at), daysText(read.from, read.until)]), "tt")) : "",
+      state === "in force" && about.can_record ? el("div", { class: "row" }, button("Revoke", () => revoke(one))) : ""]);
+  }) : note("You have given no permission."));
+}
+
+// Contracts that follow each other without a gap are one period.
+function showMeters() {
+  periods = [];
+  for (const { meter, from_s: fromS, until_s: untilS } of about.contracts) {
+    if (periods.at(-1)?.meter === meter && periods.at(-1).untilS === fromS) periods.at(-1).untilS = untilS;
+    else periods.push({ meter, fromS, untilS });
+  }
+  const named = (one) => (periods.filter((other) => other.meter === one.meter).length > 1 ? `${one.meter}, from ${dateText(one.fromS)}` : one.meter);
+  const fields = byId("grant").elements;
+  put("own-readings", periods.map((one) => button(`Get the readings of ${named(one)}`, () => showSeries(one.meter, one.fromS, one.untilS))));
+  fields.meter.replaceChildren(...periods.map((one) => el("option", {}, named(one))));
+  fields.meter.onchange = () => { chosenPeriod = periodFields(fields, periods[fields.meter.selectedIndex].fromS, periods[fields.meter.selectedIndex].untilS); };
+  Object.assign(fields.expires, { min: isoDay(nowS()), value: isoDay(nowS() + 30 * 86400) });
+  byId("granting").hidden = !periods.length || !about.can_record;
+  if (periods.length) fields.meter.onchange();
+}
+
+const load = () => showProven(({ shown, holder, own, permissions }) => {
+  if (holder.permission) return location.replace(`shared${location.hash}`);
+  showMoney(shown, ledgerOf(own));
+  showTariffs();
+  showPermissions(permissions);
+  showMeters();
+  entitle("My energy", `${about.name && `${about.name} · `}customer ${holder.customer}`);
+  put("check", goodMark(`Invoices, payments and permissions are proven as of ${momentText(shown.header.timeMs / 1000n)}`, shown));
+});
+
+onSubmit("grant", async (fields) => {
+  const secret = () => Array.from(crypto.getRandomValues(new Uint8Array(26)), (byte) => "abcdefghijklmnopqrstuvwxyz234567"[byte % 32]).join("");
+  const [token, reader, [fromS, untilS]] = [secret(), fields.reader.value, chosenPeriod()], text = JSON.stringify({ salt: secret(), reader, purpose: fields.purpose.value });
+  await act(join("G", (await signerOfToken(token)).publicKey, sized(periods[fields.meter.selectedIndex].meter), uint(fromS, 8), uint(untilS, 8),
+    uint(dayStart(fields.expires.value, 1), 8), await Proof.digest(text)), text);
+  const link = new URL(`shared#${token}`, location).href;
+  put("granted", el("div", { class: "banner good" }, [el("b", {}, `Send this link to ${reader}`), el("p", {}, "It is shown only now. Whoever has it can read these readings."),
+    el("div", { class: "row" }, [el("input", { id: "reader-link", readonly: "", value: link, "aria-label": "Link" }), button("Copy", () => navigator.clipboard.writeText(link))])]));
+  byId("grant").reset();
+  byId("granting").open = false;
+  await load();
+  byId("granted").scrollIntoView({ block: "center" });
+});
+
+entitle("My energy", "");
+attempt(load)();

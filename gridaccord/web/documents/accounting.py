@@ -1,0 +1,56 @@
+"""The table for accounting: a row for each invoice and credit note. Positive amounts are owed to the supplier."""
+
+from __future__ import annotations
+
+import csv
+import io
+from collections.abc import Iterable, Mapping
+from datetime import date, datetime
+from decimal import Decimal
+from zoneinfo import ZoneInfo
+
+from coordinator.economy.supply.records import Invoice, Item
+from gridaccord.invoices.customers import Address
+from topology.tables.text import as_text
+
+_QUANTITIES = {item: "days" if item is Item.DAYS else f"{item.name.lower()}_kwh" for item in Item}
+_COLUMNS = (
+    *("number", "type", "date", "customer", "name", "month", "first_day", "last_day", "currency"),
+    *("charges", "vat_percent", "vat", "credits", "total", "cancels", "replaces", "estimated_kwh"),
+    *(name for item in Item for name in (_QUANTITIES[item], f"{item.name.lower()}_amount")),
+)
+
+
+def local_day(invoice: Invoice, at_s: int) -> date:
+    return datetime.fromtimestamp(at_s, ZoneInfo(invoice.time_zone)).date()
+
+
+def accounting_table(invoices: Iterable[Invoice], addresses: Mapping[str, Address]) -> bytes:
+    """Return a CSV file. Its byte order mark tells spreadsheets that it is UTF-8."""
+    text = io.StringIO()
+    writer = csv.writer(text)
+    writer.writerow(_COLUMNS)
+    for invoice in invoices:
+        name = addresses[invoice.customer].name if invoice.customer in addresses else ""
+        writer.writerow(as_text(str(cell)) for cell in _row(invoice, name))
+    return text.getvalue().encode("utf-8-sig")
+
+
+def _row(invoice: Invoice, name: str) -> Iterable[object]:
+    yield from (invoice.number, "credit_note" if invoice.cancels else "invoice", local_day(invoice, invoice.issued_s))
+    yield from (invoice.customer, name, invoice.month)
+    yield from (local_day(invoice, invoice.from_s), local_day(invoice, invoice.until_s - 1), invoice.currency)
+    charges, credits = (
+        sum(one.amount for one in invoice.lines if one.item.is_charge is side) for side in (True, False)
+    )
+    yield from (_money(charges), f"{Decimal(invoice.vat_ppm) / 10**4:f}", _money(invoice.vat), _money(credits))
+    yield from (_money(invoice.total), invoice.cancels or "", invoice.replaces or "")
+    yield Decimal(sum(line.estimated_wh for line in invoice.lines)).scaleb(-3)
+    for item in Item:
+        lines = [line for line in invoice.lines if line.item is item]
+        yield Decimal(sum(line.quantity for line in lines)).scaleb(0 if item is Item.DAYS else -3)
+        yield _money(sum(line.amount for line in lines))
+
+
+def _money(micro: int) -> str:
+    return f"{Decimal(micro).scaleb(-6):.6f}".removesuffix("0000")

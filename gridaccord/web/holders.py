@@ -1,0 +1,179 @@
+"""Answers the holder of a link: a supplier's customer, or a third party with a customer's permission.
+
+`coordinator.economy.consent` decides which meter and period a holder may read. A third party gets readings only after
+the chain has recorded its request. Names, notes and pages of invoices come from the supplier's folder.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import time
+from collections.abc import Iterator
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+from starlette.exceptions import HTTPException
+
+from coordinator.consensus.signing import Ed25519Scheme
+from coordinator.economy import consent
+from coordinator.economy.consent import Act, Consents, Grant, Holder
+from coordinator.economy.supply.books import CONNECTION, SupplyBooks
+from coordinator.economy.supply.records import DAY_S, Connection
+from coordinator.interval.conduct.meter_names import parse_register_name
+from coordinator.ledger.formats.codec import Height, Record, Uint32
+from coordinator.ledger.formats.records import DEVICE, Device
+from coordinator.ledger.machine.meter_log import METER_LOG, MeterLog
+from coordinator.ledger.machine.readings import DURATION_MAX_S
+from coordinator.ledger.verification.proof_file import prove
+from coordinator.node.parties.series import ranges_of
+from gridaccord.invoices.customers import read_addresses
+from gridaccord.invoices.ledger import open_ledger
+from gridaccord.web.documents.notes import checked_note, note_file, store_note
+from gridaccord.web.documents.writing import page_file
+from gridaccord.web.ledgers import Json, OpenLedger
+from gridaccord.web.tariffs import terms_in_words
+from topology.errors import GridError
+
+_READ_LASTS_S, _PAGE_S, _PAGE_SPAN_S = 3600, 0.2, 40 * DAY_S
+
+
+@dataclass(frozen=True, slots=True)
+class Series(Record):
+    """A request for the readings of a meter. Each answer names the `part` and `start_s` at which the next begins."""
+
+    meter: str
+    from_s: Height
+    until_s: Height
+    part: Uint32 = 0
+    start_s: Height = 0
+
+
+@dataclass(frozen=True, slots=True)
+class Deed(Record):
+    """A request to record an act. A grant comes with the text of its note."""
+
+    note: str
+    act: Act
+
+
+@dataclass(frozen=True, slots=True)
+class Visit:
+    """A request of a holder. `folder` is the folder of its supplier, or None if this server does not have it."""
+
+    holder: Holder
+    ledger: OpenLedger
+    folder: Path | None
+    now_s: int
+
+    @property
+    def _consents(self) -> Consents:
+        return Consents.of(self.ledger.state.view)
+
+    def about(self, content: bytes) -> Json:
+        """Return what has no proof. The entry of a connection cannot be shown, because it names the other tenants."""
+        holder, books = self.holder, SupplyBooks.of(self.ledger.state.view)
+        prices, notes = books.price_list(holder.supplier), {}
+        for number, permission in self._consents.permissions(holder).items():
+            file = self.folder and note_file(self.folder, holder.customer, permission.grant.note)
+            if holder.permission in (0, number) and file and file.exists():
+                notes[number] = file.read_text("utf-8")
+        found: Json = {"notes": notes, "can_record": bool(self.folder), "zone": prices.time_zone if prices else "UTC"}
+        if holder.permission:
+            return found
+        address = None
+        with suppress(GridError):  # A mistake in the table must not keep a customer from revoking a permission.
+            address = read_addresses(self.folder).get(holder.customer) if self.folder else None
+        contracts = [
+            {
+                **{"meter": meter, "from_s": one.from_s, "until_s": one.until_s, "tariff": one.tariff},
+                "terms": list(terms_in_words(books, one, min(max(self.now_s, one.from_s), one.until_s - 1))),
+            }
+            for meter in self._meters()
+            for one in self._consents.supplies(holder, meter)
+        ]
+        return found | {"name": address.name if address else "", "contracts": contracts}
+
+    def _meters(self) -> list[str]:
+        """Return the meters that may be the customer's. Only connections that contain its id are worth decoding."""
+        connections = SupplyBooks.of(self.ledger.state.view).records.items(CONNECTION)
+        return [Connection.decode(value).meter for _, value in connections if self.holder.customer.encode() in value]
+
+    def page(self, content: bytes) -> Json:
+        """Return the page of the invoice whose number is the content."""
+        holder, number = self.holder, int.from_bytes(content[:4])
+        invoice = SupplyBooks.of(self.ledger.state.view).invoice(holder.supplier, holder.customer, number)
+        if holder.permission or not (invoice and self.folder and (file := page_file(self.folder, invoice)).exists()):
+            raise HTTPException(404, "this server has no such page for you; ask your supplier for the invoice")
+        return {"page": file.read_text("utf-8")}
+
+    def series(self, content: bytes) -> Json:
+        """Return some proofs of readings, without their statements, and the events of the meter in the period."""
+        wanted, store = Series.decode(content), self.ledger
+        if self.holder.permission:
+            read = self._consents.read(self.holder, self._consents.permission(self.holder).reads)
+            is_recorded = read and (read.from_s, read.until_s) == (wanted.from_s, wanted.until_s)
+            if not (read and is_recorded and self.now_s < read.at_s + _READ_LASTS_S):
+                raise HTTPException(403, "the chain has no recent record of this request; ask for the readings again")
+        parts, proofs = list(self._parts(wanted)), list[object]()
+        if wanted.part >= len(parts):
+            return {"proofs": proofs, "events": [], "next": None}
+        (device, from_s, until_s), end_s = parts[wanted.part], time.monotonic() + _PAGE_S
+        first = store.readings.after(device, min(max(wanted.start_s, from_s - DURATION_MAX_S), until_s))
+        following = replace(wanted, part=wanted.part + 1, start_s=0)
+        if first is not None and first.start_s < until_s:
+            following = replace(wanted, start_s=min(first.start_s + _PAGE_SPAN_S, until_s))
+            # The register at the first and the last moment is shared with the tenants before and after.
+            near = store.readings.between(device, first.start_s, following.start_s)
+            readings, done = [one for one in near if from_s <= one.end_s <= until_s], 0
+            for found in ranges_of(store, readings):
+                proofs.append(json.loads(prove(store, "readings", (), lambda _: "", found, Ed25519Scheme()).to_json()))
+                if (done := done + found.count) < len(readings) and time.monotonic() > end_s:
+                    following = replace(wanted, start_s=readings[done].start_s)
+                    break
+        log = store.state.view.find(METER_LOG + device.encode(), MeterLog) or MeterLog()
+        events = [(device, one.at_s, one.kind.text) for one in log.life.events if from_s <= one.at_s <= until_s]
+        return {"proofs": proofs, "events": events, "next": following.encode().hex()}
+
+    def _parts(self, wanted: Series) -> Iterator[tuple[str, int, int]]:
+        """Yield each register that the holder may read, with the first and the last time."""
+        for supply in self._consents.supplies(self.holder, wanted.meter):
+            for key, value in list(self.ledger.state.view.items(DEVICE + wanted.meter.encode() + b".")):
+                device = key.removeprefix(DEVICE).decode()
+                is_of_meter = (parse_register_name(device) or ("",))[0] == wanted.meter
+                if (
+                    is_of_meter
+                    and Device.owner_in(value) == supply.operator
+                    and supply.overlaps(wanted.from_s, wanted.until_s)
+                ):
+                    yield device, max(supply.from_s, wanted.from_s), min(supply.until_s, wanted.until_s)
+
+    def checked(self, public_key: bytes, content: bytes) -> Recording:
+        """Check a deed, so that only a possible one causes a block. Raises Rejected, DecodeError, HTTPException."""
+        deed = Deed.decode(content)
+        if self.folder is None or deed.act.public_key != public_key:
+            raise HTTPException(403, "this server cannot record this; use the server of your supplier's link")
+        self._consents.outcome(deed.act, self.ledger.genesis.chain_id, self.now_s, Ed25519Scheme())
+        if isinstance(wish := deed.act.wish, Grant):
+            checked_note(deed.note, wish.note)
+        return Recording(self.folder, self.holder.customer, deed)
+
+
+@dataclass(frozen=True, slots=True)
+class Recording:
+    """A checked deed, on its way to the chain."""
+
+    folder: Path
+    customer: str
+    deed: Deed
+
+    def record(self) -> None:
+        """Return when the act is final. This blocks, so it needs a thread of its own."""
+        asyncio.run(self._record())
+
+    async def _record(self) -> None:
+        async with open_ledger(self.folder) as ledger:
+            await ledger.submit([(consent.NAME, self.deed.act.encode())])
+            if isinstance(wish := self.deed.act.wish, Grant):
+                store_note(note_file(self.folder, self.customer, wish.note), self.deed.note)

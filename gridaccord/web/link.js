@@ -1,0 +1,117 @@
+// What the pages of links share: the key in the link, days in the supplier's time zone, consent, and readings with proofs.
+
+const HOLDER = "supplier:t customer:t permission:u4";
+const PERMISSION = "_:1 reader:32 meter:t from:u8 until:u8 expires:u8 note:32 granted:u8 revoked:u8 reads:u4";
+let chain, about;
+addEventListener("hashchange", () => location.reload());
+
+const signerOfToken = async (token) => signerOfSeed(hex(await Proof.digest(`gridaccord/link/${token}`)));
+
+// Find the chain that knows the link, and return the checked entries of its holder.
+async function linked() {
+  const token = location.hash.slice(1).toLowerCase();
+  if (!/^[a-z2-7]{26}$/.test(token)) throw new Error("This link is incomplete. After the # it needs 26 letters and digits.");
+  needKeys();
+  signer = await signerOfToken(token);
+  const candidates = (await ask("market")).chains.filter((one) => ["region", "chain"].includes(one.role));
+  [{ chain, answer: about }] = await knowing(candidates, "about", "This server does not know this link. Check it, or ask for a new one.");
+  const shown = await excerpt(chain, 0), [entry] = under(shown, join("consent/key/", signer.publicKey));
+  Proof.need(entry, "entries: the answer is about another link");
+  const holder = record(entry.value, HOLDER), own = (kind) => under(shown, join(kind, holder.supplier, [0], holder.customer, [0]));
+  const reads = own("consent/read/").map(({ rest, value }) => ({ ...record(rest, "permission:u4 _:4"), ...record(value, "at:u8 from:u8 until:u8") }));
+  const permissions = await Promise.all(own("consent/permission/").map(async ({ rest, value }) => {
+    const one = { ...record(rest, "number:u4"), ...record(value, PERMISSION) }, text = about.notes[one.number];
+    Proof.need(!text || Proof.same(await Proof.digest(text), one.note), "permission: its name or purpose was changed");
+    const log = reads.filter((read) => read.permission === one.number);
+    Proof.need(holder.permission || BigInt(log.length) === one.reads, "permission: a read is missing");
+    const { reader: name = `Permission ${one.number}`, purpose = "not known to this server" } = JSON.parse(text ?? "{}");
+    return { ...one, name, purpose, log };
+  }));
+  return { shown, holder, own, permissions };
+}
+
+// Show a page only if all its checks pass.
+async function showProven(show) {
+  byId("inside").hidden = true;
+  put("check", note("Loading and checking …"));
+  try {
+    await show(await linked());
+    byId("inside").hidden = false;
+  } catch (error) {
+    put("check");
+    put("check", badMark("Your data is not proven, so it is not shown", error));
+  }
+}
+
+// Days.
+
+const inZone = (locale, options) => (seconds) => new Intl.DateTimeFormat(locale, { timeZone: about.zone, ...options }).format(Number(seconds) * 1000);
+const dateText = inZone("en-GB", { dateStyle: "medium" }), momentText = inZone("en-GB", { dateStyle: "medium", timeStyle: "short" });
+const isoDay = inZone("sv-SE", { dateStyle: "short" }), nowS = () => Math.floor(Date.now() / 1000);
+const daysText = (fromS, untilS) => `${dateText(fromS)} to ${dateText(Number(untilS) - 1)}`;
+// Return the first moment of a local day, or of the day after it.
+function dayStart(day, later = 0) {
+  let seconds = Date.parse(day) / 1000 + later * 86400;
+  const wanted = new Date(seconds * 1000).toISOString().slice(0, 10);
+  for (seconds -= 15 * 3600; isoDay(seconds) < wanted;) seconds += 900;
+  return seconds;
+}
+// Let the fields `first` and `last` of a form choose days of a period, and return a function that reads them.
+function periodFields({ first, last }, fromS, untilS) {
+  for (const field of [first, last]) Object.assign(field, { min: isoDay(fromS), max: isoDay(untilS - 1) });
+  [first.value, last.value] = [first.min, isoDay(Math.min(untilS - 1, Math.max(fromS, nowS())))];
+  return () => [Math.max(fromS, dayStart(first.value)), Math.min(untilS, dayStart(last.value, 1))];
+}
+
+// Sign an act of coordinator/economy/consent.py, and return when it is final.
+async function act(content, text = "") {
+  await askOwn(chain, "consent", join(sized(text), signer.publicKey, await signed(chain, 6, content), content));
+}
+// Run the handler of a form with its button disabled, so that a second click does nothing.
+function onSubmit(id, work) {
+  byId(id).addEventListener("submit", attempt(async ({ target }) => {
+    const pressed = target.querySelector("button");
+    pressed.disabled = true;
+    await work(target.elements).finally(() => { pressed.disabled = false; });
+  }));
+}
+
+// Readings. The table is made from the checked bytes. Only the events of a meter have no proof.
+
+function table(readings, events) {
+  const kwh = (wh) => (Number(wh) / 1000).toFixed(3);
+  const rows = readings.flatMap((one, at) => {
+    const before = readings[at - 1], end = one.start + one.duration, event = events.find(([device, atS]) => device === one.meter && one.start <= atS && atS <= end)?.[2];
+    const follows = !event && before?.meter === one.meter && before.start + before.duration === one.start;
+    const values = [follows ? kwh(one.register - before.register) : "", Proof.isSum(one.register) ? "" : kwh(one.register), event];
+    return values.some(Boolean) ? [one.meter, follows ? Proof.time(one.start) : "", Proof.time(end), ...values].join() : [];
+  });
+  return ["register,start,end,energy_kwh,register_kwh,event", ...rows, ""].join("\n");
+}
+
+async function showSeries(meter, fromS, untilS) {
+  const readings = new Map(), proofs = [], events = [];
+  let shown;
+  try {
+    for (let wanted = join(sized(meter), uint(fromS, 8), uint(untilS, 8), new Uint8Array(12)); wanted;) {
+      put("series", note(`Loading and checking … ${plural(readings.size, "reading")}`));
+      const answer = await askOwn(chain, "series", wanted);
+      for (const proof of answer.proofs) {
+        const series = await Proof.readings((shown = await proven({ proof }, chain.id)).receipt);
+        Proof.need(series[0].meter.startsWith(`${meter}.`), "subject: another meter");
+        const text = await Proof.write(shown, "readings", [series[0].meter, Proof.time(series[0].start), Proof.time(series.at(-1).start)]);
+        proofs.push(`${text.replace(/\n */g, "")}\n`);
+        for (const one of series) readings.set(`${one.meter} ${Proof.time(one.start)}`, one);
+      }
+      events.push(...answer.events);
+      wanted = answer.next && unhex(answer.next);
+    }
+  } catch (error) {
+    put("series");
+    return put("series", badMark("These readings are not proven", error));
+  }
+  const sorted = [...readings.keys()].sort().map((key) => readings.get(key));
+  put("series", shown ? [goodMark(`${plural(readings.size, "reading")} of ${meter}, each with its proof`, shown), el("div", { class: "row" }, [
+    button("Save as a table", () => save("readings.csv", table(sorted, events)), { class: "main" }), button("Save the proofs", () => save("readings.jsonl", proofs.join("")))])]
+    : note("The meter has no readings in this period."));
+}

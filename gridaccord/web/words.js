@@ -1,0 +1,35 @@
+// The terms of a market's contracts in words. templates.js maps each formula that has words to the name of its template.
+// In the sentences, {name:unit} stands for a value of the contract.
+
+const AGREED = "{shared_price:price}, instead of the market's price.";
+const WORDS = {
+  tariff: ["{payer} pays {day_price:price} from {day_begins:hour} to {day_ends:hour}, and {night_price:price} at other times.",
+    "{payer} receives {feed_in_price:price} for energy fed into the grid.", "The standing charge is {standing_charge_per_day:money} per day.", "These prices replace those of the market."],
+  block_tariff: ["{payer} pays {first_price:price} for the first {first_wh:energy} of each month, and {further_price:price} for the rest.", "Energy fed into the grid earns the market's price."],
+  network_fee: ["{payer} pays {fee:price} for energy taken from the grid or fed into it."],
+  purchase_as_produced: ["{payer} buys what the meter feeds in at {strike:price}, instead of the market's price."],
+  purchase_baseload: ["{payer} buys {power_w:power} at all times at {strike:price}, instead of the market's price."],
+  forward: ["{payer} buys {power_w:power} at {strike:price} in the last {delivery_s:days} of the contract.", "Until then, the side whose position loses value pays that loss each day."],
+  peer_to_peer: ["{payer} buys the surplus of {payee} at {strike:price}, as far as {payer} uses it in the same interval."],
+  transmission_right: ["{payee} receives the difference between the prices of two buses, for {power_w:power}."],
+  difference: ["{payer} pays the difference between {strike:price} and the region's mean price, for the available energy.", "Nothing is due at negative prices."],
+  capacity: ["{payer} pays {fee_per_mw_day:money} per MW and day for {capacity_w:power}.", "At prices from {scarcity_price:price} on, {payee} pays {penalty:price} for any shortfall."],
+  community: ["The members share their surplus in proportion to their use.", `Shared energy costs and earns ${AGREED}`],
+  community_fixed: ["{payer} gets {share_ppm:share} of the plant's energy, as far as {payer} uses it.", `This energy costs ${AGREED}`],
+  community_ranked: ["{payer} gets the plant's energy that members of a higher rank leave over.", `This energy costs ${AGREED}`],
+  demand_response: ["{payee} receives {premium:price} for using less than on earlier days, up to {wanted_w:power}."],
+};
+
+// Return the sentences of a contract, or null if it has a formula of its own. `unitWh` is 1e3 for kWh, or 1e6 for MWh.
+function inWords(contract, asset, unitWh) {
+  const values = new Map(contract.values), sentences = WORDS[TEMPLATES.get(contract.formula)], prefix = unitWh > 1e3 ? "M" : "k";
+  const exact = (value, least = 0) => value.toLocaleString("en-US", { minimumFractionDigits: least, maximumFractionDigits: 9 });
+  const units = {
+    price: (value) => `${exact((value * unitWh) / 1e12, 2)} ${asset} per ${prefix}Wh`, money: (value) => `${exact(value / 1e6, 2)} ${asset}`,
+    energy: (value) => `${exact(value / unitWh)} ${prefix}Wh`, power: (value) => `${exact(value / unitWh)} ${prefix}W`,
+    hour: (value) => `${two(value)}:00`, days: (value) => `${exact(value / 86400)} days`, share: (value) => `${exact(value / 1e4)} %`,
+  };
+  // A further value could hide a fact of the same name, and so change the meaning of the formula.
+  if (!sentences || ![...values.keys()].every((name) => sentences.join().includes(`{${name}:`))) return null;
+  return sentences.map((text) => text.replace(/\{(\w+):?(\w*)\}/g, (_, name, unit) => (unit ? units[unit](Number(values.get(name))) : contract[name])));
+}
