@@ -177,6 +177,9 @@ class Home:
         """Read the settings. Raises ConfigurationError."""
         self.path = path
         self._stamp = self._changed_at()
+        if not self._stamp and (path / "card.yaml").exists():
+            remedy = "ask the grid's operator, who can also deliver your readings"
+            raise ConfigurationError(f"{path} is a party's folder, but this command needs a node; {remedy}")
         self.settings = read_settings(path / "node.yaml", NodeSettings)
 
     def _changed_at(self) -> int:

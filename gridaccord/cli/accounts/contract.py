@@ -15,14 +15,18 @@ from rich.console import Console
 from rich.table import Table
 
 from coordinator.economy.baseline import baseline_wh
-from coordinator.economy.contracts import END, Contract, End, RegionContracts, signer_for
+from coordinator.economy.contracts import END, Contract, End, RegionContracts, id_of, signer_for
 from coordinator.economy.formula import FormulaError
 from coordinator.economy.prices import Prices, bus_prices
 from coordinator.economy.pseudonyms import NEW_PSEUDONYM, NewPseudonym
+from coordinator.economy.supply.module import SET_CONNECTIONS, Connections
+from coordinator.economy.supply.records import FOREVER_S, Supply
 from coordinator.economy.templates import TEMPLATES
 from coordinator.economy.terms import PPM, RENT, Contracts, Terms, month_of, payment
+from coordinator.escrow.ledger.registration import is_hub
 from coordinator.interval.chain.hub_books import NAME as HUB_MODULE
 from coordinator.interval.chain.region import CONNECTION, RegionIntervals
+from coordinator.interval.chain.region.books import PARAMETERS_PREFIX
 from coordinator.interval.chain.region_records import NamedResource, Resource
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.formats.codec import Record
@@ -186,10 +190,29 @@ def _propose(path: Path, address: str, chain: str, kind: str, parties: Collectio
     until_ms = int((datetime.now(UTC) + _OPEN).timestamp() * 1000)
     agreement = Agreement(tuple(sorted(parties)), until_ms, kind, content.encode())
     _submit(path, address, chain, PROPOSE, agreement.encode())
-    others, number = sorted({*parties} - {Home(path).settings.organization}), agreement.id.hex()
+    others, number = sorted({*parties} - {Home(path).settings.organization}), _ids(agreement)[0].hex()
     typer.echo(number)
     if others:
         typer.echo(f"{', '.join(others)} must accept it: gridaccord contract accept HOME {number[:12]}")
+
+
+def _ids(agreement: Agreement) -> list[bytes]:
+    """Return the ids by which users know a proposal: those that its contracts will keep, and then its own."""
+    contracts = Contracts.decode(agreement.content).contracts if agreement.kind == "contracts" else ()
+    return [*map(id_of, contracts), agreement.id]
+
+
+def _proposal(number: bytes, view: View) -> Agreement:
+    """Return the open proposal with an id. Raises ConfigurationError if different ones have a contract with this id."""
+    found = [one for one in proposals(view).values() if number in _ids(one.agreement)]
+    if len({one.agreement.content for one in found}) > 1:
+        choices = " or ".join(one.agreement.id.hex()[:12] for one in found)
+        raise ConfigurationError(f"{number.hex()[:12]}: different proposals have this contract; choose {choices}")
+    return min(found, key=lambda one: len(one.agreement.parties) - len(one.accepted)).agreement
+
+
+def _proposed_ids(view: View) -> set[bytes]:
+    return {number for one in proposals(view).values() for number in _ids(one.agreement)}
 
 
 @commands.command()
@@ -227,8 +250,9 @@ def connect(
 @commands.command()
 def accept(home: OwnFolder, wanted: ContractId, chain: ChainName = "", address: Address = "") -> None:
     """Accept a proposal. Read it first with `gridaccord contract show`."""
-    found = _one(wanted, list(proposals(_read(home, chain, address))))
-    _submit(home, address, chain, ACCEPT, Accepted(found).encode())
+    view = _read(home, chain, address)
+    found = _one(wanted, _proposed_ids(view))
+    _submit(home, address, chain, ACCEPT, Accepted(_proposal(found, view).id).encode())
     typer.echo(f"accepted {found.hex()}")
 
 
@@ -236,18 +260,18 @@ def accept(home: OwnFolder, wanted: ContractId, chain: ChainName = "", address: 
 def list_(home: OwnFolder, chain: ChainName = "", as_json: AsJson = False, address: Address = "") -> None:
     """List the contracts in force, and the proposals that are still waiting to be accepted."""
     view = _read(home, chain, address)
-    now_s = RegionIntervals.of(view).first_open_s
+    now_s = RegionIntervals.of(view).first_open_s if any(view.items(PARAMETERS_PREFIX)) else 0
     rows = [_row(number, one, now_s) for number, one in RegionContracts.of(view).all().items()]
     for number, proposal in proposals(view).items():
         missing = sorted({*proposal.agreement.parties} - {*proposal.accepted})
-        if proposal.agreement.kind == CONNECTION:
-            meter = NamedResource.decode(proposal.agreement.content).name
+        if proposal.agreement.kind in (CONNECTION, SET_CONNECTIONS):
+            meter = _meters_of(proposal.agreement)
             empty = dict.fromkeys(("payer", "payee", "ends"), "")
             state = f"waits for {', '.join(missing)}"
             rows.append({"id": number.hex(), "name": "connection", **empty, "meter": meter, "state": state})
         elif proposal.agreement.kind == "contracts":
             for terms in Contracts.decode(proposal.agreement.content).contracts:
-                proposed = _row(number, Contract(terms, terms.until_s, 0), now_s)
+                proposed = _row(id_of(terms), Contract(terms, terms.until_s, 0), now_s)
                 rows.append({**proposed, "state": f"waits for {', '.join(missing)}"})
     if as_json:
         typer.echo(json.dumps(rows, indent=2))
@@ -267,10 +291,10 @@ def show(
 ) -> None:
     """Show the terms of a contract or a proposal, and what the contract has paid."""
     view = _read(home, chain, address, ALL_INTERVALS)
-    books, waiting = RegionContracts.of(view), proposals(view)
-    number = _one(wanted, [*books.all(), *waiting])
-    if number in waiting:
-        text = _proposed(waiting[number].agreement)
+    books = RegionContracts.of(view)
+    number = _one(wanted, {*books.all(), *_proposed_ids(view)})
+    if books.find(number) is None:
+        text = _proposed(_proposal(number, view))
         typer.echo(json.dumps({"id": number.hex(), "proposal": text}, indent=2) if as_json else text)
         return
     found, now_s = books.find(number), RegionIntervals.of(view).first_open_s
@@ -312,10 +336,21 @@ def _read(path: Path, chain: str, address: str, last: int = 0) -> View:
     if remote := remote_region(path, chain, address):
         return read_excerpt(remote, last).view
     home = Home(path)
-    return view_of(home, own_region(home, chain))
+    return view_of(home, _chain(home, chain))
 
 
-def _one(wanted: str, known: list[bytes]) -> bytes:
+def _chain(home: Home, chain: str) -> str:
+    """Return the chain with the node's contracts: its region, or else a chain without a market."""
+    try:
+        return own_region(home, chain)
+    except ConfigurationError:
+        names = [one.name for one in home.settings.chains if chain in ("", one.name)]
+        if len(names) != 1 or is_hub(home.genesis(names[0])):
+            raise
+        return names[0]
+
+
+def _one(wanted: str, known: Collection[bytes]) -> bytes:
     """Return the only id that begins with these digits."""
     found = [number for number in known if number.hex().startswith(wanted)]
     if len(found) != 1:
@@ -326,7 +361,7 @@ def _one(wanted: str, known: list[bytes]) -> bytes:
 
 def _submit(path: Path, address: str, chain: str, kind: str, content: bytes) -> None:
     async def work(client: Client, home: Home) -> None:
-        await carry_out(client, home, own_region(home, chain), kind, content)
+        await carry_out(client, home, _chain(home, chain), kind, content)
 
     remote = remote_region(path, chain, address)
     if remote is None:
@@ -373,6 +408,9 @@ def _proposed(agreement: Agreement) -> str:
     if agreement.kind == NEW_PSEUDONYM:
         names = NewPseudonym.decode(agreement.content)
         return printable(f"{names.new} takes over the account, the debts and the score of {names.old}")
+    if agreement.kind == SET_CONNECTIONS:
+        connections = Connections.decode(agreement.content).connections
+        return "\n".join(_supply_text(one.meter, supply) for one in connections for supply in one.supplies)
     if agreement.kind != CONNECTION:
         return "\n".join(described(terms) for terms in Contracts.decode(agreement.content).contracts)
     named = NamedResource.decode(agreement.content)
@@ -380,6 +418,21 @@ def _proposed(agreement: Agreement) -> str:
     limits = f"withdraws up to {-found.lowest_w / W_PER_MW:g} MW, injects up to {found.highest_w / W_PER_MW:g} MW"
     agent = f"; {found.agent} makes its offers" if found.agent else ""
     return printable(f"connection of {named.name}: {found.kind} of {found.owner} at bus {found.bus}, {limits}{agent}")
+
+
+def _meters_of(agreement: Agreement) -> str:
+    if agreement.kind == CONNECTION:
+        return NamedResource.decode(agreement.content).name
+    first, *others = Connections.decode(agreement.content).connections
+    return f"{first.meter} and {len(others)} more" if others else first.meter
+
+
+def _supply_text(meter: str, supply: Supply) -> str:
+    begins, ends = (datetime.fromtimestamp(at_s, UTC).isoformat() for at_s in (supply.from_s, supply.until_s))
+    period = f"from {begins}" if supply.until_s == FOREVER_S else f"{begins} to {ends}"
+    member = f", in the community {supply.community} with a share of {supply.share_ppm * 100 / PPM:g} %"
+    parties = f"{supply.supplier} supplies {supply.customer}, and {supply.operator} delivers the readings"
+    return printable(f"{meter}: {parties}, {period}{member if supply.community else ''}")
 
 
 def described(terms: Terms) -> str:
