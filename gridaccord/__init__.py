@@ -30,8 +30,16 @@ __all__ = [
     "Auction",
     "Battery",
     "Case",
+    "Client",
+    "Column",
+    "Ed25519Signer",
     "GridAccordError",
+    "Holder",
+    "Home",
+    "KeyClaim",
     "Limits",
+    "MeterBatch",
+    "Result",
     "RunListener",
     "RunResult",
     "Scenario",
@@ -40,14 +48,18 @@ __all__ = [
     "Strategy",
     "Study",
     "StudyResult",
+    "Unit",
     "Zonal",
+    "connected",
     "copy_example",
     "example",
     "make_sweep",
+    "prove_possession",
     "read_case",
     "read_scenario",
     "read_tables",
     "run",
+    "sign_column",
     "sweep",
 ]
 
@@ -55,7 +67,15 @@ _HOMES = {
     "Auction": "gridaccord.simulation.pricing",
     "Battery": "gridaccord.scenario.stores",
     "Case": "topology.grid",
+    "Client": "coordinator.node.network.client",
+    "Column": "coordinator.ledger.formats.column",
+    "Ed25519Signer": "coordinator.consensus.signing",
+    "Holder": "coordinator.ledger.formats.envelope",
+    "Home": "coordinator.node.setup.home",
+    "KeyClaim": "coordinator.ledger.formats.envelope",
     "Limits": "actors.fleet.plan",
+    "MeterBatch": "coordinator.ledger.formats.meter_batch",
+    "Result": "actors.fleet.strategies",
     "RunListener": "gridaccord.api.running",
     "RunResult": "gridaccord.api.running",
     "Scenario": "gridaccord.scenario.scenario",
@@ -64,14 +84,18 @@ _HOMES = {
     "Strategy": "actors.fleet.strategies",
     "Study": "gridaccord.api.studies",
     "StudyResult": "gridaccord.simulation.result",
+    "Unit": "actors.fleet.strategies",
     "Zonal": "gridaccord.simulation.pricing",
+    "connected": "actors.cluster.connection",
     "copy_example": "gridaccord.api.examples",
     "example": "gridaccord.api.studies",
     "make_sweep": "gridaccord.sweep.combinations",
+    "prove_possession": "coordinator.ledger.formats.envelope",
     "read_case": "gridaccord.api.files",
     "read_scenario": "gridaccord.api.files",
     "read_tables": "gridaccord.api.files",
     "run": "gridaccord.api.running",
+    "sign_column": "coordinator.ledger.formats.column",
 }
 """The module of each exported name. It is imported at the first use, so that commands start without Ray and solvers."""
 
@@ -88,8 +112,15 @@ aliases.install()
 import_module("gridaccord.sweep").__class__ = _SweepPackage
 
 if TYPE_CHECKING:
+    from actors.cluster.connection import connected
     from actors.fleet.plan import Limits
-    from actors.fleet.strategies import Strategy
+    from actors.fleet.strategies import Result, Strategy, Unit
+    from coordinator.consensus.signing import Ed25519Signer
+    from coordinator.ledger.formats.column import Column, sign_column
+    from coordinator.ledger.formats.envelope import Holder, KeyClaim, prove_possession
+    from coordinator.ledger.formats.meter_batch import MeterBatch
+    from coordinator.node.network.client import Client
+    from coordinator.node.setup.home import Home
     from gridaccord.api.examples import copy_example
     from gridaccord.api.files import read_case, read_scenario, read_tables
     from gridaccord.api.running import RunListener, RunResult, run

@@ -8,7 +8,7 @@ commands  commands and their options
 settings  keys of YAML files
 tables    tables and their columns
 messages  protobuf messages
-modules   packages and modules
+modules   packages, modules and exported names
 sources   pages with source files
 formulas  formulas that need no network
 """
@@ -40,6 +40,7 @@ GENERATED: Mapping[str, Callable[[], str]] = {
     "proof-tables": tables.proof_tables,
     "messages": messages.messages,
     "modules": modules.modules,
+    "exports": modules.exports,
     "contributing": sources.contributing,
 }
 PLACE = re.compile(r"^.*<!-- generated: ([\w-]+) -->$", re.MULTILINE)

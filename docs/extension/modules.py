@@ -1,4 +1,4 @@
-"""The packages and modules of the code, from their docstrings."""
+"""The packages, modules and exported names of the code, from their docstrings."""
 
 from __future__ import annotations
 
@@ -6,7 +6,9 @@ import ast
 import re
 from pathlib import Path
 
+import gridaccord
 from docs.extension.text import inline, prose, table
+from gridaccord.api.sweeping import sweep
 
 ROOT = Path(__file__).resolve().parents[2]
 PACKAGES = ("gridaccord_base", "topology", "coordinator", "actors", "gridaccord")
@@ -16,6 +18,13 @@ _ENTRY = re.compile(r"^(\w+)(/?) {2,}\S.*(?:\n {2,}\S.*)*\n?", re.MULTILINE)
 def modules() -> str:
     """Return a section for each package: its docstring, and a table of its modules in reading order."""
     return "\n\n".join(section for package in PACKAGES for section in _package(ROOT / package))
+
+
+def exports() -> str:
+    """Return a table of the names in `gridaccord.__all__`, each with the first line of its docstring."""
+    values = {name: getattr(gridaccord, name) for name in gridaccord.__all__} | {"sweep": sweep}
+    rows = ([f"`{name}`", inline((value.__doc__ or "").partition("\n")[0])] for name, value in values.items())
+    return table(["name", "purpose"], rows)
 
 
 def _package(folder: Path) -> list[str]:

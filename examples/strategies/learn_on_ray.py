@@ -15,7 +15,6 @@ import ray
 from numpy.typing import NDArray
 
 import gridaccord as ga
-from actors.cluster.connection import connected
 
 AGENTS = ["steam", "diesel"]
 ROUNDS, TASKS, EPISODES_OF_TASK, BEST = 6, 4, 8, 8
@@ -47,7 +46,7 @@ def learned(study: ga.Study, pricing: str) -> Values:
 
 if __name__ == "__main__":
     market, rule = ga.example("strategies", strategies=[]), sys.argv[1] if sys.argv[1:] else "pay-as-bid"
-    with connected(None):
+    with ga.connected(None):
         found = learned(market, rule)
     before, after = rollouts(market, rule, np.array([np.zeros(len(AGENTS)), found]))
     for name, mark_up, at_cost, profit in zip(AGENTS, found, before, after, strict=True):

@@ -2,7 +2,7 @@
 
 from statistics import fmean
 
-from actors.fleet.strategies import Result, Steps, Unit
+from gridaccord import Result, Unit
 
 
 class Learner:
@@ -12,7 +12,7 @@ class Learner:
         self.epsilon = epsilon
         self.profits: dict[float, list[float]] = {mark_up: [] for mark_up in mark_ups}
 
-    def offer(self, unit: Unit) -> Steps:
+    def offer(self, unit: Unit) -> list[tuple[float, float]]:
         self.mark_up = max(self.profits, key=lambda mark_up: fmean(self.profits[mark_up] or [float("inf")]))
         if unit.random.random() < self.epsilon:
             self.mark_up = unit.random.choice(list(self.profits))
