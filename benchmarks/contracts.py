@@ -27,10 +27,11 @@ from coordinator.interval.chain.region import BILLED_EVENT, DISPATCH_EVENT, INTE
 from coordinator.interval.chain.region_records import Position
 from coordinator.interval.statements.schedules import Dispatch
 from coordinator.interval.statements.topics import Interval
-from coordinator.ledger.formats.records import Account, Asset
+from coordinator.ledger.formats.records import PROTOCOL, Account, Asset, Protocol
 from coordinator.ledger.formats.state_tree import StateTree
 from coordinator.ledger.machine import accounts, registry
 from coordinator.ledger.machine.state import Module
+from coordinator.ledger.machine.versions import NEWEST_VERSION
 from coordinator.ledger.machine.view import BlockContext, Context, Records, View
 from coordinator.node.setup.pauses import shorten_pauses
 
@@ -67,6 +68,7 @@ def context_of(view: View, module: Module, parties: tuple[str, ...] = ()) -> Con
 def region(contracts: int) -> View:
     """Return the state of a region in which each customer has a meter, a bill and a tariff."""
     view, names = View(StateTree()), [f"home-{number:06}" for number in range(contracts)]
+    view.put(PROTOCOL, Protocol(NEWEST_VERSION, NEWEST_VERSION, NEWEST_VERSION).encode())
     view.put(Asset.key("EUR"), Asset("").encode())
     suppliers = [f"supplier-{number}" for number in range(_SUPPLIERS)]
     for name in (*suppliers, *names):
