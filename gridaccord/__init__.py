@@ -11,6 +11,7 @@ simulation/  simulates a market in memory, with pricing rules and for learning a
 meter_files/  reads files of meter readings
 gateway/   connects meters and devices to a node
 readings/  imports meter files, and writes the logs of meters
+invoices/  turns a folder of customers, tariffs and meter files into invoices
 backup/    backs up and restores the folder of a node
 serving/   serves an application over HTTP, with TLS and limits
 openadr/   serves prices to devices, and receives their usage reports

@@ -14,31 +14,7 @@ Statements
     the coupling.
 
 Steps
-    Step       Made by  Recorded on  Content
-    GATE       region   region       the gate closes: offers are final
-    COMMIT     region   hub          the Merkle root of the region's offers
-    In each round:
-    SUBMIT     region   hub          totals of the offers, the offers near the expected price, and flowgate loadings
-    RESULT     hub      hub          prices and accepted quantities
-    INJECT     region   hub          the region's injections, expressed as equivalent injections at its boundary buses
-    STATE      hub      hub          voltage angles and prices at boundary buses
-    VOTE       region   hub          the region accepts the result, or objects because it needs more flowgates or offers
-    DECISION   hub      hub          either the flowgates of another round, or an agreement. An agreement fixes each
-                                     region's transfer: the amount that the region receives or pays
-    After an agreement:
-    SCHEDULE   region   region       the region's schedule, and its consent to its transfer. The hub learns only that
-                                     the schedule is set, and then settles all transfers in one netting
-    After the interval:
-    METERED    region   region       metered energy, from which the chain computes or corrects the bill
-    TIES       region   both         meter readings at the region's ends of tie-lines
-    TOTALS     region   hub          the sums of the region's bills, which the hub checks against TIES
-    ACCEPT     region   both         the region agrees to pay or be paid for unscheduled energy on its tie-lines
-    REPAY      region   both         the region agrees to settle the debt or credit on its collateral account
-    SUSPECTS   region   region       the meters that are suspected of showing too little; checked once a day
-    At any time:
-    OUTAGE     region   hub          the region disconnects or reconnects a tie-line, starting with a given interval.
-                                     Or it states the new boundary equivalent of its changed grid
-    SHIPMENTS  region   both         certificates of origin and contract payments, to and from other regions
+    `docs/explanation/intervals.md` lists the steps, from GATE to the bills.
 
 How an interval begins and ends
     The hub begins to couple an interval once two regions have made their COMMIT statements. A single region therefore
