@@ -40,6 +40,7 @@ from benchmarks.process_clocks import Role, private_mb, processes
 from coordinator.interval.chain.region import RegionIntervals
 from coordinator.ledger.machine.accounts import balance
 from coordinator.ledger.machine.state import LedgerState
+from coordinator.ledger.machine.versions import NEWEST_VERSION
 from coordinator.ledger.storage.keys import load_key
 from coordinator.ledger.storage.store import Store
 
@@ -50,6 +51,7 @@ CHAINS = ("hub", "R1", "R2", "R3")
 REGION = "R3"
 """The region in which alpha owns all resources, and so has an account with credit."""
 _GRIDACCORD = Path(sys.executable).with_name("gridaccord")
+_NEXT_VERSION = NEWEST_VERSION + 1
 _GROWTH_LIMIT = 1.5
 _WITHIN_S = 120.0
 _MINUTES, _DAYS = 5, 3
@@ -158,9 +160,9 @@ class Soak:
             gridaccord("signal", self.home(name), "limit", limit, "--chain", chain)
 
     def install_release(self) -> None:
-        """Install a release that also supports protocol version 3. Each node uses it after its next restart."""
+        """Install a release that also supports the next protocol version. Each node uses it after a restart."""
         source = self.release / "coordinator" / "ledger" / "machine" / "versions.py"
-        source.write_text(source.read_text("utf-8").replace("VERSIONS = (", "VERSIONS = (3, "), "utf-8")
+        source.write_text(source.read_text("utf-8").replace("VERSIONS = (", f"VERSIONS = ({_NEXT_VERSION}, "), "utf-8")
 
     def change_members(self) -> None:
         """Admit a fifth organization, replace its keys and its node, and dismiss it."""
@@ -207,7 +209,7 @@ class Soak:
         """Signal the new version when all nodes have restarted."""
         self.wait_for_interval(self.intervals // _DAYS + 2)
         for name in MEMBERS[:3]:
-            gridaccord("signal", self.home(name), "version", '{"version": 3}')
+            gridaccord("signal", self.home(name), "version", json.dumps({"version": _NEXT_VERSION}))
 
     def sample(self, interval: int) -> Sample:
         """Wait for an interval, and return the size of alpha's node."""
@@ -269,7 +271,7 @@ def maintenance_criteria(soak: Soak, samples: list[Sample]) -> list[Criterion]:
     growth = samples[-1].kb_per_block / samples[len(samples) // 2 - 1].kb_per_block
     return [
         Criterion("no payment is lost or doubled", received == _PAYMENTS, f"{received} of {_PAYMENTS}"),
-        Criterion("all chains use the new protocol", versions == {3}, f"versions {sorted(versions)}"),
+        Criterion("all chains use the new protocol", versions == {_NEXT_VERSION}, f"versions {sorted(versions)}"),
         Criterion("files grow only with the number of blocks", growth <= _GROWTH_LIMIT, f"x {growth:.2f}"),
     ]
 

@@ -20,6 +20,7 @@ from benchmarks.processes import gridaccord
 from coordinator.consensus.signing import Ed25519Scheme
 from coordinator.ledger.formats.transaction import decode_transaction, sign_transaction
 from coordinator.ledger.machine import accounts
+from coordinator.ledger.machine.versions import NEWEST_VERSION
 from coordinator.ledger.storage.keys import load_key
 from coordinator.ledger.verification.audit import audit
 from coordinator.node.api.proving import verify_account, verify_receipt
@@ -223,10 +224,10 @@ def test_commands_against_a_running_node(running: Cluster) -> None:
     status = json.loads(gridaccord("status", home, "--json").stdout)
     assert status["chains"][0]["healthy"]
     assert [peer["connected"] for peer in status["peers"]] == [True] * 3
-    known = gridaccord("signal", home, "version", '{"version": 2}', check=False)
-    assert "a quorum agrees on version 2" in known.stdout
-    unknown = gridaccord("signal", home, "version", '{"version": 3}', check=False)
-    assert "this node runs version 1, 2, not 3; install the new release first" in unknown.stderr
+    known = gridaccord("signal", home, "version", json.dumps({"version": NEWEST_VERSION}), check=False)
+    assert f"a quorum agrees on version {NEWEST_VERSION}" in known.stdout
+    unknown = gridaccord("signal", home, "version", '{"version": 99}', check=False)
+    assert "this node runs version 1, 2, 3, not 99; install the new release first" in unknown.stderr
     failed = gridaccord("submit", home, "transfer", '{"to": "nobody", "asset": "EUR", "amount": 2}', check=False)
     assert failed.returncode == 1
     assert "unknown_participant" in failed.stderr

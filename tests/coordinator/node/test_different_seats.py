@@ -12,6 +12,7 @@ import pytest
 
 from actors.cluster.machines.ports import free_ports
 from coordinator.ledger.machine import registry
+from coordinator.ledger.machine.versions import NEWEST_VERSION
 from coordinator.ledger.storage.keys import create_key, load_key
 from coordinator.node.network.client import Client
 from coordinator.node.setup.errors import CallFailed
@@ -110,12 +111,12 @@ def test_an_interrupted_rotation_ends_with_one_key_on_all_chains(running: Consor
 
 
 def test_a_version_is_signalled_on_all_own_chains(running: Consortium) -> None:
-    running.restart("gamma", program=SCRIPT, options=("2", "3"))
+    running.restart("gamma", program=SCRIPT)
     asyncio.run(running.ready(["gamma"]))
     for _ in range(2):
-        succeed("signal", running.home("gamma"), "version", '{"version": 3}')
+        succeed("signal", running.home("gamma"), "version", f'{{"version": {NEWEST_VERSION + 1}}}')
         for chain in ("south", "west"):
-            assert registry.protocol(running.state("gamma", chain).view).pending_version == 3
+            assert registry.protocol(running.state("gamma", chain).view).pending_version == NEWEST_VERSION + 1
 
 
 def test_a_newcomer_gets_seats_from_different_members(running: Consortium, tmp_path: Path) -> None:
@@ -147,7 +148,7 @@ def test_a_newcomer_gets_seats_from_different_members(running: Consortium, tmp_p
     assert not (home / "chains" / "west").exists()
     succeed("tls", "certify", running.folder, home / MEMBER, "-o", tmp_path / "tls.pem")
     succeed("tls", "install", home, tmp_path / "tls.pem")
-    running.start("epsilon", "2", "3", program=SCRIPT)
+    running.start("epsilon", program=SCRIPT)
 
     async def takes_part() -> bool:
         found = [await running.status("epsilon", chain) for chain in (HUB, *seats)]

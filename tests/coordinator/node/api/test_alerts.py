@@ -19,6 +19,7 @@ from coordinator.interval.chain.region import OFFERS
 from coordinator.interval.statements.schedules import Curve, Offers, Schedule, Scheduled
 from coordinator.interval.statements.topics import ALONE, Step, Topic
 from coordinator.ledger.machine.state import SIGNAL, Change
+from coordinator.ledger.machine.versions import NEWEST_VERSION
 from coordinator.node.api import alerts as module
 from coordinator.node.setup.identity import issue, make_authority
 from coordinator.node.setup.log import Log
@@ -152,7 +153,7 @@ def test_only_recent_proposals_of_validators_show_a_wrong_clock(
 
 def test_a_followed_chain_announces_a_version_that_the_node_lacks(tmp_path: Path) -> None:
     hub = Hub(tmp_path, epoch_length=1000)
-    change = Change("version", ledger_pb2.Version(version=3).SerializeToString()).encode()
+    change = Change("version", ledger_pb2.Version(version=NEWEST_VERSION + 1).SerializeToString()).encode()
 
     async def scenario() -> None:
         async with hub.followed() as chain:
