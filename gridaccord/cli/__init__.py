@@ -7,6 +7,7 @@ audit_progress  shows the progress of an audit
 consortium/  commands that create and operate a consortium
 accounts/    commands for payments, bills and contracts
 proofs/      commands that check a ledger, or prove a fact in it
+consent      `gridaccord consent`
 example      `gridaccord example`
 simulate     `gridaccord simulate-faults`
 plan         `gridaccord plan`
@@ -59,10 +60,13 @@ COMMANDS = {
     "gateway": (DEVICES, "gridaccord.gateway.command"),
     "readings": (DEVICES, "gridaccord.readings.command"),
     "openadr": (DEVICES, "gridaccord.openadr.command"),
+    "invoice": (ACCOUNTS, "gridaccord.cli.accounts.invoice"),
     "bills": (ACCOUNTS, "gridaccord.cli.accounts.bills"),
     "pay": (ACCOUNTS, "gridaccord.cli.accounts.pay"),
     "contract": (ACCOUNTS, "gridaccord.cli.accounts.contract"),
     "party": (ACCOUNTS, "gridaccord.cli.accounts.party"),
+    "customer": (ACCOUNTS, "gridaccord.cli.accounts.customer"),
+    "consent": (ACCOUNTS, "gridaccord.cli.consent"),
     "origin": (ACCOUNTS, "gridaccord.cli.accounts.origin"),
     "submit": (ACCOUNTS, "gridaccord.cli.consortium.serve"),
     "plan": (OPERATE, "gridaccord.cli.plan"),
