@@ -29,6 +29,8 @@ class Client(Strict):
     secret: str
     bus: str = ""
     resources: tuple[str, ...] = ()
+    setpoints: bool = True
+    """Whether its demand response events have the wanted change, a negative number that strict clients reject."""
 
     @field_validator("secret")
     @classmethod

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+import re
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
@@ -15,11 +16,13 @@ from coordinator.node.setup.home import Home
 from coordinator.node.setup.identity import suits_strict_clients
 from gridaccord.openadr.clients import Client, Tokens, read_clients, token_key
 from gridaccord.openadr.prices import Program
-from gridaccord.openadr.server import Server
+from gridaccord.openadr.server import Server, is_local
 from gridaccord.openadr.vtn import Vtn
 from gridaccord.results.run_ledgers import LEDGER, is_region
 from gridaccord.runner.locking import locked_folder
 from gridaccord.serving.server import listening_address
+
+_URL = re.compile(r"https?://([\w.-]+|\[[0-9a-fA-F:]+\])(:\d+)?(/[^\s?#]*)?")
 
 
 def openadr(
@@ -30,11 +33,14 @@ def openadr(
     ] = None,
     last: Annotated[int, typer.Option(min=1, help="Number of recent intervals to show.")] = 24,
     tls: Annotated[bool, typer.Option("--tls", help="Use HTTPS with the node's certificate.")] = False,
+    public_url: Annotated[
+        str, typer.Option(metavar="URL", help="The address at which clients reach a proxy in front of the server.")
+    ] = "",
 ) -> None:
     """Run an OpenADR 3.1 server, where devices read prices and report their usage. It runs beside the node."""
     logging.basicConfig(format="%(asctime)s %(message)s")
     logging.getLogger("uvicorn.access").setLevel(logging.INFO)
-    with opened_server(home, listen, key_file, last, tls=tls) as server:
+    with opened_server(home, listen, key_file, last, tls=tls, public_url=public_url) as server:
         typer.echo(f"OpenADR 3.1 at {'https' if tls else 'http'}://{listen}", err=True)
         try:
             server.serve_forever()
@@ -43,9 +49,14 @@ def openadr(
 
 
 @contextmanager
-def opened_server(home: Path, listen: str, key_file: Path | None, last: int, *, tls: bool) -> Iterator[Server]:
+def opened_server(
+    home: Path, listen: str, key_file: Path | None, last: int, *, tls: bool, public_url: str = ""
+) -> Iterator[Server]:
     """Open a server that listens but does not reply yet. Raises ConfigurationError."""
     folder, address = home / "openadr", listening_address(listen, tls=tls)
+    if public_url and not (_URL.fullmatch(public_url) and (public_url.startswith("https") or is_local(public_url))):
+        problem = "clients send their secrets there, so it needs HTTPS, a host, and no query"
+        raise ConfigurationError(f"--public-url {public_url}: {problem}; write it like https://vtn.example.org/openadr")
     clients = read_clients(key_file or folder / "clients.yaml")
     programs = _programs(home, clients)
     if tls:
@@ -53,7 +64,7 @@ def opened_server(home: Path, listen: str, key_file: Path | None, last: int, *, 
     with locked_folder(folder, create=True):
         vtn, tokens = Vtn.of(programs, folder, last), Tokens(token_key(folder / "token.key"), clients)
         try:
-            server = Server(address, vtn, clients, home / "tls" if tls else None, tokens)
+            server = Server(address, vtn, clients, home / "tls" if tls else None, tokens, public_url)
         except OSError as error:
             raise ConfigurationError(f"--listen {listen}: {error.strerror}; choose another address") from None
         with server:
@@ -64,8 +75,12 @@ def _check_certificates(home: Home) -> None:
     """Warn of certificates that strict clients reject. Raises ConfigurationError if other users can read the key."""
     credentials = home.credentials()
     for file, certificate, remedy in (
-        ("authority.pem", credentials.authority, "run `gridaccord extend`, and give nodes and clients the new file"),
-        ("node.pem", credentials.certificate, "renew it, beginning with `gridaccord request`"),
+        (
+            "authority.pem",
+            credentials.authority,
+            "run `gridaccord tls extend`, and give nodes and clients the file",
+        ),
+        ("node.pem", credentials.certificate, "renew it, beginning with `gridaccord tls request`"),
     ):
         if not suits_strict_clients(certificate):
             problem = "strict clients, such as Python 3.13, reject this certificate of an earlier release"

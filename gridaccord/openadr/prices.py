@@ -91,7 +91,7 @@ class Program:
             books = RegionIntervals.of(view)
             return self._event(books, books.parameters, int(start), bus)
 
-    def calls(self, resources: Sequence[str], after_s: float) -> list[Json]:
+    def calls(self, resources: Sequence[str], after_s: float, setpoints: bool = True) -> list[Json]:
         """Return the agreed demand response events for these resources, if the events end after `after_s`."""
         if not resources:
             return []
@@ -99,13 +99,13 @@ class Program:
             books, currency = RegionContracts.of(view), RegionIntervals.of(view).parameters.asset
             covers = {number: one for name in resources for number, one in books.covering(name).items()}
             called = [number for number, one in covers.items() if one.caller and one.until_s > max(after_s, one.from_s)]
-            return [self._call(number, found, currency) for number in called if (found := books.find(number))]
+            return [self._call(one, found, currency, setpoints) for one in called if (found := books.find(one))]
 
-    def _call(self, number: bytes, contract: Contract, currency: str) -> Json:
+    def _call(self, number: bytes, contract: Contract, currency: str, setpoints: bool) -> Json:
         """Return a demand response event. It includes `wanted_w` and `premium` if the contract defines them."""
         terms, values = contract.terms, dict(contract.terms.values)
         payloads: list[tuple[str, float, Json]] = [("SIMPLE", 1, {})]
-        if "wanted_w" in values:
+        if setpoints and "wanted_w" in values:
             payloads.append(("DISPATCH_SETPOINT_RELATIVE", -values["wanted_w"] / 1000, {"units": "KW"}))
         if "premium" in values:
             payloads.append(

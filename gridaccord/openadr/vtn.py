@@ -20,6 +20,7 @@ _KINDS: Mapping[str, tuple[str, type[Sent], int]] = {
 }
 """For each URL path: the OpenADR object type, its Python class, and how many objects per client stay in memory."""
 _FILTERS = ("programID", "eventID", "clientName", "venName", "resourceName", "venID", "targets")
+_FLAGS = {"true": True, "1": True, "false": False, "0": False}
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,6 +38,7 @@ class Request:
     path: Sequence[str]
     query: Mapping[str, list[str]]
     body: object
+    setpoints: bool = True
 
     def select(self, objects: Iterable[Json]) -> list[Json]:
         """Return the objects that the query asks for. Raises Problem."""
@@ -44,6 +46,13 @@ class Request:
         found = [one for one in objects if all(one.get(name) in values for name, values in wanted.items())]
         skip = self._number("skip", 0)
         return found[skip : skip + self._number("limit", len(found))]
+
+    def flag(self, name: str) -> bool:
+        """Return a flag of the query, as any HTTP library spells it. Raises Problem."""
+        text = self.query.get(name, ["false"])[0]
+        if text.lower() not in _FLAGS:
+            raise Problem(400, f"{name}={text[:20]} is not a flag; give true or false")
+        return _FLAGS[text.lower()]
 
     def _number(self, name: str, default: int) -> int:
         text = self.query.get(name, [str(default)])[0]
@@ -82,7 +91,7 @@ class Vtn:
                 found = next((one.document() for one in self._programs(request) if one.id == name), None)
                 return 200, _existing(found, name)
             case ["GET", "events"]:
-                after_s = time.time() if request.query.get("active") == ["true"] else 0
+                after_s = time.time() if request.flag("active") else 0
                 programs = self._programs(request)
                 prices = [event for one in programs for event in one.events(request.bus, self.last, after_s)]
                 return 200, request.select((*prices, *self._calls(request, after_s)))
@@ -106,7 +115,7 @@ class Vtn:
         return [one for one in self.programs if one.has(request.bus)]
 
     def _calls(self, request: Request, after_s: float = 0) -> Iterator[Json]:
-        return (event for one in self.programs for event in one.calls(request.resources, after_s))
+        return (event for one in self.programs for event in one.calls(request.resources, after_s, request.setpoints))
 
     def _event(self, request: Request, name: str) -> Json:
         price = next(filter(None, (one.event(name, request.bus) for one in self.programs)), None)

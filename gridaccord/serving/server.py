@@ -2,19 +2,23 @@
 
 from __future__ import annotations
 
+import asyncio
 import socket
 import ssl
+from contextlib import suppress
 from ipaddress import ip_address
 from threading import Lock
-from typing import Self
+from typing import Any, Self
 
 import uvicorn
 from starlette.types import ASGIApp
+from uvicorn.server import ServerState
 
 from coordinator.node.setup.errors import ConfigurationError
 from gridaccord.serving.limits import Limited, Limits, limited_protocol
 
 _GRACE_S = 5
+_POLL_S = 0.01
 
 
 def listening_address(listen: str, *, tls: bool) -> tuple[str, int]:
@@ -72,6 +76,23 @@ class HttpServer:
         """Reply until `shutdown`, SIGINT or SIGTERM, and finish the requests in progress. `poll_interval` is unused."""
         with self._running:
             self._uvicorn.run([self.socket])
+
+    def serve_connection(self, connection: socket.socket) -> None:
+        """Reply to one request on a connection that the caller has accepted, and close the connection."""
+        config, state = self._uvicorn.config, ServerState()
+        state.default_headers = [(b"connection", b"close")]
+        if not config.loaded:
+            config.load()
+        protocol: Any = config.http_protocol_class
+
+        async def serve() -> None:
+            accept = asyncio.get_running_loop().connect_accepted_socket
+            await accept(lambda: protocol(config, state, {}), connection, ssl=config.ssl)
+            while state.connections:
+                await asyncio.sleep(_POLL_S)
+
+        with connection, suppress(ConnectionError, ssl.SSLError):
+            asyncio.run(serve())
 
     def shutdown(self) -> None:
         """End `serve_forever` from another thread, and wait for that."""

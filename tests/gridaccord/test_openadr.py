@@ -38,6 +38,7 @@ CLIENTS = f"""clients:
   heat-pumps: {{secret: {SECRET}}}
   school: {{secret: {SECRET}, bus: "101"}}
   mill: {{secret: {SECRET}, resources: [load-301]}}
+  strict: {{secret: {SECRET}, resources: [load-301], setpoints: false}}
 """
 
 
@@ -48,9 +49,9 @@ def write_clients(path: Path, text: str = CLIENTS, mode: int = 0o600) -> Path:
 
 
 @contextmanager
-def serving(home: Path, key_file: Path, *, tls: bool = False) -> Iterator[tuple[str, int]]:
+def serving(home: Path, key_file: Path, *, tls: bool = False, public_url: str = "") -> Iterator[tuple[str, int]]:
     """Run a server in a thread."""
-    with opened_server(home, "127.0.0.1:0", key_file, 24, tls=tls) as server:
+    with opened_server(home, "127.0.0.1:0", key_file, 24, tls=tls, public_url=public_url) as server:
         thread = Thread(target=server.serve_forever, args=(0.01,))
         thread.start()
         try:
@@ -395,3 +396,46 @@ def test_only_the_client_of_a_resource_sees_the_call_to_use_less(address: tuple[
     assert pytest.importorskip("toadr3.models").Event.model_validate(document).id == event.id
     assert call(address, "GET", f"/events/{event.id}", token=token_of(address))[0] == 404
     assert call(address, "GET", "/events?active=true", token=token_of(address)) == (200, [])
+
+
+def test_a_strict_client_gets_no_negative_value(address):
+    _, (event,) = call(address, "GET", "/events?active=true", token=token_of(address, "strict"))
+    assert {one["type"]: one["values"] for one in event["intervals"][0]["payloads"]} == {
+        "SIMPLE": [1],
+        "PREMIUM": [0.1],
+    }
+
+
+def test_a_flag_is_understood_in_any_spelling_or_refused(address):
+    token = token_of(address)
+    found = {text: call(address, "GET", f"/events?active={text}", token=token) for text in ("True", "1", "False", "on")}
+    assert found["True"] == found["1"] == (200, [])
+    assert len(found["False"][1]) == 9
+    assert found["on"][0] == 400
+
+
+def test_behind_a_proxy_the_token_address_has_tls(home, tmp_path):
+    def advertised(path="/auth/server", **headers):
+        return call(address, "GET", path, **headers)[1]["tokenURL"]
+
+    clients = write_clients(tmp_path / "clients.yaml")
+    with serving(home, clients) as address:
+        assert advertised(Host="vtn.example") == "https://vtn.example/auth/token"
+        assert advertised(Host="localhost:7300") == "http://localhost:7300/auth/token"
+    with serving(home, clients, public_url="https://vtn.example/oadr/v3/") as address:
+        assert advertised() == advertised("/oadr/v3/auth/server") == "https://vtn.example/oadr/v3/auth/token"
+    for url in ("http://vtn.example", "vtn.example", "https://", "https://vtn.example/?a=1"):
+        with pytest.raises(ConfigurationError, match="needs HTTPS"), serving(home, clients, public_url=url):
+            pass
+
+
+def test_a_program_answers_one_request_at_a_time(home, tmp_path):
+    with opened_server(home, "127.0.0.1:0", write_clients(tmp_path / "clients.yaml"), 24, tls=False) as server:
+        server.timeout = 0
+        server.handle_request()
+        server.timeout = 30
+        thread = Thread(target=lambda: [server.handle_request() for _ in range(2)])
+        thread.start()
+        assert call(server.server_address, "GET", "/programs", token=token_of(server.server_address))[0] == 200
+        thread.join(10)
+        assert not thread.is_alive()
