@@ -21,8 +21,9 @@ from gridaccord.gateway.adapters.adapter import DeviceError, host_and_port, impo
 READ_MAX = 125
 """The most registers that one request can read."""
 _TIMEOUT_S = 3.0
+_ILLEGAL_FUNCTION = 1
 _EXCEPTIONS = {
-    1: "illegal function",
+    _ILLEGAL_FUNCTION: "illegal function",
     2: "illegal data address",
     3: "illegal data value",
     4: "device failure",
@@ -35,6 +36,10 @@ _T = TypeVar("_T")
 
 class Refused(DeviceError):
     """The device has answered with a Modbus exception."""
+
+
+class _UnknownFunction(Refused):
+    """The device lacks the Modbus function of the request."""
 
 
 class Unanswered(DeviceError):
@@ -59,9 +64,11 @@ class Registers:
         """Write consecutive registers in one request."""
         values = list(struct.unpack(f">{len(data) // 2}H", data))
         if len(values) == 1:
-            self._call(self._client.write_register, address, value=values[0])
-        else:
-            self._call(self._client.write_registers, address, values=values)
+            # Some devices know only function 6 for one register. Those before SunSpec 1.2 may know only function 16.
+            with suppress(_UnknownFunction):
+                self._call(self._client.write_register, address, value=values[0])
+                return
+        self._call(self._client.write_registers, address, values=values)
 
     def _call(self, method: Callable[..., Any], address: int, **arguments: object) -> Any:
         errors = imported("pymodbus.exceptions")
@@ -74,7 +81,8 @@ class Registers:
             raise Unanswered(f"no answer within {_TIMEOUT_S:g} s; check device_id") from None
         if reply.isError():
             code = reply.exception_code
-            raise Refused(f"register {address}: {_EXCEPTIONS.get(code, 'refused')} (Modbus exception {code})")
+            kind = _UnknownFunction if code == _ILLEGAL_FUNCTION else Refused
+            raise kind(f"register {address}: {_EXCEPTIONS.get(code, 'refused')} (Modbus exception {code})")
         return reply
 
 

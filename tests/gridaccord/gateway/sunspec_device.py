@@ -17,6 +17,7 @@ class Device(TCPServer):
         self.base, self.address = base, f"127.0.0.1:{self.server_address[1]}"
         self.closes_at_write = False
         self.read_only = set()
+        self.functions = {3, 6, 16}
         self.load(*models)
 
     def load(self, *models):
@@ -35,6 +36,8 @@ class Device(TCPServer):
 
     def answer(self, request):
         function, address, count = struct.unpack_from(">BHH", request)
+        if function not in self.functions:
+            return bytes([function | 0x80, 1])
         start = 2 * (address - self.base)
         end = start + 2 * (1 if function == 6 else count)
         if start < 0 or end > min(len(self.memory), start + 250) or (function != 3 and address in self.read_only):

@@ -156,3 +156,14 @@ def test_more_devices_than_select_can_watch():
             adapters += [meter(server, device_id=number) for number in range(1, 221)]
             assert {adapter.read() for adapter in adapters[-220:]} == {7}
     assert len(os.listdir("/dev/fd")) < open_files + 50
+
+
+@pytest.mark.parametrize("function", [6, 16])
+def test_a_device_needs_only_one_function_to_write(function):
+    with device(TEN_KW, LIMIT) as server:
+        server.functions = {3, function}
+        control(server).write(4000)
+        assert server.points(123, *LIMIT_POINTS) == [40, 1, 0]
+        server.functions = {3}
+        with pytest.raises(DeviceError, match="illegal function"):
+            control(server).write(2000)
