@@ -11,9 +11,8 @@ from zipfile import ZipFile
 
 import pytest
 
+from gridaccord_base.release import PACKAGES, VERSION, release
 from tests.test_foundation import ROOT, tracked_files
-
-PACKAGES = ("actors", "coordinator", "gridaccord", "gridaccord_base", "protos", "topology")
 
 
 @pytest.fixture(scope="module")
@@ -49,6 +48,8 @@ def test_the_suggested_commands_work_in_an_empty_folder(wheel, tmp_path):
         command = [environment / "bin" / "python", "-I", "-m", "gridaccord.cli", *arguments]
         return subprocess.check_output(command, cwd=empty, text=True)
 
+    assert gridaccord("--version") == f"gridaccord {release()}\n"
+    assert list(packages.glob(f"gridaccord-{VERSION}.dist-info"))
     shown = [gridaccord(*line.split()) for line in re.findall(r"^  gridaccord (.+?)  ", gridaccord(), re.MULTILINE)]
     assert len(shown) == 3
     assert "verified" in shown[-1]

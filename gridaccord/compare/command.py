@@ -28,7 +28,8 @@ def compare(
     output.write_text(page(comparison), encoding="utf-8")
     if as_json:
         found = {run.name: {"verified": run.is_verified, **run.values} for run in comparison.runs}
-        document = {"runs": found, "warnings": comparison.warnings, "page": str(output)}
+        releases = {run.name: run.releases for run in comparison.runs}
+        document = {"runs": found, "releases": releases, "warnings": comparison.warnings, "page": str(output)}
         typer.echo(json.dumps(document, indent=2, allow_nan=False))
         return
     for warning in comparison.warnings:

@@ -1,9 +1,9 @@
-"""The figures by which runs are compared. They come from the tables of each run alone."""
+"""The figures by which runs are compared. They come from the tables of each run, the versions from its manifest."""
 
 from __future__ import annotations
 
 import os
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -16,8 +16,10 @@ from actors.fleet.area_price import PricedDemand, weighted_lmp
 from gridaccord.results.errors import RunError
 from gridaccord.results.production import production_totals
 from gridaccord.results.tables import FOLDER
+from gridaccord.runner.run_folder import RunFolder, releases_of
 
 _SECONDS_PER_HOUR = 3600
+_UNNUMBERED = "0.1.0"
 _PRICE = "lmp_weighted_eur_per_mwh"
 
 
@@ -52,6 +54,9 @@ class RunFigures:
     is_verified: bool
     values: dict[str, float | None]
     intervals: pd.DataFrame
+    releases: tuple[str, ...] = ()
+    """The releases that have worked on the run. None is known if it has no manifest."""
+    solver: str = ""
 
 
 @dataclass(frozen=True)
@@ -88,7 +93,21 @@ class Comparison:
                 found.append(f"{run.name} is not verified; `gridaccord report` lists the reasons")
             if not run.intervals["hours"].equals(first.intervals["hours"]):
                 found.append(f"{run.name} has other intervals than {first.name}, so their totals are not comparable")
+            found.extend(_other_code(first, run))
         return found
+
+
+def _other_code(first: RunFigures, run: RunFigures) -> Iterator[str]:
+    """Yield the ways in which other code, and not the scenario, may have changed the figures of a run."""
+    mine, theirs = (" and then ".join(one.releases) for one in (run, first))
+    if mine and theirs and mine != theirs:
+        yield f"{run.name} was made by GridAccord {mine}, but {first.name} by {theirs}; this alone can change figures"
+    elif run is first and len(run.releases) > 1:
+        yield f"{run.name} was made by GridAccord {mine}; its intervals may follow different models"
+    elif run is not first and mine == theirs == _UNNUMBERED:
+        yield f"{first.name} and {run.name} may be of different releases, because all before 0.4.0 are named {mine}"
+    if run.solver and first.solver and run.solver != first.solver:
+        yield f"{run.name} was solved by {run.solver}, but {first.name} by {first.solver}; ties may end differently"
 
 
 def compare_runs(folders: Sequence[Path]) -> Comparison:
@@ -142,7 +161,9 @@ def _figures(folder: Path, name: str) -> RunFigures:
         "cost": intervals["production_cost_eur_per_h"],
     }
     is_verified = bool(len(checks)) and not checks["failures"].any()
-    return RunFigures(name, is_verified, values, pd.DataFrame(by_interval, intervals.index))
+    manifest = RunFolder(folder).manifest() if (folder / "manifest.json").is_file() else {}
+    made_by = tuple(releases_of(manifest)), str(manifest.get("solver", ""))
+    return RunFigures(name, is_verified, values, pd.DataFrame(by_interval, intervals.index), *made_by)
 
 
 def _price(regions: pd.DataFrame) -> float | None:

@@ -93,7 +93,7 @@ class RunFolder:
         self.path.mkdir(parents=True, exist_ok=True)
         if any(self.path.iterdir()) and not again:
             raise FileExistsError(f"{self.path}: not empty; give a new folder, or --resume to continue the run in it")
-        self.write_manifest(scenario, RUNNING, started=now_iso())
+        self.write_manifest(scenario, RUNNING, started=now_iso(), releases=[release()])
         for folder in (self.logs, self.path / "fleets"):
             folder.mkdir(exist_ok=True)
         (self.path / "scenario.yaml").write_text(scenario.resolved, encoding="utf-8")

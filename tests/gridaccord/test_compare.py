@@ -1,5 +1,6 @@
 """`gridaccord compare` shows the figures of the tables, in the terminal and in a browser."""
 
+import json
 import re
 import shutil
 
@@ -86,3 +87,27 @@ def test_mistakes_are_named_and_other_files_are_kept(runs, tmp_path):
         shown = gridaccord("compare", *arguments)
         assert (shown.code, message in shown.err) == (1, True)
     assert mine.read_text() == "mine"
+
+
+NOW = {"gridaccord": "0.4.0+aaa", "releases": ["0.4.0+aaa"], "solver": "highspy 1.15.1"}
+OLD = {"gridaccord": "0.1.0", "solver": "highspy 1.15.1"}
+
+
+@pytest.mark.parametrize(
+    ("first", "second", "warned"),
+    [
+        (NOW, NOW, ""),
+        (OLD, NOW, "b was made by GridAccord 0.4.0+aaa, but a by 0.1.0"),
+        (NOW, NOW | {"releases": ["0.4.0+bbb"]}, "b was made by GridAccord 0.4.0+bbb, but a by 0.4.0+aaa"),
+        (NOW, NOW | {"releases": ["0.1.0", "0.4.0+aaa"]}, "b was made by GridAccord 0.1.0 and then 0.4.0+aaa"),
+        (OLD, OLD, "a and b may be of different releases"),
+        (NOW, NOW | {"solver": "highspy 1.13.0"}, "b was solved by highspy 1.13.0, but a by highspy 1.15.1"),
+    ],
+)
+def test_runs_of_different_code_are_named(runs, tmp_path, first, second, warned):
+    for name, manifest in (("a", first), ("b", second)):
+        shutil.copytree(runs[0] / "tables", tmp_path / name / "tables")
+        (tmp_path / name / "manifest.json").write_text(json.dumps(manifest))
+    found = gridaccord("compare", tmp_path / "a", tmp_path / "b", "-o", tmp_path / "page.html", "--json").json
+    assert [line[: len(warned)] for line in found["warnings"]] == [warned] * bool(warned)
+    assert found["releases"]["a"] == [first["gridaccord"]]

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import subprocess
 import sys
 from pathlib import Path
@@ -12,6 +13,7 @@ from coordinator.node.setup.errors import ConfigurationError
 from gridaccord.runner.locking import locked_folder
 from gridaccord.runner.run_folder import RunFolder
 from gridaccord.scenario.scenario import Scenario
+from gridaccord_base.release import release
 
 SCENARIO = Scenario(name="day", case=Path("grid"), seed=3)
 
@@ -93,3 +95,17 @@ def test_a_folder_that_another_process_writes_to_is_refused(tmp_path: Path) -> N
 def test_an_error_names_the_missing_manifest(tmp_path: Path) -> None:
     with pytest.raises(ConfigurationError, match=r"manifest\.json"):
         RunFolder(tmp_path).has_chains(SCENARIO)
+
+
+@pytest.mark.parametrize(("state", "releases"), [("running", ["0.1.0", "0.4.0+other", release()]), ("complete", None)])
+def test_each_release_that_works_on_a_run_is_recorded(tmp_path, monkeypatch, state, releases):
+    run = new_run(tmp_path)
+    assert (run.manifest()["gridaccord"], run.manifest()["releases"]) == (release(), [release()])
+    (run.path / "manifest.json").write_text(json.dumps({"gridaccord": "0.1.0", "state": state}))
+    if state == "running":
+        with monkeypatch.context() as other:
+            other.setattr("gridaccord.runner.run_folder.release", lambda: "0.4.0+other")
+            run.save_interval(0, {}, {})
+    run.complete(SCENARIO)
+    assert run.manifest().get("releases") == releases
+    assert run.manifest()["gridaccord"] == (release() if releases else "0.1.0")
