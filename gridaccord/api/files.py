@@ -27,8 +27,11 @@ def read_scenario(path: AnyPath) -> scenario.Scenario:
     return scenario.read_scenario(Path(path))
 
 
-def read_tables(run: AnyPath) -> dict[str, pa.Table]:
-    """Return each table of a run by its name. `run` is the run's folder, or the folder `tables` in it."""
+def read_tables(run: AnyPath | None = None, *, folder: AnyPath | None = None) -> dict[str, pa.Table]:
+    """Return each table of a run by its name. `run`, or `folder`, is the run's folder or the folder `tables` in it."""
+    run = folder if run is None else run
+    if run is None or folder not in (None, run):
+        raise TypeError("read_tables() takes the folder of one run")
     inside = Path(run) / tables.FOLDER
     try:
         return tables.read_tables(inside if inside.is_dir() else Path(run))

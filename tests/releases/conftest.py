@@ -15,6 +15,12 @@ def each_release(request, work_in):
     return work_in(request.param)
 
 
+@pytest.fixture(params=RELEASES[1:])
+def continuable(request, work_in):
+    """Unpacks each release whose chains can grow."""
+    return work_in(request.param)
+
+
 @pytest.fixture
 def format_2(work_in):
     return work_in(FORMAT_2)

@@ -2,13 +2,14 @@
 
 run/           a finished run with its tables; the folders of some organizations are left out
 sweep/         a finished sweep
-interrupted/   (70d8284) the same run, stopped after two intervals
+interrupted/   (not d7f4712) the same run, stopped after two intervals
 consortium/    (d7f4712) the nodes of the run, served for one more interval. They stopped with an unbilled schedule,
                offers for the next interval, a tie-line out of service, and an undecided payment
 keys.json      see `json_keys.py`
 printed.json   what `--json` printed for commands that need running nodes
 
-The archives have no private keys. Each key was the SHA-256 of `ORGANIZATION/FILE`, so `equip` can write it again.
+`record.py` makes an archive. The archives have no private keys.
+Each key was the SHA-256 of `ORGANIZATION/FILE`, so `equip` can write it again.
 """
 
 import hashlib
@@ -24,7 +25,7 @@ from coordinator.node.setup.certificates import renew, write_private
 from coordinator.node.setup.identity import certificate_pem, key_pem, make_authority
 
 HERE = Path(__file__).parent
-RELEASES = FORMAT_2, FORMAT_3 = ("d7f4712", "70d8284")
+RELEASES = FORMAT_2, FORMAT_3, FORMAT_4 = ("d7f4712", "70d8284", "2d7e417")
 MEMBERS = ("alpha", "bravo", "charlie", "delta")
 
 

@@ -4,6 +4,7 @@ To record a release, run this file with that release's Python: `python surface.p
 Only import paths that all releases have are used here.
 """
 
+import ast
 import inspect
 import lzma
 import pkgutil
@@ -13,12 +14,13 @@ from functools import cache, reduce
 from importlib import import_module
 from importlib.util import find_spec
 from inspect import Parameter
+from pathlib import Path
 from typing import get_args
 
 from pydantic import BaseModel
 from typer.main import get_command
 
-PACKAGES = ("topology", "protos", "coordinator", "actors", "gridaccord")
+PACKAGES = ("gridaccord_base", "topology", "protos", "coordinator", "actors", "gridaccord")
 _POSITIONAL = (Parameter.POSITIONAL_ONLY, Parameter.POSITIONAL_OR_KEYWORD)
 _VARIABLE = (Parameter.VAR_POSITIONAL, Parameter.VAR_KEYWORD)
 
@@ -37,9 +39,19 @@ def definitions():
                 yield f"{module.__name__}:{name}", value
 
 
+def constants():
+    """Yield the places of the public values that modules assign, such as limits and type aliases."""
+    for module in modules():
+        for node in ast.parse(Path(module.__file__).read_bytes()).body:
+            for target in node.targets if isinstance(node, ast.Assign) else [getattr(node, "target", None)]:
+                names = [one.id for one in getattr(target, "elts", [target]) if isinstance(one, ast.Name)]
+                yield from (f"{module.__name__}:{name}" for name in names if name[0] != "_" and hasattr(module, name))
+
+
 def python_lines():
     """Yield `python PLACE`, followed by the parameters if the thing can be called."""
     yield from (f"python {module.__name__}" for module in modules())
+    yield from (f"python {place}" for place in constants())
     for place, value in definitions():
         yield f"python {place}{_signature(value)}"
         for name in vars(value) if inspect.isclass(value) else ():

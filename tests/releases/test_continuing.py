@@ -18,6 +18,7 @@ from gridaccord.results.run_ledgers import read_ledger
 from gridaccord.sweep.columns import row_of
 from gridaccord.sweep.combinations import read_sweep
 from gridaccord.sweep.market_day import run_day
+from gridaccord_base.release import release
 from tests.gridaccord.support import gridaccord
 from tests.releases.json_keys import keys, printed_keys
 from tests.releases.stored import MEMBERS, contents, equip, read_json
@@ -56,7 +57,7 @@ def test_a_sweep_computes_the_same_prices(each_release):
     assert {name: row[name] for name in prices} == pytest.approx(prices)
 
 
-def test_a_released_proof_verifies(format_3):
+def test_a_released_proof_verifies(continuable):
     assert gridaccord("verify", "proof.json").out.startswith(read_json("proof.json")["statement"])
 
 
@@ -65,12 +66,15 @@ def resume(folder):
     return json.loads(subprocess.check_output([sys.executable, "-m", "gridaccord.cli", *command], env=environment()))
 
 
-def test_an_interrupted_run_ends_as_its_release_would_have(format_3):
-    equip(format_3 / "interrupted/consortium")
+def test_an_interrupted_run_ends_as_its_release_would_have(continuable):
+    equip(continuable / "interrupted/consortium")
     Path("interrupted/logs").mkdir()
     printed, released = resume("interrupted"), read_json("printed.json")["run"]
     assert keys(printed) >= keys(released)
     assert printed["verified"]
+    assert read_json("interrupted/manifest.json")["releases"] == ["0.1.0", release()]
+    compared = gridaccord("compare", "run", "interrupted").err
+    assert f"interrupted was made by GridAccord 0.1.0 and then {release()}, but run by 0.1.0" in compared
     stored = tables("run")
     assert_same({name: stored[name] for name in ("prices", "dispatch", "flows", "contracts")}, tables("interrupted"))
 

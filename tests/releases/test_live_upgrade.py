@@ -1,4 +1,4 @@
-"""A consortium of the release 70d8284 keeps its market running while it takes today's code and then today's rules."""
+"""A consortium of an earlier release keeps its market running while it takes today's code and then the next rules."""
 
 import subprocess
 import time
@@ -8,25 +8,24 @@ import pytest
 
 from benchmarks.processes import ROOT
 from coordinator.economy.contracts import RegionContracts
-from coordinator.ledger.machine.versions import VERSION_2, in_force
+from coordinator.ledger.machine.versions import VERSION_2, VERSION_3, in_force
 from gridaccord.results.checks.contract_rules import settled_intervals
 from gridaccord.results.checks.economy import check_contracts
 from gridaccord.results.checks.verdict import Check
 from tests.gridaccord.pilot import MEMBERS, OWNERS, YEARS, Pilot, succeed
 from tests.gridaccord.support import gridaccord
+from tests.releases.stored import FORMAT_3, FORMAT_4
+from tests.support.programs import program
 
 DURATION_S = 15
-SIGNAL = ("version", '{"version": 2}')
 FEE = {"name": "fee", "payer": "grid", "payee": "works", "resources": ["load-e2"], "formula": "withdrawn_wh", **YEARS}
 
 
 @pytest.fixture
-def released(tmp_path_factory):
+def released(commit, tmp_path_factory):
     """Return a folder with the released code. This needs a clone with its history."""
     folder = tmp_path_factory.mktemp("released")
-    archive = subprocess.check_output(
-        ["git", "archive", "70d8284", "actors", "coordinator", "protos", "topology"], cwd=ROOT
-    )
+    archive = subprocess.check_output([program("git"), "archive", commit], cwd=ROOT)
     subprocess.run(["tar", "-x"], input=archive, cwd=folder, check=True)
     return folder
 
@@ -55,19 +54,22 @@ def payments(pilot, name):
     return [paid for key, one in books.all().items() if one.terms.name == name for _, paid in books.payments(key)]
 
 
-def test_a_live_market_is_upgraded_node_by_node(released, tmp_path):
+@pytest.mark.parametrize(("commit", "version"), [(FORMAT_3, VERSION_2), (FORMAT_4, VERSION_3)])
+def test_a_live_market_is_upgraded_node_by_node(released, version, tmp_path):
+    signal = ("version", f'{{"version": {version}}}')
     with Pilot(tmp_path, MEMBERS, duration_s=DURATION_S, gate_closure_s=14, contracts=[FEE]) as pilot:
         pilot.init(released)
         pilot.serve(*MEMBERS, source=released)
         for region in OWNERS:
             pilot.gateway(region, released)
-        assert "this node runs version 1, not 2" in gridaccord("signal", pilot.home("grid"), *SIGNAL).err
+        assert f"{version - 1}, not {version}; install" in gridaccord("signal", pilot.home("grid"), *signal).err
         couple(pilot)
 
         # With two nodes of each release, every block and every statement needs both releases to agree.
         for name in MEMBERS[:2]:
             pilot.serve(name)
-        assert "must first signal version 2" in propose_daily_charge(pilot).err
+        if version == VERSION_2:
+            assert "must first signal version 2" in propose_daily_charge(pilot).err
         before = pilot.bills("load-e2")
         couple(pilot)
         pilot.until(lambda: any(at not in before and not one.substituted for at, one in pilot.bills("load-e2").items()))
@@ -78,10 +80,10 @@ def test_a_live_market_is_upgraded_node_by_node(released, tmp_path):
 
         # Each chain switches at its own moment, and the market goes on in between.
         for chain, seats in (("east", MEMBERS[:3]), ("hub", MEMBERS[:3]), ("west", ["rival"])):
-            assert not in_force(pilot.view(chain), VERSION_2)
+            assert not in_force(pilot.view(chain), version)
             for name in seats:
-                succeed("signal", pilot.home(name), *SIGNAL, "--chain", chain)
-            pilot.until(lambda chain=chain: in_force(pilot.view(chain), VERSION_2))
+                succeed("signal", pilot.home(name), *signal, "--chain", chain)
+            pilot.until(lambda chain=chain: in_force(pilot.view(chain), version))
             if chain == "east":
                 accept = ("contract", "accept", pilot.home("grid"), propose_daily_charge(pilot).out.split()[0])
                 pilot.until(lambda accept=accept: gridaccord(*accept).code == 0, 20)

@@ -48,11 +48,11 @@ def test_a_new_field_counts_only_where_it_is_set():
     assert counted_repr((Late(5, added={1: 2}),)) != counted_repr((Late(5),))
 
 
-def test_a_released_run_is_recognized_with_its_fleets(format_3):
+def test_a_released_run_is_recognized_with_its_fleets(continuable):
     given = read_scenario("inputs/run.yaml")
     assert given.config_hash == read_json("interrupted/manifest.json")["config_hash"]
     assert read_sweep(Path("inputs/sweep.yaml")).config_hash == read_json("sweep/manifest.json")["config_hash"]
-    run = prepare(given, RunFolder(format_3 / "interrupted"), resume=True)
+    run = prepare(given, RunFolder(continuable / "interrupted"), resume=True)
     for part in run.parts:
         fleet = Fleet.restore(part.fleets[0], decode_genesis(part.genesis), part.snapshots[0])
         assert fleet.next_interval == part.fleets[0].intervals[2]
@@ -108,6 +108,7 @@ def test_a_database_is_stamped_and_a_later_one_refused(kind, tmp_path):
 
 def test_the_tables_of_a_released_run_open_as_they_are(format_3):
     tables = read_tables("run")
+    assert read_tables(folder="run") == read_tables(run="run") == tables
     assert tables.pop("outages").num_rows == 0
     assert tables == {file.stem: pq.read_table(file) for file in Path("run/tables").iterdir()}
     assert gridaccord("compare", "run", shutil.copytree("run", "copy"), "--json").code == 0

@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.releases.stored import RELEASES
 from tests.releases.surface import problem
 
 HERE = Path(__file__).parent
@@ -16,8 +17,9 @@ def problems(release):
     return {line: found for line in lines if (found := problem(line))}
 
 
-def test_the_whole_surface_of_70d8284_works():
-    broken = "\n".join(f"{line} {found}" for line, found in problems("70d8284").items())
+@pytest.mark.parametrize("release", RELEASES[1:])
+def test_the_whole_surface_of_a_release_works(release):
+    broken = "\n".join(f"{line} {found}" for line, found in problems(release).items())
     assert not broken, f"list moved names in gridaccord_base/moved.py; put new parameters last, with defaults\n{broken}"
 
 

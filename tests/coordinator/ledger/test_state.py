@@ -25,6 +25,7 @@ from coordinator.ledger.machine import accounts, registry, state
 from coordinator.ledger.machine.handlers import CORE
 from coordinator.ledger.machine.invariants import check_books, check_changes
 from coordinator.ledger.machine.state import SIGNAL, LedgerState, Module
+from coordinator.ledger.machine.versions import NEWEST_VERSION
 from coordinator.ledger.machine.view import Context, View
 from protos.gridaccord.v1 import ledger_pb2 as pb
 from tests.coordinator.ledger.support import MILLION, VALIDATORS, Chain, change, codes
@@ -76,7 +77,7 @@ REJECTED = {
     "not_owner": lambda c: c.transaction("carol", "burn", issue("alice", 1)),
     "overflow": lambda c: c.transaction("carol", "mint", issue("alice", 2**63 - 1)),
     "not_validator": lambda c: c.transaction("alice", SIGNAL, change("version", pb.Version(version=3))),
-    "bad_version": lambda c: c.transaction("v0", SIGNAL, change("version", pb.Version(version=4))),
+    "bad_version": lambda c: c.transaction("v0", SIGNAL, change("version", pb.Version(version=NEWEST_VERSION + 2))),
     "no_possession": lambda c: c.transaction(
         "alice", "rotate_key", pb.NewKey(public_key=c.key("alice2"), possession=bytes(64)).SerializeToString()
     ),
@@ -219,15 +220,15 @@ def test_a_validator_votes_with_its_rotated_key_two_epochs_later() -> None:
 
 def test_a_quorum_schedules_a_version_that_older_software_refuses() -> None:
     chain = Chain(epoch_length=3)
-    content = change("version", pb.Version(version=3))
+    content = change("version", pb.Version(version=NEWEST_VERSION + 1))
     for name in VALIDATORS[:3]:
         chain.add(chain.transaction(name, SIGNAL, content))
-    assert [config.version for config in chain.state.epoch_configs()] == [2, 3]
+    assert [config.version for config in chain.state.epoch_configs()] == [NEWEST_VERSION, NEWEST_VERSION + 1]
     for _ in range(3):
         chain.add()
     block, _ = chain.machine.build(chain.state, [], chain.state.header.time_ms + 1)
-    assert block.header.version == 3
-    with pytest.raises(InvalidBlock, match="protocol version 3, but this release knows only 1, 2") as caught:
+    assert block.header.version == NEWEST_VERSION + 1
+    with pytest.raises(InvalidBlock, match="protocol version 4, but this release knows only 1, 2, 3") as caught:
         chain.machine.apply(chain.state, block)
     assert caught.value.field == "version"
 

@@ -17,6 +17,7 @@ from coordinator.ledger.formats.block import decode_block
 from coordinator.ledger.formats.transaction import Transaction, sign_transaction
 from coordinator.ledger.machine.genesis import machine_of
 from coordinator.ledger.machine.state import SIGNAL, Change
+from coordinator.ledger.machine.versions import NEWEST_VERSION
 from coordinator.ledger.storage.keys import load_key
 from coordinator.ledger.verification import audit
 from coordinator.node.setup.errors import CallFailed
@@ -26,17 +27,18 @@ from protos.gridaccord.v1 import ledger_pb2, service_pb2
 SCRIPT = ("-m", "tests.coordinator.node.versioned")
 PACE = {"delay_ms": 100, "heartbeat_ms": 100, "minimum_interval_ms": 50}
 EPOCH_LENGTH = 20
+NOW, NEXT = NEWEST_VERSION, NEWEST_VERSION + 1
 NEW, OLD = ORGANIZATIONS[:3], ORGANIZATIONS[3]
 
 
 @pytest.fixture
 def mixed(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    """Yield three nodes that support versions 2 and 3, and one that supports only 2."""
+    """Yield three nodes that also support the next version, and one that does not."""
     cluster = Cluster(tmp_path_factory.mktemp("versions"), pace=PACE, epoch_length=EPOCH_LENGTH)
     try:
         for name in NEW:
-            cluster.start(name, "2", "3", program=SCRIPT)
-        cluster.start(OLD, "2", "2", program=SCRIPT)
+            cluster.start(name, program=SCRIPT)
+        cluster.start(OLD, str(NOW), str(NOW), program=SCRIPT)
         asyncio.run(cluster.ready())
         yield cluster
     finally:
@@ -76,32 +78,35 @@ def ended(cluster: Cluster, name: str) -> str:
 
 def check_audit(cluster: Cluster, name: str, monkeypatch: pytest.MonkeyPatch) -> None:
     """Audit a ledger with a program that supports both versions."""
-    monkeypatch.setattr(audit, "machine_of", partial(machine_of, versions=(2, 3)))
+    monkeypatch.setattr(audit, "machine_of", partial(machine_of, versions=(NOW, NEXT)))
     report = audit.audit(cluster.ledger(name), MODULES, Ed25519Scheme(), chain_id=cluster.chain_id)
     assert report.finding is None, f"{name}: {report.finding}"
 
 
 def test_an_upgrade_without_a_flag_day(mixed: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
     """The signals of the validators decide when the new version begins. Nodes are upgraded one by one."""
-    heights = [asyncio.run(signal_version(mixed, name, 3)) for name in NEW]
+    heights = [asyncio.run(signal_version(mixed, name, NEXT)) for name in NEW]
     signalled = epoch_of(heights[-1], EPOCH_LENGTH)
-    assert asyncio.run(header(mixed, "alpha", heights[-1])).version == 2
+    assert asyncio.run(header(mixed, "alpha", heights[-1])).version == NOW
     # The old node takes part until it learns that the epoch after the next needs the new version.
-    reason = f"epoch {signalled + 2} uses protocol version 3, but this software speaks only versions 2 to 2: upgrade it"
+    reason = (
+        f"epoch {signalled + 2} uses protocol version {NEXT}, but this software speaks only versions {NOW} to {NOW}"
+    )
+    reason += ": upgrade it"
     assert reason in ended(mixed, OLD)
     before = mixed.log(OLD).count(reason)
-    mixed.start(OLD, "2", "2", program=SCRIPT)
+    mixed.start(OLD, str(NOW), str(NOW), program=SCRIPT)
     ended(mixed, OLD)
     assert mixed.log(OLD).count(reason) > before
     first = (signalled + 2) * EPOCH_LENGTH + 1
     versions = [asyncio.run(header(mixed, "beta", height)).version for height in (first - 1, first)]
-    assert versions == [2, 3]
-    mixed.start(OLD, "2", "3", program=SCRIPT)
+    assert versions == [NOW, NEXT]
+    mixed.start(OLD, program=SCRIPT)
     asyncio.run(mixed.wait_until(lambda status: status.height > first and status.may_vote, (OLD,), 60.0))
     # After its upgrade the old node votes: without alpha, its vote is needed.
     mixed.kill("alpha")
-    with pytest.raises(CallFailed, match="runs version 2, 3, not 4; install the new release first"):
-        asyncio.run(signal_version(mixed, "beta", 4))
+    with pytest.raises(CallFailed, match=f"runs version {NOW}, {NEXT}, not {NEXT + 1}; install the new release first"):
+        asyncio.run(signal_version(mixed, "beta", NEXT + 1))
     seen: list[int] = []
 
     def has_grown(status: service_pb2.ChainStatus) -> bool:
@@ -112,5 +117,5 @@ def test_an_upgrade_without_a_flag_day(mixed: Cluster, monkeypatch: pytest.Monke
     check_audit(mixed, "beta", monkeypatch)
     check_audit(mixed, OLD, monkeypatch)
     # A node that no longer supports the current version does not start.
-    mixed.start("alpha", "4", "5", program=SCRIPT)
-    assert "uses protocol version 3, but this software speaks only versions 4 to 5" in ended(mixed, "alpha")
+    mixed.start("alpha", "98", "99", program=SCRIPT)
+    assert f"uses protocol version {NEXT}, but this software speaks only versions 98 to 99" in ended(mixed, "alpha")

@@ -88,7 +88,7 @@ class Faults:
                 self._network.set(name, Gate.SILENT)
             case FaultKind.OTHER_VERSION:
                 consortium.kill(name, number=signal.SIGTERM)
-                consortium.start(name, "2", "3", program=_NEXT_VERSION)
+                consortium.start(name, program=_NEXT_VERSION)
             case FaultKind.BYZANTINE:
                 consortium.kill(name)
                 consortium.start(name, fault.mode, program=_BYZANTINE)

@@ -1,0 +1,89 @@
+"""Records a release: its surface, and the data that `stored.py` describes.
+
+Take INPUTS from the latest archive, and add what the release has gained. Run this file with the code of the release:
+
+    PYTHONPATH=RELEASE python record.py COMMIT INPUTS
+"""
+
+import hashlib
+import json
+import os
+import shutil
+import subprocess
+import sys
+import tarfile
+from contextlib import chdir, suppress
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from unittest.mock import patch
+
+from typer.testing import CliRunner
+
+from coordinator.ledger.storage.keys import load_key
+from gridaccord.cli import app
+from gridaccord.runner.run_folder import RunFolder
+
+HERE = Path(__file__).resolve().parent
+LEFT_OUT = ("keys", "tls", "authority", "logs", "report.html")
+ONLY_FOR_NODES = ("consensus.journal", "sign.guard", "batches.sqlite", "index.sqlite", "escrow.sqlite", "region.secret")
+
+
+class Stop(Exception):
+    pass
+
+
+def known_key(path):
+    path.touch(0o600)
+    path.write_text(hashlib.sha256(f"{path.parents[1].name}/{path.name}".encode()).hexdigest())
+    return load_key(path)
+
+
+def gridaccord(command):
+    ran = CliRunner().invoke(app, command.split(), catch_exceptions=False)
+    assert ran.exit_code == 0, ran.output
+    return ran.stdout
+
+
+def make_data():
+    save = RunFolder.save_interval
+
+    def stop_after_two(folder, number, *rest):
+        save(folder, number, *rest)
+        if number == 1:
+            raise Stop
+
+    gridaccord("sweep inputs/sweep.yaml -o sweep")
+    with patch("coordinator.node.setup.members.create_key", known_key):
+        printed = json.loads(gridaccord("run inputs/run.yaml -o run --in-process --json"))
+        with patch.object(RunFolder, "save_interval", stop_after_two), suppress(Stop):
+            gridaccord("run inputs/run.yaml -o interrupted --in-process")
+    Path("printed.json").write_text(json.dumps({"run": printed}, indent=1).replace(f"{Path.cwd()}/", ""))
+    gridaccord("prove run/consortium/alpha bill unit-coal 2024-03-01T07:00Z -o proof.json")
+    for name in ("charlie", "delta"):
+        shutil.rmtree(f"run/consortium/{name}")
+    for file in Path().glob("*/scenario.yaml"):
+        file.write_text(file.read_text().replace(str(Path.cwd()), ".."))
+    gridaccord("report run")
+    subprocess.run([sys.executable, HERE / "json_keys.py", "keys.json"], check=True)
+
+
+def kept(member):
+    path = Path(member.name)
+    if path.name in LEFT_OUT or (path.parts[0] == "run" and path.name in ONLY_FOR_NODES):
+        return None
+    return member.replace(uid=0, gid=0, uname="", gname="", deep=False)
+
+
+def record(commit, inputs):
+    subprocess.run([sys.executable, HERE / "surface.py", HERE / f"{commit}.surface.xz"], check=True)
+    with TemporaryDirectory() as folder:
+        shutil.copytree(inputs, Path(folder, "inputs"))
+        with chdir(folder):
+            make_data()
+            with tarfile.open(HERE / f"{commit}.tar.xz", "w:xz") as archive:
+                for name in sorted(os.listdir()):
+                    archive.add(name, filter=kept)
+
+
+if __name__ == "__main__":
+    record(*sys.argv[1:])
