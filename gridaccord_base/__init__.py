@@ -2,6 +2,7 @@
 
 errors      the base class of all errors
 release     the version and the hash of the source
+shadowing   notices a user's file with the name of one of the packages
 moved       the table of import paths that earlier releases had
 aliases     makes those paths work
 stamps      the format of each stored file

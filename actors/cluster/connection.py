@@ -9,7 +9,7 @@ import socket
 import sys
 import threading
 from collections.abc import Iterator
-from contextlib import chdir, contextmanager, redirect_stdout
+from contextlib import chdir, contextmanager, redirect_stdout, suppress
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
@@ -59,6 +59,7 @@ def connect(address: str | None, own_cpus: int | None = None) -> None:
     chosen = _chosen(address)
     _check_answers(os.environ.get("RAY_ADDRESS", chosen) if chosen == "auto" else chosen)
     if chosen == OWN_CLUSTER:
+        _demand_token()
         # Workers search the working directory first. A user's file named `topology.py` could shadow our package,
         # so start the cluster outside the user's folder.
         with chdir(sys.prefix), confined_to_machine(), _without_monitors():
@@ -71,6 +72,14 @@ def connect(address: str | None, own_cpus: int | None = None) -> None:
         # A machine that joins later would otherwise try to fetch the sources of finished jobs. Ray has deleted those,
         # and would remember the failure for all later jobs with the same sources.
         _start(chosen, runtime_env={"working_dir": str(sources), "config": {"eager_install": False}})
+
+
+def _demand_token() -> None:
+    """Keep other users of this machine out of a new cluster. Only Ray 2.60 and later do so by default."""
+    os.environ.setdefault("RAY_AUTH_MODE", "token")
+    ray._raylet.Config.initialize("")  # Ray has read the environment at its import.
+    with suppress(OSError):  # Ray would leave its new token readable by all.
+        (Path.home() / ".ray").mkdir(mode=0o700)
 
 
 @contextmanager
