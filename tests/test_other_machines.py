@@ -106,7 +106,8 @@ def test_an_old_sqlite_is_named_and_no_ledger_is_blamed(tmp_path, monkeypatch):
     monkeypatch.setattr(sqlite3, "sqlite_version_info", (3, 34, 1))
     monkeypatch.setattr(sqlite3, "sqlite_version", "3.34.1")
     old = run / "consortium/alpha"
-    for command in (("audit", old / "chains/hub"), ("report", run), ("bills", old), ("backup", old, "-o", tmp_path / "copy")):
+    backup = ("backup", old, "-o", tmp_path / "copy")
+    for command in (("audit", old / "chains/hub"), ("report", run), ("bills", old), backup):
         ran = gridaccord(*command)
         assert (ran.code, ran.out) == (1, ""), command
         assert "has SQLite 3.34.1, but ledgers need 3.37" in ran.err.splitlines()[-1], command
