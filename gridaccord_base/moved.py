@@ -146,7 +146,8 @@ MODULES = {
     "coordinator.ledger.store": "coordinator.ledger.storage.store",
     "coordinator.ledger.transaction": "coordinator.ledger.formats.transaction",
     "coordinator.ledger.view": "coordinator.ledger.machine.view",
-    "coordinator.market.coupling.alone": "coordinator.market.alone",
+    "coordinator.market.alone": "coordinator.market.direct.alone",
+    "coordinator.market.coupling.alone": "coordinator.market.direct.alone",
     "coordinator.market.coupling.public_outcome": "coordinator.market.coupling.agreement",
     "coordinator.market.coupling.silent_region": "coordinator.market.coupling.excluded_region",
     "coordinator.node.access": "coordinator.node.network.access",
@@ -601,7 +602,7 @@ MEMBERS = {
 """Maps today's name of a module to the renamed methods and fields of its classes, each with today's name."""
 
 PARAMETERS = {
-    "coordinator.market.alone": {"clear_alone": {"held_injection_w": "fixed_injection_w"}},
+    "coordinator.market.direct.alone": {"clear_alone": {"held_injection_w": "fixed_injection_w"}},
     "coordinator.market.coupling.excluded_region": {"ExcludedRegion.__init__": {"held_fine": "fixed_injection_fine"}},
     "coordinator.node.network.access": {"Trust.__init__": {"who": "holder"}},
     "coordinator.node.setup.certificates": {"revoke": {"certificate": "file"}, "store_credentials": {"who": "holder"}},

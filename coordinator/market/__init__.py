@@ -6,6 +6,7 @@ quadratic          the true curve of a quadratic cost, and where to cut it into 
 offers             offers, and the order book of an interval
 sites              where offers are placed: buses, and converters between buses of different carriers
 costs              converts the cost curves of units into offers
+limits             the class of every kind of limit on a weighted sum of flows
 outages            limits that hold after the outage of a line
 losses             the losses of lines, as one more row for each zone
 clearing           the clearing problem, and its outcome in integers
@@ -15,7 +16,7 @@ flowgate_program   the clearing problem with constraints only for the line limit
 certificate        proves that a clearing is feasible and nearly optimal
 central            central clearing with full information, the reference for the coupling
 refinement         places the steps of quadratic costs where the optimum lies
-alone              clearing of a single region without the others
+direct/            clearing without rounds: of many intervals for studies, and of a region alone
 coupling/          clearing by regions that keep their networks and offers private
 tree/              coupling in groups of regions, for grids with very many regions
 """

@@ -9,20 +9,22 @@ its speed with the coupling's to see how much time regions and messages add. Bot
 from __future__ import annotations
 
 import time
+from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
 import numpy as np
 import scipy.sparse as sp
 
-from coordinator.market.clearing import Clearing, Problem, rounded_balanced
+from coordinator.market.clearing import Clearing, Problem, by_field, first_limits, rounded_balanced
 from coordinator.market.component_balance import ComponentBalance
 from coordinator.market.errors import InfeasibleError, SolverError
 from coordinator.market.fixed_point import ANGLE_BITS, PRICE_BITS, from_fixed, to_fixed
 from coordinator.market.flowgate_program import POWER_UNIT_W, FlowgateProgram, Optimum, solve_flowgates
+from coordinator.market.limits import Limits, Withdrawal
 from coordinator.market.linear_program import Algorithm, LinearProgram, ProgramArrays, Solution
-from coordinator.market.losses import LineEnds, Losses
+from coordinator.market.losses import Losses
 from coordinator.market.offers import MICRO
-from coordinator.market.outages import NO_OUTAGE_LIMITS, OutageFactors, OutageLimits
+from coordinator.market.outages import NO_OUTAGE_LIMITS, OutageLimits
 from coordinator.market.sites import (
     component_at_sites,
     converted_steps,
@@ -36,7 +38,6 @@ from topology.dc import UNLIMITED_W, DcNetwork, PowerTransferFactors
 
 MAXIMUM_ROUNDS = 60
 UNSETTLED = f"outages and losses have not settled after {MAXIMUM_ROUNDS} rounds; check the data of the lines"
-_NEAR_OUTAGE_LIMIT = 0.05
 
 
 @dataclass(frozen=True)
@@ -56,6 +57,7 @@ class CentralSolution:
     rounds: int = 1
     outages: OutageLimits = NO_OUTAGE_LIMITS
     losses: Losses | None = None
+    others: tuple[Limits, ...] = ()
 
 
 def solve_central(
@@ -67,57 +69,71 @@ def solve_central(
     the line violation price of the market rules. A second attempt then makes the limits elastic: a flow may exceed its
     limit, and the excess costs the line violation price. Raises SolverError if no optimum is proven.
 
-    With outages or losses, the program is solved again until it has all limits that matter, and produces its losses.
+    The program is solved again until it has the rows of all kinds of limits that matter, and produces its losses.
     It begins with the limits in `outages`.
     """
     started, needed = time.perf_counter(), NeededRows(problem, outages)
     for number in range(1, MAXIMUM_ROUNDS + 1):
-        solution, columns = _solve_angles(needed.problem, needed.outages, algorithm)
+        solution, columns = _solve_angles(problem, needed.limits, algorithm)
         if not needed.extend(columns):
             return replace(solution, seconds=time.perf_counter() - started, rounds=number)
     raise SolverError(UNSETTLED)
 
 
 class NeededRows:
-    """The limits after outages and the rows for losses that the solutions of a problem have needed so far."""
+    """The rows of each kind of limit that the solutions of a problem have needed so far."""
 
     def __init__(self, problem: Problem, outages: OutageLimits = NO_OUTAGE_LIMITS) -> None:
-        network = problem.network
-        self._factors = None if network.security is None else OutageFactors.of(network)
-        self._finds_losses = network.resistance is not None and problem.losses is None
-        if self._finds_losses:
-            problem = replace(problem, losses=Losses.none_yet(LineEnds.of(network), network.components))
-        self.problem, self.outages = problem, outages
+        self._problem, self.limits = problem, _given_limits(problem, outages)
+        self._searches = {
+            kind: one.search(problem.network, problem.rules)
+            for kind, one in enumerate(self.limits)
+            if one is not problem.losses
+        }
+
+    @property
+    def problem(self) -> Problem:
+        """The problem with the rows for losses so far."""
+        return replace(self._problem, losses=by_field(self.limits)[1])
+
+    @property
+    def outages(self) -> OutageLimits:
+        return by_field(self.limits)[0]
+
+    def program(self, *, elastic: bool) -> ProgramArrays:
+        """Return the `angle_program` with the rows so far."""
+        return _angle_program(self._problem, self.limits, elastic)
 
     def extend(self, columns: FloatArray) -> bool:
-        """Add what a solution of `angle_program` shows to be missing. Return False if the solution is final."""
-        network, losses = self.problem.network, self.problem.losses
-        if self._factors is None and not self._finds_losses:
-            return False
-        flow_w = _flow_per_angle(network) @ columns[: network.bus_count] * POWER_UNIT_W + network.shift_flow_w
-        # Rounding to whole watts changes the flows a little, which must not push them out of their tolerance.
-        rules = replace(self.problem.rules, tolerance_w=self.problem.rules.tolerance_w // 2)
-        if self._factors is not None:
-            found = self._factors.screened(flow_w, self.outages, rules.overload_w(2), _NEAR_OUTAGE_LIMIT)
-            if found.overloaded.any():
-                self.outages += found.limits
+        """Add what a solution of `program` shows to be missing. Return False if the solution is final."""
+        network = self._problem.network
+        for kind, search in self._searches.items():
+            flow_w = _flow_per_angle(network) @ columns[: network.bus_count] * POWER_UNIT_W + network.shift_flow_w
+            if (better := search(self.limits[kind], flow_w)) is not None:
+                self.limits[kind] = better
                 return True
-        if self._finds_losses and losses is not None and (missed := losses.missed(_whole(flow_w), rules)).any():
-            self.problem = replace(self.problem, losses=losses.refined(_whole(flow_w), missed))
-            return True
         return False
 
 
-def _solve_angles(problem: Problem, outages: OutageLimits, algorithm: Algorithm) -> tuple[CentralSolution, FloatArray]:
-    """Return the optimum within these limits after outages, and the program's columns."""
-    hard = _AngleProgram(problem, outages, elastic=False, algorithm=algorithm)
+def _given_limits(problem: Problem, outages: OutageLimits) -> list[Limits]:
+    """Return the first rows of each kind, except where rows are given. Kinds with a withdrawal come last."""
+    given: dict[type[Limits], Limits | None] = {OutageLimits: outages, Losses: problem.losses}
+    limits = (given.get(type(one)) or one for one in first_limits(problem.network))
+    return sorted(limits, key=lambda one: one.withdrawal is not None)
+
+
+def _solve_angles(
+    problem: Problem, limits: Sequence[Limits], algorithm: Algorithm
+) -> tuple[CentralSolution, FloatArray]:
+    """Return the optimum within these limits, and the program's columns."""
+    hard = _AngleProgram(problem, limits, elastic=False, algorithm=algorithm)
     try:
         solution = hard.program.solve()
         if hard.largest_shadow_price(solution) <= problem.rules.line_violation_micro_per_mwh:
             return hard.result(solution), solution.columns
     except InfeasibleError:
         pass
-    elastic = _AngleProgram(problem, outages, elastic=True, algorithm=algorithm)
+    elastic = _AngleProgram(problem, limits, elastic=True, algorithm=algorithm)
     solution = elastic.program.solve()
     return elastic.result(solution), solution.columns
 
@@ -126,11 +142,16 @@ def angle_program(problem: Problem, *, elastic: bool, outages: OutageLimits = NO
     """Return the B-theta program of an interval: a balance row for each bus, then a row for each limited branch.
 
     Columns are bus angles, offer steps and links. With `elastic`, each limited branch gets two more columns for its
-    overload, one per direction. Power is in `POWER_UNIT_W`. Limits after `outages` count as further branches. Each zone
-    with losses adds a row, and three columns at the end: its losses, and its violation in each direction.
+    overload, one per direction. Power is in `POWER_UNIT_W`. Limits after `outages`, and the first rows of other kinds,
+    count as further branches. A row with a withdrawal comes at the end, with three columns: its power, and its
+    violation in each direction.
     """
+    return _angle_program(problem, _given_limits(problem, outages), elastic)
+
+
+def _angle_program(problem: Problem, limits: Sequence[Limits], elastic: bool) -> ProgramArrays:
     network, steps = problem.network, problem.steps
-    limited, low_w, high_w = _limited_flows(network, outages)
+    limited, low_w, high_w = _limited_flows(network, [one for one in limits if one.withdrawal is None])
     count = limited.shape[0]
     buses, links, stretched = network.bus_count, len(network.link_ids), count if elastic else 0
     injection = site_matrix(network, steps.bus)
@@ -163,37 +184,38 @@ def angle_program(problem: Problem, *, elastic: bool, outages: OutageLimits = NO
         column_lower=np.concatenate([-angle_bound, np.zeros(steps.count), network.link_min_w / POWER_UNIT_W, slack]),
         column_upper=np.concatenate([angle_bound, width, network.link_max_w / POWER_UNIT_W, free]),
     )
-    return arrays if problem.losses is None else _with_losses(arrays, problem, problem.losses)
+    for one in limits:
+        if (withdrawal := one.withdrawal) is not None:
+            arrays = _with_withdrawal(arrays, problem, one, withdrawal)
+    return arrays
 
 
 def _flow_per_angle(network: DcNetwork) -> sp.csr_matrix:
     return sp.csr_matrix(sp.diags(network.susceptance_w_per_rad / POWER_UNIT_W) @ network.incidence)
 
 
-def _limited_flows(network: DcNetwork, outages: OutageLimits) -> tuple[sp.csr_matrix, IntArray, IntArray]:
+def _limited_flows(network: DcNetwork, limits: Sequence[Limits]) -> tuple[sp.csr_matrix, IntArray, IntArray]:
     """Return the matrix that turns the flows of all branches into the limited flows, and the limits of these."""
     limited, count = np.flatnonzero(_is_limited(network)), network.branch_count
     rows = sp.csr_matrix((np.ones(len(limited)), (np.arange(len(limited)), limited)), (len(limited), count))
-    low_w, high_w = network.flow_min_w[limited], network.flow_max_w[limited]
-    if network.security is None:
-        return rows, low_w, high_w
-    after, rows = network.security[outages.line], sp.csr_matrix(sp.vstack([rows, outages.matrix(count)]))
-    return rows, np.append(low_w, after.flow_min_w), np.append(high_w, after.flow_max_w)
+    bounds = [(network.flow_min_w[limited], network.flow_max_w[limited]), *(one.bounds_w(network) for one in limits)]
+    low_w, high_w = map(np.concatenate, zip(*bounds, strict=True))
+    return sp.csr_matrix(sp.vstack([rows, *(one.matrix(count) for one in limits)])), low_w, high_w
 
 
-def _with_losses(arrays: ProgramArrays, problem: Problem, losses: Losses) -> ProgramArrays:
+def _with_withdrawal(arrays: ProgramArrays, problem: Problem, limits: Limits, withdrawal: Withdrawal) -> ProgramArrays:
     network, penalty = problem.network, problem.rules.line_violation_micro_per_mwh / MICRO
-    (rows, columns), zones, buses = arrays.matrix.shape, len(losses.loss_w), network.bus_count
-    slopes, most = sp.csr_matrix(losses.slopes(network.branch_count)), losses.range_w / POWER_UNIT_W
-    withdrawn = sp.block_diag([sp.csr_matrix(-losses.shares()), sp.csr_matrix((rows - buses, 2 * zones))])
+    (rows, columns), zones, buses = arrays.matrix.shape, len(limits), network.bus_count
+    slopes, most = limits.matrix(network.branch_count), withdrawal.range_w / POWER_UNIT_W
+    withdrawn = sp.block_diag([sp.csr_matrix(-withdrawal.shares), sp.csr_matrix((rows - buses, 2 * zones))])
     own = sp.hstack([-sp.eye(zones), -sp.eye(zones), sp.eye(zones)])
     marginal = sp.hstack([slopes @ _flow_per_angle(network), sp.csr_matrix((zones, columns - buses)), own])
-    limit = (losses.limit_w - slopes @ network.shift_flow_w) / POWER_UNIT_W
+    low, high = ((limit_w - slopes @ network.shift_flow_w) / POWER_UNIT_W for limit_w in limits.bounds_w(network))
     return ProgramArrays(
         cost=np.concatenate([arrays.cost, np.zeros(zones), np.full(2 * zones, penalty)]),
         matrix=sp.csc_matrix(sp.vstack([sp.hstack([arrays.matrix, withdrawn]), marginal])),
-        row_lower=np.append(arrays.row_lower, limit),
-        row_upper=np.append(arrays.row_upper, limit),
+        row_lower=np.append(arrays.row_lower, low),
+        row_upper=np.append(arrays.row_upper, high),
         column_lower=np.concatenate([arrays.column_lower, -most, np.zeros(2 * zones)]),
         column_upper=np.concatenate([arrays.column_upper, most, np.full(2 * zones, np.inf)]),
     )
@@ -211,33 +233,36 @@ def _fixed_w(problem: Problem) -> IntArray:
 class _AngleProgram:
     """The linear program of `angle_program`, loaded into the solver."""
 
-    def __init__(self, problem: Problem, outages: OutageLimits, *, elastic: bool, algorithm: Algorithm) -> None:
-        self._problem, self._outages, self._elastic = problem, outages, elastic
+    def __init__(self, problem: Problem, limits: Sequence[Limits], *, elastic: bool, algorithm: Algorithm) -> None:
+        self._problem, self._limits, self._elastic = problem, limits, elastic
         self._limited = np.flatnonzero(_is_limited(problem.network))
-        buses = problem.network.bus_count
-        self._limit_rows = slice(buses, buses + len(self._limited) + len(outages))
-        self.program = LinearProgram(*angle_program(problem, elastic=elastic, outages=outages), algorithm=algorithm)
+        buses, rows = problem.network.bus_count, sum(len(one) for one in limits if one.withdrawal is None)
+        self._limit_rows = slice(buses, buses + len(self._limited) + rows)
+        self.program = LinearProgram(*_angle_program(problem, limits, elastic), algorithm=algorithm)
 
     def largest_shadow_price(self, solution: Solution) -> float:
         """Return the largest magnitude of a shadow price, in micro-units per MWh."""
         return float(np.abs(solution.duals[self._limit_rows]).max(initial=0.0)) * MICRO
 
     def result(self, solution: Solution) -> CentralSolution:
-        network, steps, losses = self._problem.network, self._problem.steps, self._problem.losses
+        network, steps = self._problem.network, self._problem.steps
         buses, links, limited = network.bus_count, len(network.link_ids), self._limited
         ceiling, power_w = self._problem.rules.line_violation_micro_per_mwh, solution.columns * POWER_UNIT_W
-        mu = np.clip(solution.duals[self._limit_rows] * MICRO, -ceiling, ceiling)
-        stretch_w = power_w[buses + steps.count + links :][: 2 * len(mu)]
-        excess_w = stretch_w.reshape(2, -1).sum(axis=0) if self._elastic else np.zeros_like(mu)
+        mu, rows = np.clip(solution.duals[buses:] * MICRO, -ceiling, ceiling), self._limit_rows.stop - buses
+        stretch_w, rest_w = np.split(power_w[buses + steps.count + links :], [2 * rows * self._elastic])
+        excess_w = stretch_w.reshape(2, -1).sum(axis=0) if self._elastic else np.zeros(rows)
         shadow, violation = np.zeros(network.branch_count), np.zeros(network.branch_count)
         shadow[limited], violation[limited] = mu[: len(limited)], excess_w[: len(limited)]
-        after = to_fixed(mu[len(limited) :], PRICE_BITS), _whole(excess_w[len(limited) :])
-        if losses is not None:
-            loss_price = to_fixed(
-                np.clip(solution.duals[self._limit_rows.stop :] * MICRO, -ceiling, ceiling), PRICE_BITS
-            )
-            loss_w, short_w, over_w = _whole(power_w[-3 * len(loss_price) :]).reshape(3, -1)
-            losses = replace(losses, loss_w=loss_w, shadow_price=loss_price, violation_w=short_w + over_w)
+        solved, first = [], len(limited)
+        for one in self._limits:
+            own, first = slice(first, first + len(one)), first + len(one)
+            if one.withdrawal is None:
+                solved.append(one.solved(to_fixed(mu[own], PRICE_BITS), _whole(excess_w[own])))
+                continue
+            withdrawn_w, short_w, over_w = _whole(rest_w[: 3 * len(one)]).reshape(3, -1)
+            solved.append(one.solved(to_fixed(mu[own], PRICE_BITS), short_w + over_w, withdrawn_w))
+            rest_w = rest_w[3 * len(one) :]
+        outages, losses, others = by_field(solved)
         _, references = np.unique(network.components, return_index=True)
         return CentralSolution(
             accepted_w=power_w[buses : buses + steps.count],
@@ -247,8 +272,9 @@ class _AngleProgram:
             violation_w=violation,
             objective_micro_per_h=solution.objective * POWER_UNIT_W + steps.offset_micro_per_h,
             seconds=0.0,
-            outages=replace(self._outages, shadow_price=after[0], violation_w=after[1]),
+            outages=outages,
             losses=losses,
+            others=others,
         )
 
 
@@ -261,11 +287,11 @@ def solve_central_flowgates(problem: Problem, seed: bytes = b"") -> CentralSolut
     """Solve the flowgate program of the whole network, adding the limits of overloaded lines until all limits hold.
 
     Every round adds at least one line, so the loop terminates. Raises SolverError after `MAXIMUM_ROUNDS`. A network
-    with outages or losses is passed on to `solve_central`.
+    with other kinds of limits is passed on to `solve_central`.
     """
     started = time.perf_counter()
     network, steps = problem.network, problem.steps
-    if network.security is not None or network.resistance is not None:
+    if first_limits(network):
         return solve_central(problem)
     transfer = PowerTransferFactors(network)
     step_count, link_count = steps.count, len(network.link_ids)
@@ -372,7 +398,8 @@ def rounded_clearing(problem: Problem, solution: CentralSolution) -> Clearing:
     accepted = rounded_balanced(solution.accepted_w, np.zeros_like(steps.width_w), steps.width_w, group, target, slack)
     transfer = PowerTransferFactors(network)
     shadow_price, violation_w = to_fixed(solution.shadow_price, PRICE_BITS), _whole(solution.violation_w)
-    partial = Clearing(accepted, target, target, shadow_price, link_w, violation_w, solution.outages, solution.losses)
+    limits = solution.outages, solution.losses, solution.others
+    partial = Clearing(accepted, target, target, shadow_price, link_w, violation_w, *limits)
     angles = transfer.angles_rad(partial.injection_w(problem).astype(np.float64))
     prices = _consistent_prices(problem, transfer, solution, from_fixed(partial.added_price(), PRICE_BITS))
     return replace(partial, angle=to_fixed(angles, ANGLE_BITS), price=to_fixed(prices, PRICE_BITS))

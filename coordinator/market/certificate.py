@@ -12,8 +12,8 @@
 5. price       every LMP equals the energy price plus the sum of shadow price * sensitivity, within `price_tolerance`;
 6. gap         the welfare gap is within the tolerance of the market rules.
 
-If the market survives outages or produces losses, the modules `outages` and `losses` add their checks and terms. Two of
-these checks need the inverse of the network's matrix, and so use floating point: that the factors of outages are true,
+Each further kind of limit, such as outages and losses, adds its own checks and terms (see `limits`). Two checks of
+outages need the inverse of the network's matrix, and so use floating point: that the factors are true,
 and that the clearing lists every limit that matters.
 
 The gap is a sum of terms that are never negative, except for rounding (weak duality; Neumaier and Shcherbina, "Safe
@@ -45,12 +45,10 @@ from dataclasses import dataclass, field, replace
 import numpy as np
 import scipy.sparse as sp
 
-from coordinator.market.clearing import Clearing, Problem
+from coordinator.market.clearing import Clearing, Problem, first_limits
 from coordinator.market.errors import CertificateError, FixedPointRangeError
 from coordinator.market.fixed_point import ANGLE_BITS, PRICE_BITS, WideArray, dot, exact_sum, multiply, widened
-from coordinator.market.losses import LineEnds
 from coordinator.market.offers import MICRO, Objective, StepKind
-from coordinator.market.outages import OutageFactors
 from coordinator.market.sites import converted_steps, price_at_sites, rounding_w
 from topology.arrays import IntArray
 from topology.dc import UNLIMITED_W
@@ -128,11 +126,13 @@ def verify(problem: Problem, clearing: Clearing) -> Certificate:
     _check_balance(problem, clearing)
     injection_w = clearing.injection_w(problem)
     certificate = certify_region(problem, clearing, TieTerms.none(), injection_w, clearing.added_price())
-    more = _link_terms(problem, clearing).total() + _outage_gap(problem, clearing) + _loss_gap(problem, clearing)
-    penalty = exact_sum(clearing.outages.violation_w) * problem.rules.line_violation_micro_per_mwh
+    more = _link_terms(problem, clearing).total() + _gap_of_limits(problem, clearing)
+    bounds = clearing.outages, *clearing.others
+    violation_w = sum(exact_sum(one.violation_w) for one in bounds)
+    penalty = violation_w * problem.rules.line_violation_micro_per_mwh
     objective = Objective(certificate.objective.exact + penalty)
     certificate = replace(certificate, objective=objective, gap_exact=certificate.gap_exact + more)
-    steps, announced = problem.steps, (clearing.price, clearing.shadow_price, clearing.outages.shadow_price)
+    steps, announced = problem.steps, (clearing.price, clearing.shadow_price, *(one.shadow_price for one in bounds))
     dearest = highest_price_micro_per_mwh(steps.price_micro_per_mwh, steps.width_w, clearing.accepted_w, *announced)
     tolerance = problem.rules.gap_tolerance_micro_per_h(certificate.objective_micro_per_h, dearest)
     if certificate.gap_micro_per_h > tolerance:
@@ -140,23 +140,10 @@ def verify(problem: Problem, clearing: Clearing) -> Certificate:
     return certificate
 
 
-def _outage_gap(problem: Problem, clearing: Clearing) -> int:
-    network, limits = problem.network, clearing.outages
-    if network.security is None:
-        return 0
-    factors, flow_w, labels = OutageFactors.of(network), clearing.flow_w(network), network.branch_labels
-    factors.check(limits, labels)
-    gap = limits.certified_gap(flow_w, factors.security, labels, problem.rules)
-    lacking = factors.screened(flow_w.astype(np.float64), limits, problem.rules.tolerance_w).limits
-    if len(lacking):
-        raise CertificateError("limit", lacking.label(0, labels), "carries more than its emergency rating")
-    return gap
-
-
-def _loss_gap(problem: Problem, clearing: Clearing) -> int:
-    if clearing.losses is None:
-        return 0
-    return clearing.losses.certified_gap(clearing.flow_w(problem.network), clearing.price, problem.rules)
+def _gap_of_limits(problem: Problem, clearing: Clearing) -> int:
+    network, stated = problem.network, {type(one): one for one in clearing.limits}
+    limits, flow_w = [stated.get(type(one), one) for one in first_limits(network)], clearing.flow_w(network)
+    return sum(one.verified_gap(network, flow_w, clearing.price, problem.rules) for one in limits)
 
 
 def certify_region(
@@ -166,7 +153,7 @@ def certify_region(
 
     This function skips the component balances and the total gap, because anyone can check those with public data.
     `injection_w` is the net injection at each of the region's buses, including links. `added_price` is the shadow
-    price that outages and losses put on each branch; the caller adds their terms to the gap. Raises CertificateError.
+    price that other limits put on each branch; the caller adds their terms to the gap. Raises CertificateError.
     """
     network, steps, rules = problem.network, problem.steps, problem.rules
     _check_range(problem, clearing)
@@ -247,10 +234,9 @@ def _check_shapes(problem: Problem, clearing: Clearing) -> None:
     lines = np.append(clearing.outages.line, clearing.outages.outage)
     if ((lines < 0) | (lines >= (0 if network.security is None else network.branch_count))).any():
         raise CertificateError("shape", "outages", "a limit names an outage that the problem does not have")
-    ends = None if network.resistance is None else LineEnds.of(network)
-    stated = None if clearing.losses is None else clearing.losses.ends
-    if (ends is None) != (stated is None) or not all(map(np.array_equal, ends or (), stated or ())):
-        raise CertificateError("shape", "losses", "the lines and resistances are not those of the problem")
+    first, stated = first_limits(network), [type(one) for one in clearing.limits]
+    if len({*stated}) < len(stated) or not {type(one) for one in first if one} <= {*stated} <= {*map(type, first)}:
+        raise CertificateError("shape", "limits", "its resistances or kinds of limits are not those of the problem")
 
 
 def _check_range(problem: Problem, clearing: Clearing) -> None:

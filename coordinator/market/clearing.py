@@ -2,18 +2,41 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from dataclasses import dataclass
 
 import numpy as np
 
 from coordinator.market.errors import RoundingError
 from coordinator.market.fixed_point import multiply
+from coordinator.market.limits import LimitResult, Limits, limit_results
 from coordinator.market.losses import Losses
 from coordinator.market.offers import MarketRules, StepTable
 from coordinator.market.outages import NO_OUTAGE_LIMITS, OutageLimits
 from coordinator.market.sites import injection_at_buses
 from topology.arrays import FloatArray, IntArray
 from topology.dc import DcNetwork
+
+KINDS: list[type[Limits]] = [OutageLimits, Losses]
+"""Every kind of limit, in the order in which a clearing looks for missing rows."""
+
+
+def first_limits(network: DcNetwork) -> tuple[Limits, ...]:
+    """Return the first rows of each kind of limit that a network has."""
+    return tuple(found for kind in KINDS if (found := kind.first(network)) is not None)
+
+
+def by_field(limits: Iterable[Limits]) -> tuple[OutageLimits, Losses | None, tuple[Limits, ...]]:
+    """Return limits as the fields `outages`, `losses` and `others` of a `Clearing`."""
+    outages, losses, others = NO_OUTAGE_LIMITS, None, []
+    for one in limits:
+        if isinstance(one, OutageLimits):
+            outages = one
+        elif isinstance(one, Losses):
+            losses = one
+        else:
+            others.append(one)
+    return outages, losses, tuple(others)
 
 
 @dataclass(frozen=True)
@@ -42,6 +65,7 @@ class Clearing:
     * violation_w    per branch: how far the flow exceeds its limit (`MarketRules` says when this is allowed)
     * outages        the limits after outages that the clearing needed, with their shadow prices
     * losses         the rows for losses, and the losses of each zone
+    * others         the rows of every further kind of limit
 
     LMP = energy price of the bus's AC component + sum over branches of shadow price * sensitivity. The sensitivity is
     the flow on the branch per W injected at the bus. The shadow price includes the branch's `added_price`.
@@ -55,6 +79,12 @@ class Clearing:
     violation_w: IntArray
     outages: OutageLimits = NO_OUTAGE_LIMITS
     losses: Losses | None = None
+    others: tuple[Limits, ...] = ()
+
+    @property
+    def limits(self) -> tuple[Limits, ...]:
+        """The kinds of limits that have rows."""
+        return tuple(one for one in (self.outages, *self.others, self.losses) if one)
 
     @property
     def loss_w(self) -> IntArray:
@@ -62,9 +92,9 @@ class Clearing:
         return np.zeros_like(self.price) if self.losses is None else self.losses.bus_w
 
     def added_price(self) -> IntArray:
-        """Return the shadow price that outages and losses put on the flow of each branch of a whole network."""
+        """Return the shadow price that `limits` put on the flow of each branch of a whole network."""
         count = len(self.shadow_price)
-        return self.outages.line_price(count) + (0 if self.losses is None else self.losses.line_price(count))
+        return sum((one.line_price(count) for one in self.limits), np.zeros(count, dtype=np.int64))
 
     def flow_w(self, network: DcNetwork) -> IntArray:
         """Return the flow on each branch."""
@@ -77,6 +107,21 @@ class Clearing:
         np.subtract.at(injection, problem.network.link_from, self.link_w)
         np.add.at(injection, problem.network.link_to, self.link_w)
         return injection if self.losses is None else injection - self.losses.bus_w
+
+
+def limits_of(network: DcNetwork, clearing: Clearing) -> tuple[LimitResult, ...]:
+    """Return the limits of every kind that bind or are exceeded in the clearing of a whole network."""
+    flow_w = clearing.flow_w(network)
+    return results_of_limits(network, flow_w, clearing.shadow_price, clearing.violation_w, clearing.limits)
+
+
+def results_of_limits(
+    network: DcNetwork, flow_w: IntArray, shadow_price: IntArray, violation_w: IntArray, limits: Iterable[Limits]
+) -> tuple[LimitResult, ...]:
+    """Like `limits_of`, given the flow, the shadow price and the violation of each line. A line is named by its id."""
+    ratings = network.flow_min_w, network.flow_max_w
+    lines = limit_results(lambda line: ("line", network.branch_ids[line]), flow_w, ratings, shadow_price, violation_w)
+    return (*lines, *(found for one in limits for found in one.results(network, flow_w)))
 
 
 def rounded_balanced(

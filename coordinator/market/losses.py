@@ -15,6 +15,7 @@ passes converge. Equally good dispatches could still alternate forever, so the t
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import dataclass, replace
 from functools import cached_property
 from typing import NamedTuple
@@ -23,15 +24,14 @@ import numpy as np
 
 from coordinator.market.errors import CertificateError
 from coordinator.market.fixed_point import (
-    FACTOR_BITS,
     PRICE_BITS,
     dot,
     exact_sum,
-    from_fixed,
     multiply,
     rounded_price_allowance,
     scaled,
 )
+from coordinator.market.limits import Bounds, LimitResult, Limits, Terms, Withdrawal
 from coordinator.market.offers import MarketRules
 from topology.arrays import BoolArray, FloatArray, IntArray
 from topology.dc import DcNetwork, PowerTransferFactors
@@ -60,7 +60,7 @@ class LineEnds(NamedTuple):
 
 
 @dataclass(frozen=True)
-class Losses:
+class Losses(Limits):
     """The rows for losses, and their outcome.
 
     `zone` has an entry for each bus. Two arrays have one for each line end: the slopes belong to the flows `around_w`,
@@ -84,6 +84,47 @@ class Losses:
         """Return the rows of the first pass, which has no losses."""
         per_end, per_zone = np.zeros_like(ends.line), np.zeros(int(zone.max()) + 1, dtype=np.int64)
         return Losses(ends, zone, per_end, per_end, *[per_zone] * 5)
+
+    @classmethod
+    def first(cls, network: DcNetwork) -> Losses | None:
+        return None if network.resistance is None else cls.none_yet(LineEnds.of(network), network.components)
+
+    @classmethod
+    def search(cls, _network: DcNetwork, rules: MarketRules) -> Callable[[Losses, FloatArray], Losses | None]:
+        return lambda known, flow_w: known.following(np.rint(flow_w).astype(np.int64), rules)
+
+    def following(self, flow_w: IntArray, rules: MarketRules, *, moves_slopes: bool = True) -> Losses | None:
+        """Return the rows of the next pass, or None if every zone produces its losses at these flows."""
+        # The certificate has slightly different flows, which must not push the losses out of their tolerance.
+        missed = self.missed(flow_w, replace(rules, tolerance_w=rules.tolerance_w // 2))
+        return self.refined(flow_w, missed, moves_slopes=moves_slopes) if missed.any() else None
+
+    @property
+    def terms(self) -> Terms:
+        return Terms(self.zone_of_end, self.ends.line, self.slope)
+
+    @property
+    def withdrawal(self) -> Withdrawal:
+        return Withdrawal(self.shares(), self.range_w)
+
+    def bounds_w(self, _network: DcNetwork) -> Bounds:
+        return self.limit_w, self.limit_w
+
+    def solved(self, shadow_price: IntArray, violation_w: IntArray, withdrawn_w: IntArray | None = None) -> Losses:
+        loss_w = self.loss_w if withdrawn_w is None else withdrawn_w
+        return replace(self, loss_w=loss_w, shadow_price=shadow_price, violation_w=violation_w)
+
+    def name(self, row: int, _network: DcNetwork) -> tuple[str, str]:
+        return "losses", f"loss zone {row}"
+
+    def results(self, network: DcNetwork, flow_w: IntArray) -> list[LimitResult]:
+        """Return the zones that cannot produce their losses. The other rows are equations, and restrict nobody."""
+        return [one for one in super().results(network, flow_w) if one.overload_w]
+
+    def verified_gap(self, network: DcNetwork, flow_w: IntArray, price: IntArray, rules: MarketRules) -> int:
+        if not all(map(np.array_equal, LineEnds.of(network), self.ends)):
+            raise CertificateError("shape", "losses", "the lines and resistances are not those of the problem")
+        return self.certified_gap(flow_w, price, rules)
 
     @cached_property
     def zone_of_end(self) -> IntArray:
@@ -117,13 +158,11 @@ class Losses:
         return multiply(slope, end_flow_w).scattered(self.zone_of_end, len(self.loss_w)).rounded()
 
     def _asked_w(self, flow_w: IntArray) -> IntArray:
-        return self._marginal_w(self.slope, flow_w[self.ends.line]) - self.limit_w
+        return self.values(flow_w) - self.limit_w
 
     def slopes(self, line_count: int) -> FloatArray:
         """Return the marginal losses of each zone for each line's flow; shape (zones, lines)."""
-        slopes = np.zeros((len(self.loss_w), line_count))
-        np.add.at(slopes, (self.zone_of_end, self.ends.line), from_fixed(self.slope, FACTOR_BITS))
-        return slopes
+        return self.matrix(line_count).toarray()
 
     def shares(self) -> FloatArray:
         """Return each bus's share in the losses of each zone; shape (buses, zones)."""
@@ -174,10 +213,6 @@ class Losses:
         """Return the part of each LMP that pays for marginal losses, in fixed point. It is 0 at reference buses."""
         pull = network.susceptance_w_per_rad * self.line_price(network.branch_count).astype(np.float64)
         return transfer.solve(np.asarray(network.incidence.T @ pull))
-
-    def line_price(self, line_count: int) -> IntArray:
-        """Return the shadow price that the rows put on each line's flow."""
-        return _sums(self.ends.line, multiply(self.slope, self.shadow_price[self.zone_of_end]).rounded(), line_count)
 
     def surplus_exact(self) -> int:
         """Return what prices collect for marginal losses beyond the cost of the losses, in W * fixed-point price."""

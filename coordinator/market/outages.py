@@ -12,29 +12,23 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, fields, replace
+from functools import partial
 from typing import NamedTuple
 
 import numpy as np
 import scipy.sparse as sp
 
 from coordinator.market.errors import CertificateError
-from coordinator.market.fixed_point import (
-    FACTOR_BITS,
-    PRICE_BITS,
-    dot,
-    exact_sum,
-    from_fixed,
-    multiply,
-    rounded_price_allowance,
-    to_fixed,
-)
+from coordinator.market.fixed_point import FACTOR_BITS, from_fixed, multiply, to_fixed
+from coordinator.market.limits import Bounds, Limits, Terms, refuse_first
 from coordinator.market.offers import MarketRules
 from topology.arrays import BoolArray, FloatArray, IntArray
-from topology.dc import UNLIMITED_W, DcNetwork, PowerTransferFactors, Security, splitting_branches
+from topology.dc import DcNetwork, PowerTransferFactors, Security, splitting_branches
 
 FACTOR_TOLERANCE = 2.0**-24
 """How far a stated factor may be from a computed one. On 1 GW, this is 60 W."""
 _NO_EFFECT = 2.0**-30
+_NEAR_LIMIT = 0.05
 _WORST_OUTAGES = 3
 """How many outages of a line become limits at once. More save rounds; fewer keep more lines private."""
 _BLOCK_ENTRIES, _KEPT_ENTRIES = 1 << 21, 1 << 25
@@ -42,7 +36,7 @@ _BLOCK_ENTRIES, _KEPT_ENTRIES = 1 << 21, 1 << 25
 
 
 @dataclass(frozen=True)
-class OutageLimits:
+class OutageLimits(Limits):
     """A table of limits on `flow[line] + factor * flow[outage]`. Factors are in 2**-40.
 
     `line` and `outage` are positions in a list of lines: the branches of a network, or the flowgates of a coupling.
@@ -54,14 +48,49 @@ class OutageLimits:
     factor: IntArray
     shadow_price: IntArray
     violation_w: IntArray
+    _OVERLOADED = "carries more than its emergency rating"
 
     @staticmethod
     def of(line: IntArray, outage: IntArray, factor: IntArray) -> OutageLimits:
         """Return limits without prices and violations."""
         return OutageLimits(line, outage, factor, np.zeros_like(line), np.zeros_like(line))
 
-    def __len__(self) -> int:
-        return len(self.line)
+    @classmethod
+    def first(cls, network: DcNetwork) -> OutageLimits | None:
+        return None if network.security is None else NO_OUTAGE_LIMITS
+
+    @classmethod
+    def search(
+        cls, network: DcNetwork, rules: MarketRules
+    ) -> Callable[[OutageLimits, FloatArray], OutageLimits | None]:
+        factors = OutageFactors.of(network)
+
+        def more(known: OutageLimits, flow_w: FloatArray) -> OutageLimits | None:
+            found = factors.screened(flow_w, known, min(rules.overload_w(2), rules.tolerance_w // 2), _NEAR_LIMIT)
+            return known + found.limits if found.overloaded.any() else None
+
+        return more
+
+    @property
+    def terms(self) -> Terms:
+        weight = np.append(np.full(len(self), 1 << FACTOR_BITS), self.factor)
+        return Terms(np.tile(np.arange(len(self)), 2), np.append(self.line, self.outage), weight)
+
+    def bounds_w(self, network: DcNetwork) -> Bounds:
+        assert network.security is not None, "only a secure network has outages"
+        return network.security.flow_min_w[self.line], network.security.flow_max_w[self.line]
+
+    def name(self, row: int, network: DcNetwork) -> tuple[str, str]:
+        return "outage", f"branch {self.label(row, network.branch_ids)}"
+
+    def verified_gap(self, network: DcNetwork, flow_w: IntArray, _price: IntArray, rules: MarketRules) -> int:
+        factors, labels = OutageFactors.of(network), network.branch_labels
+        factors.check(self, labels)
+        gap = self.certified_gap(flow_w, factors.security, labels, rules)
+        lacking = factors.screened(flow_w.astype(np.float64), self, rules.tolerance_w).limits
+        if len(lacking):
+            raise CertificateError("limit", lacking.label(0, labels), self._OVERLOADED)
+        return gap
 
     def __add__(self, other: OutageLimits) -> OutageLimits:
         return OutageLimits(*(np.append(getattr(self, one.name), getattr(other, one.name)) for one in fields(self)))
@@ -74,18 +103,6 @@ class OutageLimits:
         factor = self.factor if values.ndim == 1 else self.factor[:, None]
         return np.asarray(values[self.line] + multiply(factor, values[self.outage]).rounded())
 
-    def matrix(self, line_count: int) -> sp.csr_matrix:
-        """Return the matrix that turns the flows of all lines into the limited flows."""
-        rows, values = np.arange(len(self)), np.append(np.ones(len(self)), from_fixed(self.factor, FACTOR_BITS))
-        return sp.csr_matrix((values, (np.tile(rows, 2), np.append(self.line, self.outage))), (len(self), line_count))
-
-    def line_price(self, line_count: int) -> IntArray:
-        """Return the shadow price that these limits put on each line's flow in the intact grid."""
-        price = np.zeros(line_count, dtype=np.int64)
-        np.add.at(price, self.line, self.shadow_price)
-        np.add.at(price, self.outage, multiply(self.factor * (self.shadow_price != 0), self.shadow_price).rounded())
-        return price
-
     def on_lines(self, lines: IntArray) -> OutageLimits:
         """Return the limits in a network that has only these lines, in ascending order."""
         kept = self[np.isin(self.line, lines) & np.isin(self.outage, lines)]
@@ -97,22 +114,9 @@ class OutageLimits:
 
     def certified_gap(self, flow_w: IntArray, security: Security, labels: Sequence[str], rules: MarketRules) -> int:
         """Check these limits in integers, and return their part of the welfare gap. Raises CertificateError."""
-        low_w, high_w, after_w = security.flow_min_w[self.line], security.flow_max_w[self.line], self.combined(flow_w)
-        mu, ceiling = self.shadow_price, rules.line_violation_micro_per_mwh << PRICE_BITS
-        limit_w = np.where(mu > 0, low_w, high_w)
-        excess_w = np.maximum(after_w - high_w, low_w - after_w) - self.violation_w
-        for check, is_wrong, problem in (
-            ("range", ~security.can_fail[self.outage] | (self.line == self.outage), "is no limit of this market"),
-            ("range", self.violation_w < 0, "its published violation is negative"),
-            ("limit", excess_w > rules.tolerance_w, "carries more than its emergency rating"),
-            ("gap", (mu != 0) & (np.abs(limit_w) >= UNLIMITED_W), "has a shadow price but no limit in that direction"),
-            ("gap", np.abs(mu) > ceiling, "its shadow price exceeds the line violation price"),
-        ):
-            for limit in np.flatnonzero(is_wrong)[:1]:
-                raise CertificateError(check, self.label(int(limit), labels), problem)
-        price = self.line_price(len(flow_w))
-        slack = dot(price, flow_w) - dot(mu, np.where(mu != 0, limit_w, 0))
-        return slack + ceiling * exact_sum(self.violation_w) + rounded_price_allowance(price)
+        label, is_foreign = partial(self.label, labels=labels), ~security.can_fail[self.outage]
+        refuse_first("range", is_foreign | (self.line == self.outage), label, "is no limit of this market")
+        return self.gap_of_rows(flow_w, (security.flow_min_w[self.line], security.flow_max_w[self.line]), label, rules)
 
 
 NO_OUTAGE_LIMITS = OutageLimits.of(*np.zeros((3, 0), dtype=np.int64))

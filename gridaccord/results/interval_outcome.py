@@ -19,11 +19,11 @@ from coordinator.interval.party.dispatch import offered
 from coordinator.interval.statements.grids import AS_AT_GENESIS, GridSummary
 from coordinator.interval.statements.schedules import Curve
 from coordinator.interval.statements.topics import Interval
-from coordinator.market.alone import ClearedAlone, clear_alone
 from coordinator.market.coupling.agreement import PublicOutcome
 from coordinator.market.coupling.rows.own_losses import first_losses, joined_losses
 from coordinator.market.coupling.session import outage_limits
 from coordinator.market.coupling.wire import integers
+from coordinator.market.direct.alone import ClearedAlone, clear_alone
 from coordinator.market.fixed_point import PRICE_BITS
 from coordinator.market.losses import LineEnds, Losses
 from coordinator.market.offers import MICRO, MarketRules
@@ -203,7 +203,7 @@ class GridStudy:
     def _agreed_shadow_prices(self, public: PublicOutcome) -> FloatArray:
         shadow = np.zeros(self.grid.network.branch_count)
         for gate, value in zip(public.flowgates, public.shadow_price.tolist(), strict=True):
-            if not gate.is_for_losses:
+            if gate.is_line:
                 shadow[self._branch[gate.branch]] = per_mwh(value)
         return shadow
 

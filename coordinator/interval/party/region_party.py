@@ -18,11 +18,11 @@ from coordinator.interval.party.fallback import fixed_injection_w
 from coordinator.interval.statements.decisions import Agreed, Blamed, Committed, Computed, HubMessage, NextRound
 from coordinator.interval.statements.schedules import Curve, Schedule
 from coordinator.interval.statements.topics import Interval, Step, Topic
-from coordinator.market.alone import clear_alone
 from coordinator.market.clearing import Clearing
 from coordinator.market.coupling.interval_state import PublicationWindow
 from coordinator.market.coupling.public import PublicNetwork
 from coordinator.market.coupling.region import OfferingRegion, RegionAgent
+from coordinator.market.direct.alone import clear_alone
 from coordinator.market.errors import CertificateError, OfferError, ProtocolError, SolverError
 from coordinator.market.fixed_point import PRICE_BITS
 from coordinator.market.offers import MarketRules

@@ -87,12 +87,17 @@ class ActiveFlowgate:
         return self.range_w is not None
 
     @property
+    def is_line(self) -> bool:
+        """False for a weighted sum of lines."""
+        return not self.is_for_losses
+
+    @property
     def name(self) -> str:
         """The flowgate's name, which does not depend on how the grid is divided into regions.
 
         A hash of this name is used to break ties between equally good prices (see `price_rule`).
         """
-        return self.branch if self.is_for_losses else f"branch/{self.branch}"
+        return f"branch/{self.branch}" if self.is_line else self.branch
 
 
 class LossZone(NamedTuple):
@@ -122,7 +127,10 @@ def topology_id(equivalents: Sequence[bytes]) -> bytes:
 class PublicNetwork:
     """The interconnection with its boundary impedance, as every participant derives it."""
 
-    def __init__(self, interconnection: Interconnection, equivalents: Sequence[bytes]) -> None:
+    def __init__(
+        self, interconnection: Interconnection, equivalents: Sequence[bytes], groups: Collection[int] = ()
+    ) -> None:
+        """`groups` are the numbers of the members that stand for several regions. They have all of their loss zones."""
         self.interconnection = interconnection
         self.equivalents = tuple(equivalents)
         parsed = [parse(pb.BoundaryEquivalent, data, region) for region, data in enumerate(equivalents)]
@@ -134,7 +142,7 @@ class PublicNetwork:
         laplacians = [from_fine(laplacian) for laplacian in self.laplacians_fine]
         self.impedance = BoundaryImpedance(interconnection, laplacians, internal)
         self.link_ends = _link_ends(interconnection, self.impedance, parsed)
-        self.loss_zones = _loss_zones(interconnection, self.impedance, parsed)
+        self.loss_zones = _loss_zones(interconnection, self.impedance, parsed, groups)
         parts = zip(interconnection.offsets, (np.unique(one, return_inverse=True)[1] for one in internal), strict=False)
         self.part_of_boundary: IntArray = np.concatenate([first + part for first, part in parts])
         """For each boundary bus, a number that it shares with those that its region's own lines connect it to."""
@@ -211,17 +219,31 @@ class PublicNetwork:
         return public.tie_security.without_outages(splitting_lines(part[public.tie_from], part[public.tie_to]))
 
     def angle_row(self, gate: ActiveFlowgate) -> FloatArray:
-        """Return how a line's flow changes with the angle at each boundary bus, in W/rad."""
+        """Return how a flowgate's flow changes with the angle at each boundary bus, in W/rad."""
         public, row = self.interconnection, np.zeros(len(self.interconnection.boundary_ids))
         if gate.owner == TIE:
             ends = [public.tie_from[gate.line], public.tie_to[gate.line]]
             row[ends] = public.tie_susceptance_w_per_rad[gate.line] * np.array([1.0, -1.0])
-        else:
-            row[public.boundary_of(gate.owner)] = from_fine(gate.published_row_fine)
+            return row
+        if len(gate.tie_slope):
+            pull = from_fixed(gate.tie_slope, FACTOR_BITS) * public.tie_susceptance_w_per_rad
+            np.add.at(row, public.tie_from, pull)
+            np.subtract.at(row, public.tie_to, pull)
+        row[public.boundary_of(gate.owner)] += from_fine(gate.published_row_fine)
         return row
+
+    def _with_row(self, gate: ActiveFlowgate) -> ActiveFlowgate:
+        """Return a weighted sum of flows with its `row` and its `base_fine`."""
+        row, of_ties = self.impedance.solve(slice(None), self.angle_row(gate)), from_fixed(gate.tie_slope, FACTOR_BITS)
+        base_w = float(row @ self.shift_injection_w + of_ties @ self.interconnection.tie_shift_flow_w)
+        return replace(gate, row=row, base_fine=fine(base_w))
 
     def loss_flowgate(self, message: pb.LossRow) -> ActiveFlowgate:
         """Return a zone's row for losses as a flowgate. An empty message gives an empty row. Raises ProtocolError."""
+        return self._with_row(self.stated_losses(message))
+
+    def stated_losses(self, message: pb.LossRow) -> ActiveFlowgate:
+        """Like `loss_flowgate`, but without `row` and `base_fine`. A tree needs neither."""
         public, region = self.interconnection, self.loss_zones[message.zone].region
         block, owner = public.boundary_of(region), public.boundary_region
         published = integers(message.row_fine or [0] * (block.stop - block.start), region)
@@ -232,15 +254,8 @@ class PublicNetwork:
         in_range = largest(published) < LAPLACIAN_LIMIT_FINE and largest(slope) < _SLOPE_LIMIT
         in_range = in_range and max(abs(message.limit_w), message.range_w) < _LOSS_LIMIT_W
         expect(in_range, region, "a row for losses is out of range")
-        of_ties = from_fixed(slope, FACTOR_BITS)
-        sent, pull = np.zeros(len(owner)), of_ties * public.tie_susceptance_w_per_rad
-        np.add.at(sent, public.tie_from, pull)
-        np.subtract.at(sent, public.tie_to, pull)
-        sent[block] += from_fine(published)
-        row = self.impedance.solve(slice(None), sent)
-        base = fine(float(row @ self.shift_injection_w + of_ties @ public.tie_shift_flow_w))
         name, limit_w = f"{LOSS_ROW}{message.zone}", message.limit_w
-        gate = ActiveFlowgate(region, name, -1, row, limit_w, limit_w, base, published)
+        gate = ActiveFlowgate(region, name, -1, np.zeros(0), limit_w, limit_w, 0, published)
         return replace(gate, range_w=message.range_w, tie_slope=slope)
 
     def region_flowgate(self, message: pb.Flowgate) -> ActiveFlowgate:
@@ -379,10 +394,16 @@ def outage_content(emergency_min_w: int, emergency_max_w: int) -> bytes:
 
 
 def _loss_zones(
-    interconnection: Interconnection, impedance: BoundaryImpedance, parsed: Sequence[pb.BoundaryEquivalent]
+    interconnection: Interconnection,
+    impedance: BoundaryImpedance,
+    parsed: Sequence[pb.BoundaryEquivalent],
+    groups: Collection[int],
 ) -> tuple[LossZone, ...]:
     zones = []
     for region, message in enumerate(parsed):
+        if region in groups:
+            zones += [LossZone(region, -1, -1)] * len(message.loss_bus)
+            continue
         _, first = np.unique(integers(message.internal_component), return_index=True)
         components = [] if interconnection.tie_resistance is None else first.tolist()
         expect(len(message.loss_bus) == len(components), region, "it disagrees about the zones with losses")

@@ -194,7 +194,7 @@ class CouplingSession:
             gate_closure_seconds=closure.seconds,
             traffic=traffic,
             disclosed_share=agreement.published_steps / max(1, offers),
-            active_flowgates=len(public.flowgates) - len(self.public.loss_zones),
+            active_flowgates=sum(gate.is_line for gate in public.flowgates),
             new_flowgates=len(public.flowgates) - flowgates_before,
             clearings=clearings,
             certificates=tuple(region.certificate for region in self.regions),
@@ -295,5 +295,5 @@ def outage_limits(network: DcNetwork, public: PublicOutcome) -> OutageLimits:
     if not len(public.outages):
         return public.outages
     position = {branch: place for place, branch in enumerate(network.branch_ids)}
-    branch = np.array([-1 if gate.is_for_losses else position[gate.branch] for gate in public.flowgates])
+    branch = np.array([position[gate.branch] if gate.is_line else -1 for gate in public.flowgates])
     return replace(public.outages, line=branch[public.outages.line], outage=branch[public.outages.outage])

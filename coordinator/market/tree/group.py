@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 
 import numpy as np
 import scipy.sparse as sp
@@ -26,7 +26,8 @@ class MemberGroup(GroupHub):
     def __init__(self, network: GroupNetwork, place: int, rules: MarketRules, asset: str) -> None:
         super().__init__(network, rules, asset)
         self.outline, self._scope = network.outline, pb.Scope(carrier="electricity", asset=asset, region=place)
-        self._by_injection = network.reduction.bus_factors(np.eye(len(network.boundary)))
+        to_boundary = network.reduction.bus_factors(np.eye(len(network.boundary)))
+        self._by_injection = np.vstack([to_boundary, np.zeros((self._sums, network.size))])
         """The effect of 1 W at each of the members' boundary buses on each row of the group's submission."""
 
     def boundary_equivalent(self) -> bytes:
@@ -70,6 +71,9 @@ class MemberGroup(GroupHub):
         """Return the pool as seen from the group's boundary. Steps with equal prices and factors become one step."""
         pool, size, buses = self._pooled, self.network.size, len(self.network.boundary)
         flowgates = self._new_flowgates()
+        if self._sums:
+            ends = sp.csc_matrix(self._angle_rows[: self._sums])
+            self._by_injection[buses : buses + self._sums] = self.network.reduction.rows_by_injection(ends)
         pooled = np.c_[pool.factors.toarray(), pool.fixed_w]
         effect = self._by_injection @ pooled[:size]
         effect[buses:] += pooled[size:]
@@ -95,7 +99,23 @@ class MemberGroup(GroupHub):
         )
         sent = factors[:, np.append(pool.link_site, sites)].astype(FACTOR_TYPE).tobytes()
         message = tree_pb2.MemberSubmission(scope=self._scope, steps=steps, flowgates=flowgates, factors=sent)
+        message.loss_rows.extend(self._own_loss_rows())
         return message.SerializeToString(deterministic=True)
+
+    def _own_loss_rows(self) -> Iterator[pb.LossRow]:
+        """Yield the rows for losses as rows of the group's equivalent. They keep their slopes on outer tie-lines."""
+        for zone, gate in enumerate(self.gates[: len(self._no_losses)]):
+            if gate.range_w:
+                row = self.network.reduction.rows_by_boundary_angle(sp.csc_matrix(self._angle_rows[zone]))[0]
+                slope = gate.tie_slope[self.network.outer_ties]
+                yield pb.LossRow(
+                    zone=zone,
+                    row_fine=to_fine(row).tolist(),
+                    tie_line=np.flatnonzero(slope).tolist(),
+                    tie_slope=slope[slope != 0].tolist(),
+                    limit_w=gate.flow_min_w,
+                    range_w=gate.range_w,
+                )
 
     def _new_flowgates(self) -> list[pb.Flowgate]:
         """Return the flowgates that the larger group lacks, as lines of the group's equivalent."""

@@ -17,9 +17,10 @@ from coordinator.market.coupling.public import (
     objection_margin,
 )
 from coordinator.market.coupling.published import Published
+from coordinator.market.coupling.rows.table import tie_loss_price
 from coordinator.market.coupling.wire import HUB, expect, expect_scope, integers, only, parse
 from coordinator.market.errors import ProtocolError
-from coordinator.market.fixed_point import ANGLE_BITS, PRICE_BITS, from_fixed
+from coordinator.market.fixed_point import ANGLE_BITS, FACTOR_BITS, PRICE_BITS, from_fixed
 from coordinator.market.flowgate_program import ROOM_W
 from coordinator.market.offers import MarketRules
 from coordinator.market.tree.layout import GroupNetwork
@@ -51,7 +52,9 @@ class Pool(NamedTuple):
 
 
 class GroupHub:
-    """The hub of a group. Its flowgates are those of its members and its own inner tie-lines, in order of arrival.
+    """The hub of a group. Its first flowgates are the rows for losses, which each submission replaces.
+
+    The flowgates of its members and its own inner tie-lines follow, in order of arrival.
 
     After a round, `shared` and `shadow_price` have the group's part of the result.
     """
@@ -63,11 +66,15 @@ class GroupHub:
         self.network, self.name, self.rules = network, network.outline.name, rules
         topology_id, places = network.public.topology_id, range(len(network.members))
         self._scopes = [pb.Scope(carrier="electricity", asset=asset, topology_id=topology_id, region=k) for k in places]
-        self.gates: list[ActiveFlowgate] = []
+        zones = range(len(network.public.loss_zones))
+        self._no_losses = [network.public.stated_losses(pb.LossRow(zone=zone)) for zone in zones]
+        self.gates: list[ActiveFlowgate] = [*self._no_losses]
+        self._sums = len(self.gates)
+        """The number of flowgates that are weighted sums of lines."""
         self._branches: set[str] = set()
-        self._gates_of: list[list[int]] = [[] for _ in places]
+        self._gates_of: list[list[int]] = [own.tolist() for own in network.member_zones]
         self._tie_gates: dict[int, int] = {}
-        self._angle_rows = sp.csr_matrix((0, network.size))
+        self._angle_rows = network.angle_rows(self.gates)
         """How the flow on each flowgate changes with the angle at each of the members' boundary buses."""
 
     def start(self, interval: pb.Interval, commitments: Sequence[bytes]) -> None:
@@ -122,11 +129,13 @@ class GroupHub:
             own = Result._make(integers(getattr(one, name)) for name in Result._fields)
             own.check_answers(self._submissions[member].published.widths, len(gates))
             by_gate[:, gates] = own.shadow_price, own.violation_w
-        by_tie = np.stack([shared.tie_shadow_price, shared.tie_violation_w])
-        by_gate[:, [*self._tie_gates.values()]] = by_tie[:, [*self._tie_gates]]
+        by_tie = np.stack(
+            [shared.tie_shadow_price, shared.tie_violation_w, shared.from_loss_price, shared.to_loss_price]
+        )
+        by_gate[:, [*self._tie_gates.values()]] = by_tie[:2, [*self._tie_gates]]
         accepted_w, seen = integers(w for one in messages for w in one.accepted_w), network.outer_buses
-        outer = shared.angle[seen], shared.price[seen], *by_tie[:, network.outer_ties]
-        return shared, Result._make((*outer, accepted_w, *by_gate, shared.link_w)), messages[0].balanced
+        outer = shared.angle[seen], shared.price[seen], by_tie[:, network.outer_ties]
+        return shared, Result.of(*outer, accepted_w, by_gate, shared.link_w), messages[0].balanced
 
     @property
     def is_balanced(self) -> bool:
@@ -178,11 +187,27 @@ class GroupHub:
         # Nothing proves the names of a group's flowgates, so they must not stand in the way of other members' names.
         names = set() if is_group else {gate.branch for gate in new} - self._branches
         expect(is_group or len(names) == len(new), member, "it publishes a flowgate that is already active")
+        losses = self._loss_rows(member, message.loss_rows)
         kept = Published(member, commitment.offers_root, commitment.offers_size, is_merged=is_group)
         self._submissions[member] = Submission.read(message, kept, self.network, len(gates) + len(new), self.rules)
         gates += range(len(self.gates), len(self.gates) + len(new))
         self.gates += new
         self._branches |= names
+        for zone in self.network.member_zones[member].tolist():
+            self.gates[zone] = losses.get(zone, self._no_losses[zone])
+
+    def _loss_rows(self, member: int, messages: Sequence[pb.LossRow]) -> dict[int, ActiveFlowgate]:
+        """Return a member's rows for losses, by the group's numbers for their zones. Raises ProtocolError."""
+        zones, ties, found = self.network.member_zones[member], self.network.member_ties[member], {}
+        for message in messages:
+            is_known = message.zone < len(zones) and all(tie < len(ties) for tie in message.tie_line)
+            expect(is_known, member, "a row for losses names an unknown zone or tie-line")
+            row = pb.LossRow()
+            row.CopyFrom(message)
+            row.zone, row.tie_line[:] = zones[message.zone], ties[integers(message.tie_line)].tolist()
+            expect(row.zone not in found, member, "a zone has two rows for losses")
+            found[row.zone] = self.network.public.stated_losses(row)
+        return found
 
     def _flowgate(self, member: int, message: pb.Flowgate) -> ActiveFlowgate:
         expect(message.region == member, member, f"publishes flowgate {message.branch[:60]} of another member")
@@ -205,10 +230,16 @@ class GroupHub:
 
     def _pool(self) -> None:
         network, public = self.network, self.network.public
-        if new := self.gates[self._angle_rows.shape[0] :]:
-            added = sp.csr_matrix(np.array([public.angle_row(gate)[: network.size] for gate in new]))
-            self._angle_rows = sp.csr_matrix(sp.vstack([self._angle_rows, added]))
+        losses, new = self.gates[: len(self._no_losses)], self.gates[self._angle_rows.shape[0] :]
+        if losses or new:
+            kept_rows = self._angle_rows[len(losses) :]
+            self._angle_rows = sp.csr_matrix(
+                sp.vstack([network.angle_rows(losses), kept_rows, network.angle_rows(new)])
+            )
         fixed_w = np.append(network.shift_injection_w, np.zeros(len(self.gates)))
+        for place, gate in enumerate(self.gates[: self._sums], network.size):
+            slope = from_fixed(network.inner_part(gate).tie_slope, FACTOR_BITS)
+            fixed_w[place] = slope @ public.interconnection.tie_shift_flow_w
         ties, gates = integers(self._tie_gates), integers(self._tie_gates.values())
         fixed_w[network.size + gates] = public.interconnection.tie_shift_flow_w[ties]
         totals = np.zeros((3, public.component_count), dtype=np.int64)
@@ -250,16 +281,20 @@ class GroupHub:
         angle = np.append(network.interior.values(result.angle[:buses], injection_w, ANGLE_BITS), result.angle[buses:])
         price = np.append(network.interior.values(result.price[:buses], source, PRICE_BITS), result.price[buses:])
         by_gate = np.stack([result.shadow_price, result.violation_w])
-        by_tie = np.zeros((2, len(network.ties)), dtype=np.int64)
-        by_tie[:, network.outer_ties] = result.tie_shadow_price, result.tie_violation_w
-        by_tie[:, [*self._tie_gates]] = by_gate[:, [*self._tie_gates.values()]]
-        self.shared = Shared(angle, price, by_tie[0], by_tie[1], result.link_w)
+        by_tie = np.zeros((4, len(network.ties)), dtype=np.int64)
+        by_tie[:2, [*self._tie_gates]] = by_gate[:, [*self._tie_gates.values()]]
+        lines = network.public.interconnection
+        starts_in = lines.boundary_region[lines.tie_from]
+        for gate, mu in zip(self.gates, result.shadow_price[: len(self._no_losses)].tolist(), strict=False):
+            by_tie[np.where(starts_in == gate.owner, 2, 3), np.arange(len(starts_in))] += tie_loss_price(gate, mu)
+        by_tie[:, network.outer_ties] = result.by_tie
+        self.shared = Shared(angle, price, by_tie[0], by_tie[1], result.link_w, by_tie[2], by_tie[3])
         counts = np.cumsum([self._submissions[member].published.count for member in range(len(network.members))])
         self._results = []
         for member, accepted_w in enumerate(np.split(result.accepted_w, counts[:-1])):
             seen, ties, gates = network.member_buses[member], network.member_ties[member], self._gates_of[member]
             link_w = result.link_w[network.member_link_ends[member]]
-            own = Result._make((angle[seen], price[seen], *by_tie[:, ties], accepted_w, *by_gate[:, gates], link_w))
+            own = Result.of(angle[seen], price[seen], by_tie[:, ties], accepted_w, by_gate[:, gates], link_w)
             self._results.append(own.encode(self._scopes[member], self._interval, self._round, balanced=balanced))
         return self._results
 
@@ -267,6 +302,6 @@ class GroupHub:
         return [Exchange(*pair) for pair in zip(self._results, certificates, strict=True)]
 
     def own_gates(self) -> list[tuple[ActiveFlowgate, int]]:
-        """Return the flowgates of the last round that are tie-lines or lines of regions, with their shadow prices."""
+        """Return the flowgates of the last round that belong to tie-lines or to regions, with their shadow prices."""
         pairs, members = zip(self.gates, self.shadow_price.tolist(), strict=False), self.network.members
         return [(gate, price) for gate, price in pairs if gate.owner == TIE or not members[gate.owner].is_group]

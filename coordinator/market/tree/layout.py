@@ -12,7 +12,7 @@ import numpy as np
 import pymetis
 import scipy.sparse as sp
 
-from coordinator.market.coupling.public import PublicNetwork
+from coordinator.market.coupling.public import ActiveFlowgate, PublicNetwork
 from coordinator.market.coupling.wire import from_fine, integers, to_fine
 from coordinator.market.fixed_point import from_fixed, to_fixed
 from protos.gridaccord.v1 import coupling_pb2 as pb
@@ -59,7 +59,6 @@ def check_supported(network: DcNetwork, *, commitment: bool = False) -> None:
     for subject, is_used in (
         ("outages (N-1)", network.security is not None),
         ("the day-ahead stage", commitment),
-        ("losses of lines", network.resistance is not None),
         ("converters or links with losses", bool(network.conversions.ids)),
     ):
         if is_used:
@@ -167,7 +166,11 @@ class GroupNetwork:
             internal_component=range(len(far)),
             laplacian_fine=[0] * (len(far) * (len(far) + 1) // 2),
         )
-        self.public = PublicNetwork(lines, [*equivalents, outside.SerializeToString(deterministic=True)])
+        groups = {len(members), *(place for place, member in enumerate(members) if member.is_group)}
+        self.public = PublicNetwork(lines, [*equivalents, outside.SerializeToString(deterministic=True)], groups)
+        in_zones = integers(zone.region for zone in self.public.loss_zones)
+        self.member_zones = np.split(np.arange(len(in_zones)), np.searchsorted(in_zones, np.arange(1, len(members))))
+        """For each member, the group's numbers for its loss zones."""
         self.component = self.public.impedance.component[: self.size]
         near = np.minimum(lines.tie_from, lines.tie_to)[self.outer_ties]
         first = np.unique(self.component, return_index=True)[1]
@@ -214,6 +217,7 @@ class GroupNetwork:
             tie_shift_flow_w=whole.tie_shift_flow_w[ties],
             tie_flow_min_w=low_w,
             tie_flow_max_w=high_w,
+            tie_resistance=None if whole.tie_resistance is None else whole.tie_resistance[ties],
             link_from_region=member_of[whole.link_from_region],
             link_to_region=member_of[whole.link_to_region],
         )
@@ -234,6 +238,19 @@ class GroupNetwork:
         own, start = self.buses_of(member), lines.tie_from[ties]
         far = np.where((start >= own.start) & (start < own.stop), lines.tie_to[ties], start)
         return np.append(np.arange(own.start, own.stop), far)
+
+    def inner_part(self, gate: ActiveFlowgate) -> ActiveFlowgate:
+        """Return a flowgate without its weights on outer tie-lines. A larger group counts these."""
+        if gate.is_line:
+            return gate
+        slope = gate.tie_slope.copy()
+        slope[self.outer_ties] = 0
+        return replace(gate, tie_slope=slope)
+
+    def angle_rows(self, gates: Sequence[ActiveFlowgate]) -> sp.csr_matrix:
+        """Return how the flow on each flowgate changes with the angle at each of the members' boundary buses."""
+        rows = [self.public.angle_row(self.inner_part(gate))[: self.size] for gate in gates]
+        return sp.csr_matrix(np.array(rows).reshape(len(gates), self.size))
 
     def buses_of(self, member: int) -> slice:
         """Return the positions of a member's boundary buses."""
@@ -260,6 +277,7 @@ class GroupNetwork:
             internal_component=self.component[self.boundary].tolist(),
             laplacian_fine=to_fine(self.reduction.laplacian[np.triu_indices(len(self.boundary))]).tolist(),
             topology_root=self.public.topology_id,
+            loss_bus=[0] * len(self.public.loss_zones),
             link_end=[
                 pb.LinkEnd(link=end.link, bus=site, internal_component=end.component, delivers=end.sign > 0)
                 for site, end in enumerate(ends)

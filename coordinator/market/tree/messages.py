@@ -25,6 +25,8 @@ ACCEPT = b""
 FACTOR_TYPE = "<i8"
 _FACTOR_LIMIT = 1 << (FACTOR_BITS + 10)
 _FACTOR_TOLERANCE = 1e-6
+_NONE = np.zeros(0, dtype=np.int64)
+_OPTIONAL = "from_loss_price", "to_loss_price"
 _DECIMAL = re.compile(r"-?[0-9]{1,60}")
 
 
@@ -49,12 +51,19 @@ class Submission:
     def read(
         message: tree_pb2.MemberSubmission, kept: Published, network: GroupNetwork, gates: int, rules: MarketRules
     ) -> Submission:
-        """Check a submission against the commitment in `kept`, and against its own sums. Raises ProtocolError."""
+        """Check a submission against the commitment in `kept`, and against its own sums. Raises ProtocolError.
+
+        The caller has checked its rows for losses.
+        """
         member = kept.region
         component, parts = network.own_components[member], len(network.member_components[member])
         rows, steps = len(component) + gates, message.steps
         expect(not steps.converted_step and not steps.factors, member, "a tree takes no converters or factor blocks")
         kept.take(steps, rows, parts)
+        if message.loss_rows and not kept.is_merged:
+            zones, own = integers(row.zone for row in message.loss_rows), network.member_zones[member]
+            buses = integers(network.public.loss_zones[zone].bus for zone in own[zones])
+            kept = kept.with_free_steps(buses, integers(2 * row.range_w for row in message.loss_rows), zones)
         in_range = largest(kept.prices) <= rules.value_of_lost_load_micro_per_mwh
         in_range = in_range and bool(((kept.widths > 0) & (kept.widths < POWER_LIMIT_W)).all())
         expect(in_range, member, "a price or a width is out of range")
@@ -93,16 +102,32 @@ class Result(NamedTuple):
     shadow_price: IntArray
     violation_w: IntArray
     link_w: IntArray
+    from_loss_price: IntArray = _NONE
+    to_loss_price: IntArray = _NONE
+
+    @staticmethod
+    def of(
+        angle: IntArray, price: IntArray, by_tie: IntArray, accepted_w: IntArray, by_gate: IntArray, link_w: IntArray
+    ) -> Result:
+        """Return a result from the rows of `by_tie`, and from the shadow prices and violations in `by_gate`."""
+        return Result._make((angle, price, *by_tie[:2], accepted_w, *by_gate, link_w, *by_tie[2:]))
+
+    @property
+    def by_tie(self) -> IntArray:
+        """The four arrays with an entry for each tie-line."""
+        return np.stack([self.tie_shadow_price, self.tie_violation_w, self.from_loss_price, self.to_loss_price])
 
     @staticmethod
     def read(message: tree_pb2.MemberResult, buses: int, ties: int, link_ends: int, rules: MarketRules) -> Result:
         """Return the result of a member with so many boundary buses, tie-lines and link ends. Raises ProtocolError."""
         found = Result(*(integers(getattr(message, name)) for name in Result._fields))
+        found = found._replace(**{name: np.zeros(ties, np.int64) for name in _OPTIONAL if not getattr(message, name)})
         is_whole = len(found.angle) == len(found.price) == buses + ties and len(found.link_w) == link_ends
         is_whole = is_whole and len(found.tie_shadow_price) == len(found.tie_violation_w) == ties
+        is_whole = is_whole and len(found.from_loss_price) == len(found.to_loss_price) == ties
         expect(is_whole, HUB, "the result does not cover every boundary bus, tie-line and link")
         expect(largest(found.angle) < ANGLE_LIMIT, HUB, "an angle is out of range")
-        expect(largest(found.price) < PRICE_LIMIT, HUB, PRICE_BEYOND_RANGE)
+        expect(largest(found.price, found.from_loss_price, found.to_loss_price) < PRICE_LIMIT, HUB, PRICE_BEYOND_RANGE)
         dearest = largest(np.append(found.tie_shadow_price, found.shadow_price))
         is_allowed = dearest <= rules.line_violation_micro_per_mwh << PRICE_BITS
         expect(is_allowed, HUB, "a shadow price exceeds the line violation price")
@@ -118,7 +143,7 @@ class Result(NamedTuple):
 
     def encode(self, scope: pb.Scope, interval: pb.Interval, number: int, *, balanced: bool) -> bytes:
         """Return the message for the round with this number."""
-        arrays = {name: values.tolist() for name, values in zip(self._fields, self, strict=True)}
+        arrays = {name: one.tolist() for name, one in self._asdict().items() if name not in _OPTIONAL or one.any()}
         message = tree_pb2.MemberResult(scope=scope, interval=interval, round=number, balanced=balanced, **arrays)
         return message.SerializeToString(deterministic=True)
 

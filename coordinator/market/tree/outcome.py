@@ -29,7 +29,9 @@ def whole_outcome(whole: Interconnection, hubs: Sequence[GroupHub], link_end_pri
             if gate.owner == TIE:
                 gates.append(replace(gate, line=int(network.ties[gate.line])))
             else:
-                gates.append(replace(gate, owner=int(network.members[gate.owner].regions[0])))
+                slope = np.zeros(0 if gate.is_line else len(whole.tie_ids), dtype=np.int64)
+                slope[network.ties[: len(gate.tie_slope)]] = gate.tie_slope
+                gates.append(replace(gate, owner=int(network.members[gate.owner].regions[0]), tie_slope=slope))
             gate_prices.append(gate_price)
     link_w = by_link_w(hubs[-1].network, hubs[-1].shared.link_w)
     return PublicOutcome(angle, price, shadow, violation_w, link_w, link_end_price, (*gates,), integers(gate_prices))

@@ -8,7 +8,7 @@ members. The proof does not depend on any submission, so a wrong submission can 
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import NamedTuple
 
 import numpy as np
@@ -45,6 +45,8 @@ class Shared:
     tie_shadow_price: IntArray
     tie_violation_w: IntArray
     link_w: IntArray
+    from_loss_price: IntArray = field(default_factory=lambda: integers(()))
+    to_loss_price: IntArray = field(default_factory=lambda: integers(()))
 
 
 def composed(network: GroupNetwork, result: bytes | None, members: Sequence[Exchange], rules: MarketRules) -> Certified:
@@ -93,7 +95,7 @@ def shared_numbers(network: GroupNetwork, own: bytes | None, members: Sequence[b
     ]
     buses, ties, ends = (np.concatenate(places) for places in list(zip(*views, strict=True))[1:])
     found = {}
-    for name, places in zip(Shared.__slots__, (buses, buses, ties, ties, ends), strict=True):
+    for name, places in zip(Shared.__slots__, (buses, buses, ties, ties, ends, ties, ties), strict=True):
         stated = np.concatenate([getattr(result, name) for result in results])
         found[name] = stated[np.unique(places, return_index=True)[1]]
         if not np.array_equal(found[name][places], stated):

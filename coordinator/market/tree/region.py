@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+from typing import Any
+
 import numpy as np
 
 from coordinator.market.certificate import Certificate, TieTerms, certify_region, highest_price_micro_per_mwh
@@ -9,8 +12,20 @@ from coordinator.market.clearing import Clearing, Problem
 from coordinator.market.coupling.interval_state import MARGINAL_MICRO, IntervalState, PublicationWindow
 from coordinator.market.coupling.public import WATCH_MARGIN, loaded_lines, objection_margin
 from coordinator.market.coupling.region import OfferingRegion
-from coordinator.market.coupling.wire import integers
-from coordinator.market.fixed_point import ANGLE_BITS, FACTOR_BITS, PRICE_BITS, from_fixed, multiply, to_fixed, widened
+from coordinator.market.coupling.rows.own_losses import ZoneLosses
+from coordinator.market.coupling.rows.own_rows import OwnRows
+from coordinator.market.coupling.wire import HUB, expect, integers
+from coordinator.market.fixed_point import (
+    ANGLE_BITS,
+    FACTOR_BITS,
+    PRICE_BITS,
+    WideArray,
+    from_fixed,
+    multiply,
+    to_fixed,
+    widened,
+)
+from coordinator.market.losses import Losses
 from coordinator.market.offers import MarketRules, StepTable
 from coordinator.market.tree.layout import Interior, Outline
 from coordinator.market.tree.messages import ACCEPT, FACTOR_TYPE, Certified, Result, digest, parsed_result
@@ -49,6 +64,11 @@ class MemberRegion(OfferingRegion):
         start, end = (ends[outline.ties] - outline.boundary[0] for ends in (whole.tie_from, whole.tie_to))
         starts_here = (start >= 0) & (start < len(outline.boundary))
         self._tie_sign, self._tie_end = np.where(starts_here, 1, -1), np.where(starts_here, start, end)
+        zones, in_grid = np.arange(len(self._loss_bus)), replace(region, index=int(outline.regions[0]))
+        self._losses = ZoneLosses(in_grid, self._reduction, whole, zones) if zones.size else None
+        self._sums: list[OwnRows[Any]] = [] if self._losses is None else [self._losses]
+        """The weighted sums of lines. They are the first flowgates, and the lines of `_gates` follow."""
+        self._first_line = sum(len(one.gates) for one in self._sums)
 
     def join(self, topology_id: bytes) -> None:
         """Join the group whose members have this topology."""
@@ -56,6 +76,8 @@ class MemberRegion(OfferingRegion):
 
     def commit(self, interval: pb.Interval, steps: StepTable, window: PublicationWindow) -> bytes:
         """Return the commitment to these offer steps. Without earlier prices, the region expects those of autarky."""
+        if self._losses is not None:
+            self._losses.begin()
         if self._last_price is None and steps.count:
             order = np.argsort(steps.price_micro_per_mwh, kind="stable")
             marginal = np.searchsorted(np.cumsum(steps.width_w[order])[:-1], steps.withdrawal_w.sum())
@@ -84,16 +106,26 @@ class MemberRegion(OfferingRegion):
         state.order = chosen[np.argsort(state.leaf_of_step[chosen])]
         self._assumed_w = np.where(self._inframarginal(state), state.steps.width_w, 0)
         base = state.steps.injection_w(self._assumed_w)
-        fixed_w = self._factors @ (base + network.shift_injection_w)
-        fixed_w[len(self._region.boundary) :] += network.shift_flow_w[self._gates]
+        buses, base_w = len(self._region.boundary), self._by_component(base)
+        rows = np.vstack([self._factors[:buses], *(one.private_rows() for one in self._sums), self._factors[buses:]])
+        fixed_w = rows @ (base + network.shift_injection_w)
+        fixed_w[buses:] += np.concatenate(
+            [*(one.shift_flow_w() for one in self._sums), network.shift_flow_w[self._gates]]
+        )
         sites = np.unique(np.append(state.steps.bus[chosen], self._link_bus))
-        factors = to_fixed(self._factors[:, sites[np.argsort(self._pseudonym[sites])]], FACTOR_BITS)
+        factors, names, loss_rows = to_fixed(rows[:, sites], FACTOR_BITS), self._pseudonym[sites], []
+        if (own := self._losses) is not None:
+            has_row, base_w = own.limits.range_w > 0, base_w - own.limits.range_w
+            factors = np.c_[factors, own.columns(rows, fixed_w, buses + own.gates)[:, has_row]]
+            names = np.append(names, self._loss_bus[has_row])
+            loss_rows = own.messages(own.limits, has_row, np.arange(len(has_row)), self.outline.ties)
         new, self._gates_sent = self._gates[0 if self._repeats_gates else self._gates_sent :].tolist(), len(self._gates)
         message = tree_pb2.MemberSubmission(
             scope=self._scope,
-            steps=self._opened_steps(state.order, self._by_component(base), fixed_w),
+            steps=self._opened_steps(state.order, base_w, fixed_w),
             flowgates=[self._lines.flowgate(line, splits_grid=False) for line in new],
-            factors=factors.astype(FACTOR_TYPE).tobytes(),
+            factors=factors[:, np.argsort(names)].astype(FACTOR_TYPE).tobytes(),
+            loss_rows=loss_rows,
         )
         return message.SerializeToString(deterministic=True)
 
@@ -105,24 +137,41 @@ class MemberRegion(OfferingRegion):
     def vote(self, data: bytes) -> bytes:
         """Accept a round's result, or object with a new submission. Raises ProtocolError.
 
-        The region objects if one of its lines is overloaded, or if an unpublished offer step is misplaced.
+        The region objects if one of its lines is overloaded, if an unpublished offer step is misplaced, or if it
+        misses its losses.
         """
         state, buses = self._current, len(self._region.boundary)
         message = parsed_result(data, self._scope, state.interval, state.round + 1)
         result = Result.read(message, buses, len(self._tie_end), len(self._link_bus), self._rules)
-        result.check_answers(state.steps.width_w[state.order], len(self._gates))
+        range_w = integers(()) if self._losses is None else self._losses.limits.range_w
+        width_w = np.append(state.steps.width_w[state.order], 2 * range_w[range_w > 0])
+        result.check_answers(width_w, self._first_line + len(self._gates))
         state.round += 1
-        self._follow(result)
         self._result, self._result_digest = result, digest(data)
+        self._follow(result)
         price = from_fixed(self.clearing.price, PRICE_BITS)
         misplaced = self._misplaced(state, price)
         if misplaced.any():
             self._approach(state, price, misplaced)
-        elif not (message.balanced and self._loaded_lines(0).size):
+        elif not (message.balanced and (self._refine_losses() or self._loaded_lines(0).size)):
             return ACCEPT
         if message.balanced:
             self._add_gates(self._loaded_lines(objection_margin(state.round)))
         return self.submit()
+
+    def _refine_losses(self) -> bool:
+        """Take new rows for losses, if the last result misses the true ones. Return False if it does not."""
+        own = self._losses
+        if own is None or (better := own.following(self._with_ties(np.rint(self._flow_w)), self._rules)) is None:
+            return False
+        own.limits = better
+        return True
+
+    def _with_ties(self, own_w: IntArray | FloatArray) -> IntArray:
+        """Append the flows of all tie-lines to those of the own lines. Those of other regions count as zero."""
+        tie_w = np.zeros(len(self._whole.tie_ids), dtype=np.int64)
+        tie_w[self.outline.ties] = self._tie_flow_exact().rounded()
+        return np.append(own_w, tie_w).astype(np.int64)
 
     def _approach(self, state: IntervalState, price: FloatArray, misplaced: BoolArray) -> None:
         """Move the edges of the price window towards the LMPs, by a distance that doubles with each call.
@@ -142,19 +191,35 @@ class MemberRegion(OfferingRegion):
         """Compute the region's dispatch, angles, prices and flows."""
         state, network, buses = self._current, self._region.network, len(self._region.boundary)
         accepted_w = self._assumed_w.copy()
-        accepted_w[state.order] = result.accepted_w
+        accepted_w[state.order] = result.accepted_w[: len(state.order)]
         self._injection_w = state.steps.injection_w(accepted_w)
         np.add.at(self._injection_w, self._link_bus, self._link_sign * result.link_w)
         shadow, violation_w = np.zeros((2, network.branch_count), dtype=np.int64)
-        shadow[self._gates], violation_w[self._gates] = result.shadow_price, result.violation_w
-        pull = network.susceptance_w_per_rad * from_fixed(shadow, PRICE_BITS)
+        lines, losses = slice(self._first_line, None), self._settled_losses(result)
+        shadow[self._gates], violation_w[self._gates] = result.shadow_price[lines], result.violation_w[lines]
+        self._injection_w -= 0 if losses is None else losses.bus_w
+        self._added_price = sum(one.line_price(result.shadow_price)[: len(shadow)] for one in self._sums)
+        pull = network.susceptance_w_per_rad * from_fixed(shadow + self._added_price, PRICE_BITS)
         source = np.bincount(network.from_bus, pull, network.bus_count)
         source = source - np.bincount(network.to_bus, pull, network.bus_count)
         price = self._interior.values(result.price[:buses], source.astype(np.float64), PRICE_BITS)
         angle = self._interior.values(result.angle[:buses], self._injection_w + network.shift_injection_w, ANGLE_BITS)
         drop = from_fixed(angle[network.from_bus] - angle[network.to_bus], ANGLE_BITS)
         self._flow_w = network.susceptance_w_per_rad * drop + network.shift_flow_w
-        self.clearing = Clearing(accepted_w, angle, price, shadow, np.zeros(0, dtype=np.int64), violation_w)
+        self.clearing = Clearing(accepted_w, angle, price, shadow, integers(()), violation_w, losses=losses)
+
+    def _settled_losses(self, result: Result) -> Losses | None:
+        """Return the losses of a result. Raises ProtocolError if it misstates their prices on the tie-lines."""
+        own, ties = self._losses, self._region.network.branch_count + self.outline.ties
+        stated = np.where(self._tie_sign > 0, result.from_loss_price, result.to_loss_price)
+        due = 0 if own is None else own.line_price(result.shadow_price)[ties]
+        expect(bool((stated == due).all()), HUB, "the prices of losses on tie-lines do not follow from the rows")
+        if own is None:
+            return None
+        spared_w = np.zeros_like(own.gates)
+        spared_w[own.limits.range_w > 0] = result.accepted_w[len(self._current.order) :]
+        own.settle(spared_w, result.shadow_price, result.violation_w)
+        return own.limits
 
     def _loaded_lines(self, margin: float) -> IntArray:
         network = self._region.network
@@ -171,8 +236,12 @@ class MemberRegion(OfferingRegion):
         """Check the last result in integers, and return the region's certificate. Raises CertificateError."""
         steps, clearing = self._current.steps, self.clearing
         problem = Problem(self._region.network, steps, self._rules)
-        self.certificate = certify_region(problem, clearing, self._tie_terms(), self._injection_w)
-        prices = clearing.price, clearing.shadow_price, self._result.tie_shadow_price
+        self.certificate = certify_region(problem, clearing, self._tie_terms(), self._injection_w, self._added_price)
+        if clearing.losses is not None:
+            flow_w = self._with_ties(clearing.flow_w(problem.network))
+            gap = clearing.losses.certified_gap(flow_w, clearing.price, self._rules)
+            self.certificate = replace(self.certificate, gap_exact=self.certificate.gap_exact + gap)
+        prices = clearing.price, self._result.shadow_price, self._result.tie_shadow_price
         return Certified(
             self._result_digest,
             self.certificate.objective.exact,
@@ -182,13 +251,19 @@ class MemberRegion(OfferingRegion):
             clearing.price[self._link_bus],
         ).encode()
 
+    def _tie_flow_exact(self) -> WideArray:
+        angle, ties, far = self._result.angle, self.outline.ties, slice(len(self._region.boundary), None)
+        flow = multiply(
+            self._whole.tie_susceptance_w_per_rad[ties], self._tie_sign * (angle[self._tie_end] - angle[far])
+        )
+        return flow + widened(self._whole.tie_shift_flow_w[ties], ANGLE_BITS)
+
     def _tie_terms(self) -> TieTerms:
-        result, ties, sign, near = self._result, self.outline.ties, self._tie_sign, self._tie_end
-        far, susceptance = slice(len(self._region.boundary), None), self._whole.tie_susceptance_w_per_rad[ties]
-        flow = multiply(susceptance, sign * (result.angle[near] - result.angle[far]))
-        flow = flow + widened(self._whole.tie_shift_flow_w[ties], ANGLE_BITS)
-        slack = sign * (result.price[near] - result.price[far]) - result.tie_shadow_price
-        return TieTerms(self._region.boundary[near], sign, susceptance, flow, slack)
+        result, sign, near, far = self._result, self._tie_sign, self._tie_end, slice(len(self._region.boundary), None)
+        mu = result.tie_shadow_price + result.from_loss_price + result.to_loss_price
+        slack = sign * (result.price[near] - result.price[far]) - mu
+        susceptance = self._whole.tie_susceptance_w_per_rad[self.outline.ties]
+        return TieTerms(self._region.boundary[near], sign, susceptance, self._tie_flow_exact(), slack)
 
     def close(self) -> None:
         """End an agreed interval. Its prices centre the next window, and its nearly full lines become flowgates."""

@@ -170,7 +170,7 @@ class TreeSession:
         beacon: bytes,
     ) -> TreeOutcome:
         top, tables = self.top, {region.name: table for region, table in zip(self.regions, steps, strict=True)}
-        self._traffic, self._ready_s, known = Traffic(), {}, len(top.gates)
+        self._traffic, self._ready_s, known = Traffic(), {}, sum(gate.is_line for gate in top.gates)
         self._sent: dict[str, bytes] = {}
         self._received: dict[str, bytes] = {}
         commitments = self._gather(
@@ -222,6 +222,7 @@ class TreeSession:
         whole, published = self.cut.interconnection, sum(region.published_steps for region in self.regions)
         public = whole_outcome(whole, self.hubs, self._link_end_prices(np.arange(whole.region_count)))
         clearings = tuple(region.clearing for region in self.regions)
+        active = sum(gate.is_line for gate in public.flowgates)
         link_end_prices = [self._link_end_prices(hub.network.outline.regions) for hub in self.hubs]
         settlement, group_settlements = settle_tree(self.hubs, link_end_prices, duration_s)
         return TreeOutcome(
@@ -231,8 +232,8 @@ class TreeSession:
             gate_closure_seconds=closure_s,
             traffic=self._traffic,
             disclosed_share=published / max(1, sum(table.offer_count for table in steps)),
-            active_flowgates=len(public.flowgates),
-            new_flowgates=len(public.flowgates) - flowgates_before,
+            active_flowgates=active,
+            new_flowgates=active - flowgates_before,
             clearings=clearings,
             certificates=tuple(region.certificate for region in self.regions),
             congested=congested_lines(self.cut, clearings, public),

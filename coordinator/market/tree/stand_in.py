@@ -39,6 +39,7 @@ class StandIn:
         """Return the submission without steps and injections."""
         network, member = self.network, self.member
         none, rows = [0] * len(network.member_components[member]), len(network.members[member].boundary)
+        rows += len(network.member_zones[member])
         sites = {network.public.link_ends[end].bus for end in network.member_link_ends[member]}
         steps = pb.IntervalSubmission(
             interval=interval,

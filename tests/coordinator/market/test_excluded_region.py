@@ -9,7 +9,6 @@ from dataclasses import replace
 import numpy as np
 import pytest
 
-from coordinator.market.alone import clear_alone
 from coordinator.market.central import solve_central
 from coordinator.market.certificate import verify
 from coordinator.market.clearing import Problem
@@ -19,6 +18,7 @@ from coordinator.market.coupling.hub import Hub
 from coordinator.market.coupling.public import PublicNetwork
 from coordinator.market.coupling.region import RegionAgent
 from coordinator.market.coupling.session import split_book
+from coordinator.market.direct.alone import clear_alone
 from coordinator.market.errors import CertificateError, InfeasibleError, ProtocolError
 from coordinator.market.offers import MICRO, MarketRules
 from gridaccord.scenario.cases import interval_demand_w, interval_offers, market_intervals

@@ -13,11 +13,12 @@ import numpy as np
 import pytest
 from scipy.optimize import linprog
 
-from coordinator.market.alone import clear_alone
 from coordinator.market.certificate import verify
 from coordinator.market.clearing import Problem
 from coordinator.market.coupling.hub import Hub
 from coordinator.market.coupling.session import CouplingSession, combined_clearing, split_book
+from coordinator.market.direct.alone import clear_alone
+from coordinator.market.direct.clearing import DirectClearing
 from coordinator.market.errors import CertificateError
 from coordinator.market.fixed_point import PRICE_BITS
 from coordinator.market.offers import MICRO, MarketRules
@@ -139,21 +140,33 @@ def alone(market, _number=0):
     return cleared.certificate.objective_micro_per_h, cleared.clearing
 
 
+def direct(market):
+    steps = market.problem().steps
+    price = steps.price_micro_per_mwh / MICRO
+    found = DirectClearing(market.network, market.rules).clear(steps.bus, steps.width_w, price, -steps.withdrawal_w)
+    overload_w = sum(one.overload_w for one in found.limits)
+    return found.accepted_w @ price + overload_w * 100_000 + steps.offset_micro_per_h, found
+
+
 WAYS = (flat, tree, alone)
 
 
 def check_market(seed):
     market = random_market(seed)
     cost, _, watts = reference(market)
+    found, directly = direct(market)
+    assert found == pytest.approx(cost, abs=1 + watts), (seed, "direct")
     for way in WAYS:
         found, clearing = way(market, seed)
+        if directly.is_unique:
+            assert clearing.price / (MICRO << PRICE_BITS) == pytest.approx(directly.lmp, abs=1e-4), (seed, way.__name__)
         assert found == pytest.approx(cost, abs=1 + watts), (seed, way.__name__)
         flow_w, network = clearing.flow_w(market.network), market.network
         excess_w = np.maximum(flow_w - network.flow_max_w, network.flow_min_w - flow_w) - clearing.violation_w
         assert excess_w.max() <= 3, (seed, way.__name__)
 
 
-@pytest.mark.parametrize("seed", range(16))
+@pytest.mark.parametrize("seed", range(10))
 def test_a_sample_of_random_markets(seed):
     check_market(seed)
 

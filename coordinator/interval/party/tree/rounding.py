@@ -12,6 +12,7 @@ from coordinator.interval.statements.groups import Results, Submitted, decode_me
 from coordinator.interval.statements.topics import Step
 from coordinator.market.coupling.wire import HUB, parse
 from coordinator.market.tree.messages import FACTOR_TYPE
+from protos.gridaccord.v1 import coupling_pb2 as pb
 from protos.gridaccord.v1 import tree_pb2
 
 
@@ -36,7 +37,8 @@ def _submission(message: bytes) -> Split:
     parsed.steps.ClearField("flowgate_loading_fine")
     parsed.ClearField("factors")
     # The row of a region's flowgate is part of its proof. A group computes its rows.
-    for gate in (gate for gate in parsed.flowgates if not gate.salt):
+    computed: list[pb.Flowgate | pb.LossRow] = [*(one for one in parsed.flowgates if not one.salt), *parsed.loss_rows]
+    for gate in computed:
         numbers.append([*gate.row_fine])
         gate.ClearField("row_fine")
     return encoded(parsed), [(UNITS, one) for one in numbers]

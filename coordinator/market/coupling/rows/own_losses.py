@@ -8,17 +8,17 @@ zone does not lose. The hub treats it like a free offer step at a site that stan
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import replace
 
 import numpy as np
 
 from coordinator.market.coupling.public import PublicNetwork
-from coordinator.market.coupling.wire import HUB, expect, to_fine
+from coordinator.market.coupling.rows.own_rows import OwnRows
+from coordinator.market.coupling.wire import HUB, expect
 from coordinator.market.fixed_point import FACTOR_BITS, from_fixed, to_fixed
 from coordinator.market.losses import LineEnds, Losses
 from coordinator.market.offers import MarketRules
 from protos.gridaccord.v1 import coupling_pb2 as pb
-from topology.arrays import FloatArray, IntArray
+from topology.arrays import BoolArray, FloatArray, IntArray
 from topology.dc import DcNetwork
 from topology.kron import KronReduction
 from topology.regions import Interconnection, RegionGrid
@@ -53,78 +53,93 @@ def joined_losses(
     return Losses(ends, zone, *per_end, *np.hstack(per_zone))
 
 
-class OwnLosses:
-    """A region's rows in the current interval. `gates` has the position of each zone among the flowgates."""
+class ZoneLosses(OwnRows[Losses]):
+    """A region's rows for losses in the current interval, with a single hub or in a tree."""
 
-    def __init__(self, region: RegionGrid, reduction: KronReduction, public: PublicNetwork) -> None:
-        self._region, self._reduction = region, reduction
-        self._lines = region.network.branch_count + len(public.interconnection.tie_ids)
-        self._first = first_losses(region, public.interconnection)
-        self.gates = np.flatnonzero([zone.region == region.index for zone in public.loss_zones])
-        self._own_zones = [public.loss_zones[gate] for gate in self.gates]
-        self._zones, self._is_typical = len(public.loss_zones), True
+    def __init__(self, region: RegionGrid, reduction: KronReduction, ties: Interconnection, gates: IntArray) -> None:
+        """`region.index` must be the region's number in `ties`."""
+        self._first = first_losses(region, ties)
+        super().__init__(region, reduction, self._first, gates, len(ties.tie_ids))
+        self._is_typical = True
         self.begin()
+
+    @property
+    def losses(self) -> Losses:
+        return self.limits
 
     def begin(self) -> None:
         """Begin an interval, without losses."""
-        self.losses = self._proposed = self._first
+        self.limits = self._proposed = self._first
 
-    def _own_slopes(self, losses: Losses) -> FloatArray:
-        return losses.slopes(self._lines)[:, : self._region.network.branch_count]
+    def columns(self, site_factors: FloatArray, loading_w: FloatArray, rows: IntArray) -> IntArray:
+        """Return the factors of the zones' columns, and subtract their ranges from `loading_w`.
 
-    def private_rows(self) -> FloatArray:
-        """Return the part of each zone's factors that does not pass the boundary; shape (zones, buses)."""
-        return self._reduction.combined_private_rows(self._own_slopes(self.losses))
-
-    def shift_flow_w(self) -> FloatArray:
-        """Return what the region's phase shifters add to each row directly."""
-        return np.asarray(self._own_slopes(self.losses) @ self._region.network.shift_flow_w)
-
-    def add_columns(self, site_factors: FloatArray, base_w: IntArray, loading_w: FloatArray) -> pb.FactorBlock:
-        """Subtract the range of each zone from a submission's totals, and return the factors of the zones' columns."""
-        factors = site_factors[:, : len(self.losses.zone)] @ self.losses.shares()
-        factors[self.gates, np.arange(len(self.gates))] += 1.0
+        `rows` has the position of each zone's own row in `site_factors`.
+        """
+        factors = site_factors[:, : len(self.limits.zone)] @ self.limits.shares()
+        factors[rows, np.arange(len(rows))] += 1.0
         stated = to_fixed(factors, FACTOR_BITS)
-        np.subtract.at(base_w, [zone.component for zone in self._own_zones], self.losses.range_w)
         # The hub multiplies the rounded factors by large powers, so the loading must use the rounded ones too.
-        loading_w -= from_fixed(stated, FACTOR_BITS) @ self.losses.range_w
-        buses = [zone.bus for zone in self._own_zones]
-        return pb.FactorBlock(flowgate=range(len(stated)), bus=buses, factor=stated.ravel().tolist())
+        loading_w -= from_fixed(stated, FACTOR_BITS) @ self.limits.range_w
+        return stated
 
     def settle(self, spared_w: IntArray, shadow_price: IntArray, violation_w: IntArray) -> None:
         """Store a round's result: the accepted power of each column, and the prices and violations of all rows."""
         # A broken row mostly means that too few offers are published. Such flows must not enter the slopes.
-        self._is_typical = not violation_w[: self._zones].any()
-        loss_w = self.losses.range_w - spared_w
-        self.losses = replace(
-            self.losses, loss_w=loss_w, shadow_price=shadow_price[self.gates], violation_w=violation_w[self.gates]
-        )
+        self._is_typical, loss_w = not violation_w[self.gates].any(), self.limits.range_w - spared_w
+        self.limits = self.limits.solved(shadow_price[self.gates], violation_w[self.gates], loss_w)
 
-    def proposal(self, flow_w: IntArray, rules: MarketRules) -> list[pb.LossRow]:
-        """Return new rows for the zones that miss their true losses at these flows."""
-        # The certificate has slightly different flows, which must not push the losses out of their tolerance.
-        missed = self.losses.missed(flow_w, replace(rules, tolerance_w=rules.tolerance_w // 2))
-        if not missed.any():
-            return []
-        self._proposed = losses = self.losses.refined(flow_w, missed, moves_slopes=self._is_typical)
-        tie_slopes = losses.slopes(self._lines)[:, self._region.network.branch_count :]
-        rows = to_fine(self._reduction.combined_boundary_rows(self._own_slopes(losses)))
+    def following(self, flow_w: IntArray, rules: MarketRules) -> Losses | None:
+        """Return new rows if a zone misses its true losses at these flows."""
+        return self.limits.following(flow_w, rules, moves_slopes=self._is_typical)
+
+    def messages(self, losses: Losses, is_sent: BoolArray, numbers: IntArray, ties: IntArray) -> list[pb.LossRow]:
+        """Return the rows of some zones. The receiver knows the zones by `numbers`, and lists these `ties`."""
+        tie_slopes, rows = losses.slopes(self._lines)[:, self._branches + ties], self.boundary_rows_fine(losses)
         return [
             pb.LossRow(
-                zone=int(self.gates[zone]),
+                zone=int(numbers[zone]),
                 row_fine=rows[zone].tolist(),
                 tie_line=np.flatnonzero(tie_slopes[zone]).tolist(),
                 tie_slope=to_fixed(tie_slopes[zone][tie_slopes[zone] != 0], FACTOR_BITS).tolist(),
                 limit_w=int(losses.limit_w[zone]),
                 range_w=int(losses.range_w[zone]),
             )
-            for zone in np.flatnonzero(missed)
+            for zone in np.flatnonzero(is_sent)
         ]
+
+
+class OwnLosses(ZoneLosses):
+    """The rows of a region with a single hub. A new row counts once the hub has announced it."""
+
+    def __init__(self, region: RegionGrid, reduction: KronReduction, public: PublicNetwork) -> None:
+        gates = np.flatnonzero([zone.region == region.index for zone in public.loss_zones])
+        super().__init__(region, reduction, public.interconnection, gates)
+        self._own_zones, self._zones = [public.loss_zones[gate] for gate in gates], len(public.loss_zones)
+
+    def add_columns(self, site_factors: FloatArray, base_w: IntArray, loading_w: FloatArray) -> pb.FactorBlock:
+        """Subtract the range of each zone from a submission's totals, and return the factors of the zones' columns."""
+        stated = self.columns(site_factors, loading_w, self.gates)
+        np.subtract.at(base_w, [zone.component for zone in self._own_zones], self.limits.range_w)
+        buses = [zone.bus for zone in self._own_zones]
+        return pb.FactorBlock(flowgate=range(len(stated)), bus=buses, factor=stated.ravel().tolist())
+
+    def settle(self, spared_w: IntArray, shadow_price: IntArray, violation_w: IntArray) -> None:
+        """Store a round's result. Here, the region also sees whether the rows of other regions are broken."""
+        super().settle(spared_w, shadow_price, violation_w)
+        self._is_typical = not violation_w[: self._zones].any()
+
+    def proposal(self, flow_w: IntArray, rules: MarketRules) -> list[pb.LossRow]:
+        """Return new rows for the zones that miss their true losses at these flows."""
+        if (losses := self.following(flow_w, rules)) is None:
+            return []
+        self._proposed, ties = losses, np.arange(self._lines - self._branches)
+        return self.messages(losses, losses.passes > self.limits.passes, self.gates, ties)
 
     def adopt(self, rows: list[pb.LossRow]) -> None:
         """Use the proposed rows, if the hub has announced them. Raises ProtocolError if it announces others."""
         for row in rows:
             for zone in np.flatnonzero(self.gates == row.zone):
-                self.losses = self._proposed
-                is_same = (row.limit_w, row.range_w) == (self.losses.limit_w[zone], self.losses.range_w[zone])
+                self.limits = self._proposed
+                is_same = (row.limit_w, row.range_w) == (self.limits.limit_w[zone], self.limits.range_w[zone])
                 expect(is_same, HUB, "it announced a row for losses that this validator did not compute")

@@ -60,7 +60,7 @@ class ActiveRows:
     @cached_property
     def position(self) -> Mapping[LineKey, int]:
         """The position of each line among the flowgates."""
-        return {(gate.owner, gate.branch): place for place, gate in enumerate(self.gates) if not gate.is_for_losses}
+        return {(gate.owner, gate.branch): place for place, gate in enumerate(self.gates) if gate.is_line}
 
     @cached_property
     def names(self) -> list[str]:

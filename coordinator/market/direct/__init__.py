@@ -1,0 +1,6 @@
+"""Clearing by one solver that knows a whole network, without rounds and messages.
+
+program   a linear program that stays in the solver from one interval to the next
+clearing  the fast clearing of many intervals, for studies
+alone     the certified clearing of a single region without the others
+"""

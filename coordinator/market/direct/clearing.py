@@ -1,0 +1,165 @@
+"""Finds the optimal dispatch and the LMPs of many intervals, many times faster than a coupling of the regions.
+
+It does not know the price rule, which chooses among equally good prices. The caller couples such an interval.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+import numpy as np
+import scipy.sparse as sp
+
+from coordinator.market.clearing import first_limits, results_of_limits
+from coordinator.market.direct.program import CLEAR_OF_BOUND_W, Optimum, Rows, StepProgram, limits_w
+from coordinator.market.errors import SolverError
+from coordinator.market.fixed_point import PRICE_BITS
+from coordinator.market.limits import LimitResult, Limits
+from coordinator.market.offers import MICRO, MarketRules
+from coordinator.market.sites import site_matrix, values_at_sites
+from topology.arrays import BoolArray, FloatArray, IntArray
+from topology.dc import DcNetwork, PowerTransferFactors
+
+_SAME_PRICE_PER_MWH = 1e-7
+_REVIEW_INTERVALS = 100
+"""After this many intervals, the program drops the lines that have not been full since the last review."""
+_LINES = -1
+
+
+@dataclass(frozen=True, slots=True)
+class Direct:
+    """The accepted power of each step, the LMP per MWh of each bus, and the flow on each branch and link.
+
+    Steps with the same site and price share pro rata, as on a chain. Unless `is_unique`, other prices may be optimal.
+    """
+
+    accepted_w: FloatArray
+    lmp: FloatArray
+    flow_w: FloatArray
+    link_w: FloatArray
+    is_unique: bool
+    limits: tuple[LimitResult, ...]
+
+
+class DirectClearing:
+    """Clears the intervals of one network. A limit gets a constraint only after a flow has reached it."""
+
+    def __init__(self, network: DcNetwork, rules: MarketRules) -> None:
+        self._network, self._transfer, self._is_checked = network, PowerTransferFactors(network), _distinct(network)
+        self._at_bus = site_matrix(network, np.arange(len(network.site_ids)))
+        self._factors = np.asarray(np.unique(network.components)[:, None] == network.components, dtype=np.float64)
+        self._balances, zero = len(self._factors), np.zeros(len(self._factors))
+        low_w, high_w = (one.astype(np.float64) for one in (network.link_min_w, network.link_max_w))
+        penalty = rules.line_violation_micro_per_mwh / MICRO
+        self._program = StepProgram(self._rows(self._factors, zero, zero), low_w, high_w, penalty)
+        self._kind, self._row = np.zeros((2, 0), dtype=np.int64)
+        """For each limit of the program: the position of its kind in `_limits` or `_LINES`, and its row or line."""
+        self._has_bound, self._cleared = np.zeros(network.branch_count, dtype=np.bool_), 0
+        self._limits = list(first_limits(network))
+        self._is_able = all(one.withdrawal is None for one in self._limits)
+        self._searches = [one.search(network, rules) for one in self._limits if self._is_able]
+        for kind, limits in enumerate(self._limits if self._is_able else ()):
+            self._use(kind, limits, 0)
+
+    def clear(
+        self, site: IntArray, width_w: FloatArray, price_per_mwh: FloatArray, fixed_w: FloatArray
+    ) -> Direct | None:
+        """Return the optimum of these steps, given the fixed injection at each site.
+
+        Return None if the solver finds none, or if the network has losses. Their rows differ from region to region.
+        """
+        if not self._is_able:
+            return None
+        self._review()
+        while True:
+            try:
+                optimum = self._program.solve(site, width_w, price_per_mwh, fixed_w)
+            except SolverError:
+                return None
+            flow_w = self._flow_w(fixed_w + np.bincount(site, optimum.accepted_w, len(fixed_w)), optimum.link_w)
+            if not (self._add_full_lines(flow_w) or self._add_missing_rows(flow_w)):
+                break
+        lmp = optimum.duals @ self._factors
+        margin = price_per_mwh - values_at_sites(self._network, lmp)[site]
+        tied = np.flatnonzero((np.abs(margin) < _SAME_PRICE_PER_MWH) & (width_w > 0))
+        accepted_w, tied_w, at = optimum.accepted_w.copy(), width_w[tied], site[tied]
+        accepted_w[tied] = tied_w * np.bincount(at, accepted_w[tied])[at] / np.bincount(at, tied_w)[at]
+        return Direct(accepted_w, lmp, flow_w, optimum.link_w, optimum.is_unique, self._results(optimum, flow_w))
+
+    def _flow_w(self, site_w: FloatArray, link_w: FloatArray) -> FloatArray:
+        network, injection_w = self._network, self._at_bus @ site_w
+        np.add.at(injection_w, network.link_to, link_w)
+        np.subtract.at(injection_w, network.link_from, link_w)
+        angle_rad = self._transfer.angles_rad(injection_w)
+        drop_rad = angle_rad[network.from_bus] - angle_rad[network.to_bus]
+        return np.asarray(network.susceptance_w_per_rad * drop_rad + network.shift_flow_w)
+
+    def _rows(self, factors: FloatArray, low_w: FloatArray, high_w: FloatArray) -> Rows:
+        at_link = factors[:, self._network.link_to] - factors[:, self._network.link_from]
+        return Rows(values_at_sites(self._network, factors), at_link, low_w, high_w)
+
+    def _add_full_lines(self, flow_w: FloatArray) -> bool:
+        network = self._network
+        is_full = np.maximum(flow_w - network.flow_max_w, network.flow_min_w - flow_w) > -CLEAR_OF_BOUND_W
+        self._has_bound |= is_full
+        is_full[self._row[self._kind == _LINES]] = False
+        if (new := np.flatnonzero(is_full & self._is_checked)).size:
+            weights = sp.csr_matrix(sp.identity(network.branch_count, format="csr"))
+            self._add(_LINES, new, weights, network.flow_min_w, network.flow_max_w)
+        return bool(new.size)
+
+    def _add_missing_rows(self, flow_w: FloatArray) -> bool:
+        for kind, (known, search) in enumerate(zip(self._limits, self._searches, strict=True)):
+            if (more := search(known, flow_w)) is not None:
+                self._use(kind, more, len(known))
+                return True
+        return False
+
+    def _use(self, kind: int, limits: Limits, first: int) -> None:
+        """Add the rows from `first` on. A kind without a withdrawal never changes a row that it has stated."""
+        self._limits[kind], network = limits, self._network
+        if first < len(limits):
+            self._add(
+                kind, np.arange(first, len(limits)), limits.matrix(network.branch_count), *limits.bounds_w(network)
+            )
+
+    def _add(self, kind: int, rows: IntArray, weights: sp.csr_matrix, low_w: IntArray, high_w: IntArray) -> None:
+        network, lines = self._network, np.unique(weights[rows].indices).astype(np.int64)
+        factors = np.asarray(weights[rows][:, lines] @ self._transfer.rows(lines))
+        shift_w = weights[rows] @ network.shift_flow_w + factors @ network.shift_injection_w
+        self._program.add_limits(self._rows(factors, limits_w(low_w[rows]) - shift_w, limits_w(high_w[rows]) - shift_w))
+        self._kind, self._row = np.append(self._kind, np.full_like(rows, kind)), np.append(self._row, rows)
+        self._factors = np.vstack([self._factors, factors])
+
+    def _review(self) -> None:
+        self._cleared += 1
+        if self._cleared % _REVIEW_INTERVALS == 0:
+            is_kept = self._kind != _LINES
+            is_kept[~is_kept] = self._has_bound[self._row[~is_kept]]
+            kept = np.flatnonzero(is_kept)
+            self._program.keep_limits(kept)
+            self._factors = self._factors[np.concatenate([np.arange(self._balances), self._balances + kept])]
+            self._kind, self._row, self._has_bound = self._kind[kept], self._row[kept], np.zeros_like(self._has_bound)
+
+    def _results(self, optimum: Optimum, flow_w: FloatArray) -> tuple[LimitResult, ...]:
+        duals = optimum.duals[self._balances :]
+        is_priced = np.abs(duals) >= _SAME_PRICE_PER_MWH
+        if not is_priced.any():
+            return ()
+        outcome = np.rint([duals * is_priced * (MICRO << PRICE_BITS), optimum.overload_w]).astype(np.int64)
+
+        def of_kind(kind: int, count: int) -> IntArray:
+            found = np.zeros((2, count), dtype=np.int64)
+            found[:, self._row[self._kind == kind]] = outcome[:, self._kind == kind]
+            return found
+
+        limits = [one.solved(*of_kind(kind, len(one))) for kind, one in enumerate(self._limits)]
+        shadow_price, violation_w = of_kind(_LINES, len(flow_w))
+        return results_of_limits(self._network, np.rint(flow_w).astype(np.int64), shadow_price, violation_w, limits)
+
+
+def _distinct(network: DcNetwork) -> BoolArray:
+    """Return False for each repetition of a parallel circuit. Its limit would add nothing but a choice of duals."""
+    ends = (network.from_bus, network.to_bus, network.susceptance_w_per_rad, network.shift_flow_w)
+    _, first = np.unique(np.stack([*ends, network.flow_min_w, network.flow_max_w]), axis=1, return_index=True)
+    return np.isin(np.arange(network.branch_count), first)

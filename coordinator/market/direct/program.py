@@ -1,0 +1,121 @@
+"""A linear program over offer steps that stays in the solver, so that each interval starts from the last optimum."""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+import numpy as np
+import scipy.sparse as sp
+
+from coordinator.market.flowgate_program import POWER_UNIT_W
+from coordinator.market.linear_program import LinearProgram
+from topology.arrays import FloatArray, IntArray
+from topology.dc import UNLIMITED_W
+
+CLEAR_OF_BOUND_W = 8.0
+"""A variable this far from its bounds stays inside them when the price rule displaces the problem."""
+_NONE = np.zeros(0)
+
+
+class Rows(NamedTuple):
+    """Constraints `low_w <= at_site @ injection + at_link @ link_flow <= high_w`."""
+
+    at_site: FloatArray
+    at_link: FloatArray
+    low_w: FloatArray
+    high_w: FloatArray
+
+
+class Optimum(NamedTuple):
+    """A solution. `duals` are per MWh: first of the balances, then of the limits. `is_unique` refers to them.
+
+    `overload_w` has an entry for each limit.
+    """
+
+    accepted_w: FloatArray
+    link_w: FloatArray
+    duals: FloatArray
+    is_unique: bool
+    overload_w: FloatArray = _NONE
+
+
+class StepProgram:
+    """Accepts the cheapest steps that keep the balances. Limits may be exceeded at `penalty_per_mwh`."""
+
+    def __init__(self, balances: Rows, link_min_w: FloatArray, link_max_w: FloatArray, penalty_per_mwh: float) -> None:
+        self.rows, self._balances, self._penalty = balances, len(balances.low_w), penalty_per_mwh
+        self._link_bounds = link_min_w / POWER_UNIT_W, link_max_w / POWER_UNIT_W
+        self._site, self._is_used = np.zeros(0, dtype=np.int64), np.zeros(0, dtype=np.bool_)
+        self._model: LinearProgram | None = None
+
+    def add_limits(self, limits: Rows) -> None:
+        self.rows = Rows(*(np.concatenate(parts) for parts in zip(self.rows, limits, strict=True)))
+        if self._model is not None:
+            self._add(self._model, limits)
+
+    def keep_limits(self, kept: IntArray) -> None:
+        """Drop all limits except those at these places."""
+        places = np.concatenate([np.arange(self._balances), self._balances + kept])
+        self.rows, self._model = Rows(*(part[places] for part in self.rows)), None
+
+    def solve(self, site: IntArray, width_w: FloatArray, price_per_mwh: FloatArray, fixed_w: FloatArray) -> Optimum:
+        """Return the optimum, given the steps and the fixed injection at each site. Raises SolverError."""
+        if not np.array_equal(site, self._site):
+            self._site, self._is_used, self._model = site, width_w > 0, None
+        if ((width_w > 0) & ~self._is_used).any():
+            self._is_used, self._model = self._is_used | (width_w > 0), None
+        cost, upper = price_per_mwh[self._is_used], width_w[self._is_used] / POWER_UNIT_W
+        model = self._loaded(cost, upper)
+        base_w = self.rows.at_site @ fixed_w
+        low, high = (self.rows.low_w - base_w) / POWER_UNIT_W, (self.rows.high_w - base_w) / POWER_UNIT_W
+        model.set_row_bounds(low, high)
+        solution = model.solve()
+        steps, ends = len(cost), len(cost) + len(self._link_bounds[0])
+        taken, links, overloads = solution.columns[:steps], solution.columns[steps:ends], solution.columns[ends:]
+        # At a vertex, one variable for each row is basic. If none of them is at a bound, the duals are unique.
+        inside = _inside(taken, 0, upper) + _inside(links, *self._link_bounds) + _inside(overloads, 0, np.inf)
+        accepted_w = np.zeros(len(site))
+        accepted_w[self._is_used] = taken * POWER_UNIT_W
+        is_unique = inside + _inside(solution.rows, low, high) == len(low)
+        overload_w = np.zeros(len(low) - self._balances)
+        np.add.at(overload_w, self._limit_of_slack, overloads * POWER_UNIT_W)
+        return Optimum(accepted_w, links * POWER_UNIT_W, solution.duals, is_unique, overload_w)
+
+    def _loaded(self, cost: FloatArray, upper: FloatArray) -> LinearProgram:
+        if self._model is None:
+            balances = Rows(*(part[: self._balances] for part in self.rows))
+            lowest, highest = self._link_bounds
+            self._model = LinearProgram(
+                np.concatenate([cost, np.zeros(len(lowest))]),
+                sp.csc_matrix(self._matrix(balances)),
+                balances.low_w,
+                balances.high_w,
+                np.concatenate([np.zeros(len(cost)), lowest]),
+                np.concatenate([upper, highest]),
+                presolve=False,
+            )
+            self._limit_of_slack = np.zeros(0, dtype=np.int64)
+            self._add(self._model, Rows(*(part[self._balances :] for part in self.rows)))
+            self._in_solver = cost, upper
+        changed = np.flatnonzero((cost != self._in_solver[0]) | (upper != self._in_solver[1]))
+        self._model.change_columns(changed, cost[changed], upper[changed])
+        self._in_solver = cost, upper
+        return self._model
+
+    def _add(self, model: LinearProgram, limits: Rows) -> None:
+        low, high = limits.low_w / POWER_UNIT_W, limits.high_w / POWER_UNIT_W
+        model.add_elastic_rows(self._matrix(limits), low, high, np.full(len(low), self._penalty))
+        new = len(self._limit_of_slack) // 2 + np.arange(len(low))
+        self._limit_of_slack = np.concatenate([self._limit_of_slack, new, new])
+
+    def _matrix(self, rows: Rows) -> FloatArray:
+        return np.hstack([rows.at_site[:, self._site[self._is_used]], rows.at_link])
+
+
+def limits_w(limit_w: IntArray) -> FloatArray:
+    """Return flow limits with infinity for no limit."""
+    return np.where(np.abs(limit_w) >= UNLIMITED_W, np.copysign(np.inf, limit_w), limit_w)
+
+
+def _inside(values: FloatArray, low: FloatArray | float, high: FloatArray | float) -> int:
+    return int(np.count_nonzero(np.minimum(values - low, high - values) > CLEAR_OF_BOUND_W / POWER_UNIT_W))

@@ -1,0 +1,187 @@
+"""The class of every kind of limit besides a line's own rating. Each row bounds a weighted sum of flows.
+
+The shadow price of a row, times a weight, acts like a shadow price on that line. Prices, rent and the certificate need
+nothing else. The solvers, the certificate and the results therefore know only `Limits`, and `clearing.KINDS` lists its
+subclasses. CONTRIBUTING.md shows how to add one.
+"""
+
+from __future__ import annotations
+
+from abc import ABC, abstractmethod
+from collections.abc import Callable
+from dataclasses import replace
+from typing import Any, ClassVar, NamedTuple, Self
+
+import numpy as np
+import scipy.sparse as sp
+
+from coordinator.market.errors import CertificateError
+from coordinator.market.fixed_point import (
+    FACTOR_BITS,
+    PRICE_BITS,
+    dot,
+    exact_sum,
+    from_fixed,
+    multiply,
+    rounded_price_allowance,
+)
+from coordinator.market.offers import MICRO, MarketRules
+from topology.arrays import BoolArray, FloatArray, IntArray
+from topology.dc import UNLIMITED_W, DcNetwork
+
+Bounds = tuple[IntArray, IntArray]
+"""The lower and the upper limit of each row, in W."""
+
+
+class Terms(NamedTuple):
+    """The entries of some rows: `row[i]` counts the flow on `line[i]` with `weight[i]`, in 2**-40."""
+
+    row: IntArray
+    line: IntArray
+    weight: IntArray
+
+
+class Withdrawal(NamedTuple):
+    """Each row has a power of up to `range_w` either way, which the row subtracts and the buses withdraw.
+
+    `shares` has the shape (buses, rows).
+    """
+
+    shares: FloatArray
+    range_w: IntArray
+
+
+class LimitResult(NamedTuple):
+    """A limit that binds or is exceeded. `shadow_price_per_mwh` is what a wider limit would save."""
+
+    kind: str
+    name: str
+    flow_w: int
+    limit_w: int
+    shadow_price_per_mwh: float
+    overload_w: int
+
+
+class Limits(ABC):
+    """The rows of one kind that a clearing has needed, with their outcome. A subclass is a frozen dataclass.
+
+    `shadow_price` and `violation_w` have an entry for each row, and are as in `Clearing`.
+    """
+
+    __dataclass_fields__: ClassVar[dict[str, Any]]
+    shadow_price: IntArray
+    violation_w: IntArray
+
+    @classmethod
+    @abstractmethod
+    def first(cls, network: DcNetwork) -> Self | None:
+        """Return the rows with which a clearing begins, or None if the network has no limits of this kind."""
+
+    @classmethod
+    def search(cls, _network: DcNetwork, _rules: MarketRules) -> Callable[[Self, FloatArray], Self | None]:
+        """Return a function that takes the rows so far and the flows of their optimum, and returns better rows.
+
+        The function returns None if the optimum is final. By default, the first rows are all that there are.
+        """
+        return lambda _known, _flow_w: None
+
+    @property
+    @abstractmethod
+    def terms(self) -> Terms:
+        """The weights of the rows."""
+
+    @abstractmethod
+    def bounds_w(self, network: DcNetwork) -> Bounds:
+        """Return the limits of the rows."""
+
+    @abstractmethod
+    def name(self, row: int, network: DcNetwork) -> tuple[str, str]:
+        """Return the kind and the name under which results show a row."""
+
+    @abstractmethod
+    def verified_gap(self, network: DcNetwork, flow_w: IntArray, price: IntArray, rules: MarketRules) -> int:
+        """Check that the rows are true, complete and kept, and return their part of the welfare gap.
+
+        `gap_of_rows` does the part of this that all kinds share. Raises CertificateError.
+        """
+
+    @property
+    def withdrawal(self) -> Withdrawal | None:
+        """The power that the rows take from the grid. Most kinds take none."""
+        return None
+
+    def solved(self, shadow_price: IntArray, violation_w: IntArray, _withdrawn_w: IntArray | None = None) -> Self:
+        """Return the rows with the outcome of a clearing."""
+        return replace(self, shadow_price=shadow_price, violation_w=violation_w)
+
+    def __len__(self) -> int:
+        return len(self.shadow_price)
+
+    def matrix(self, line_count: int) -> sp.csr_matrix:
+        """Return the matrix that turns the flows of all lines into the values of the rows."""
+        row, line, weight = self.terms
+        return sp.csr_matrix((from_fixed(weight, FACTOR_BITS), (row, line)), (len(self), line_count))
+
+    def values(self, flows: IntArray) -> IntArray:
+        """Return the value of each row, rounded to the unit of the flows."""
+        row, line, weight = self.terms
+        return multiply(weight, flows[line]).scattered(row, len(self)).rounded()
+
+    def line_price(self, line_count: int) -> IntArray:
+        """Return the shadow price that the rows put on each line's flow."""
+        (row, line, weight), price = self.terms, np.zeros(line_count, dtype=np.int64)
+        np.add.at(price, line, multiply(weight * (self.shadow_price[row] != 0), self.shadow_price[row]).rounded())
+        return price
+
+    def check_rows(self, value_w: IntArray, bounds: Bounds, label: Callable[[int], str], rules: MarketRules) -> int:
+        """Check the values, violations and shadow prices of the rows. Raises CertificateError.
+
+        Return their part of the gap, except for the sum of shadow price * value.
+        """
+        (low_w, high_w), mu = bounds, self.shadow_price
+        limit_w, ceiling = np.where(mu > 0, low_w, high_w), rules.line_violation_micro_per_mwh << PRICE_BITS
+        excess_w = np.maximum(value_w - high_w, low_w - value_w) - self.violation_w
+        for check, is_wrong, problem in (
+            ("range", self.violation_w < 0, "its published violation is negative"),
+            ("limit", excess_w > rules.tolerance_w, self._OVERLOADED),
+            ("gap", (mu != 0) & (np.abs(limit_w) >= UNLIMITED_W), "has a shadow price but no limit in that direction"),
+            ("gap", np.abs(mu) > ceiling, "its shadow price exceeds the line violation price"),
+        ):
+            refuse_first(check, is_wrong, label, problem)
+        return ceiling * exact_sum(self.violation_w) - dot(mu, np.where(mu != 0, limit_w, 0))
+
+    _OVERLOADED: ClassVar[str] = "carries more than its limit"
+
+    def gap_of_rows(self, flow_w: IntArray, bounds: Bounds, label: Callable[[int], str], rules: MarketRules) -> int:
+        """Check the rows at these flows in integers, and return their part of the gap. Raises CertificateError."""
+        gap, price = self.check_rows(self.values(flow_w), bounds, label, rules), self.line_price(len(flow_w))
+        return gap + dot(price, flow_w) + rounded_price_allowance(price)
+
+    def results(self, network: DcNetwork, flow_w: IntArray) -> list[LimitResult]:
+        """Return the rows that bind or are exceeded."""
+        outcome = self.values(flow_w), self.bounds_w(network), self.shadow_price, self.violation_w
+        return limit_results(lambda row: self.name(row, network), *outcome)
+
+
+def refuse_first(check: str, is_wrong: BoolArray, label: Callable[[int], str], problem: str) -> None:
+    """Raise CertificateError for the first row that is wrong."""
+    for row in np.flatnonzero(is_wrong)[:1]:
+        raise CertificateError(check, label(int(row)), problem)
+
+
+def limit_results(
+    name: Callable[[int], tuple[str, str]],
+    value_w: IntArray,
+    bounds: Bounds,
+    shadow_price: IntArray,
+    violation_w: IntArray,
+) -> list[LimitResult]:
+    """Return a result for each row that has a shadow price or a violation."""
+    found = []
+    for row in np.flatnonzero(shadow_price | violation_w).tolist():
+        price, flow_w, low_w, high_w = (int(column[row]) for column in (shadow_price, value_w, *bounds))
+        limit_w = low_w if price > 0 or (price == 0 and flow_w < low_w) else high_w
+        found.append(
+            LimitResult(*name(row), flow_w, limit_w, abs(price) / (MICRO << PRICE_BITS), int(violation_w[row]))
+        )
+    return found

@@ -1,0 +1,96 @@
+"""A tree produces the losses of lines, proves the optimum for its rows, and pays as a single hub would."""
+
+from random import Random
+
+import pytest
+
+from coordinator.market.central import solve_central
+from coordinator.market.certificate import verify
+from coordinator.market.clearing import Problem
+from coordinator.market.coupling.congestion_rent import settle
+from coordinator.market.coupling.session import combined_clearing
+from coordinator.market.errors import TreeMessageError
+from coordinator.market.fixed_point import PRICE_BITS
+from coordinator.market.offers import MICRO
+from coordinator.market.tree.session import TreeSession
+from protos.gridaccord.v1 import tree_pb2
+from tests.coordinator.interval.tree.support import TreeNet
+from tests.coordinator.interval.tree.test_agreement import TREE, check_paid, ring
+from tests.coordinator.market.test_outages_and_losses import operated
+from tests.coordinator.market.tree.test_optimum import random_tree, steps_of
+from tests.support.coupling import couple, interval, open_session
+from tests.support.random_grids import Recipe, make_market
+
+
+def check_losses(seed):
+    random = Random(seed)
+    shape = {"shifters": seed % 3, "islands": 1 + (seed % 5 == 4), "links": seed % 2, "regions": random.randint(3, 6)}
+    recipe = Recipe(seed=seed, buses=random.randint(8, 16), cut=random.choice(["connected", "scattered"]), **shape)
+    first = operated(make_market(recipe), losses=True)
+    cut = first.cut()
+    session = TreeSession(cut, first.rules, random_tree(random, [*cut.interconnection.region_names]))
+    for number, market in enumerate([first, first.next_interval(1)]):
+        outcome = session.couple(interval(number), steps_of(market))
+        steps, clearing = combined_clearing(cut, outcome, steps_of(market))
+        problem = Problem(market.network, steps, market.rules, clearing.losses)
+        assert verify(problem, clearing).objective == outcome.agreement.objective
+        watt = abs(clearing.price).max() / (MICRO << PRICE_BITS)
+        central = solve_central(problem).objective_micro_per_h
+        assert outcome.agreement.objective_micro_per_h == pytest.approx(central, rel=1e-8, abs=16 * watt)
+        assert clearing.loss_w.sum() == pytest.approx(clearing.losses.true_w(clearing.flow_w(cut.network)).sum(), 0.02)
+        assert outcome.settlement == settle(open_session(market).public, outcome.public, 3600)
+        for group in outcome.group_settlements:
+            assert abs(group.rounding) <= 64 + 2 * watt * len(cut.tie_branches), "a group gets what its members get"
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_random_markets_with_losses_in_random_trees(seed):
+    check_losses(seed)
+
+
+@pytest.mark.slow
+def test_many_random_markets_with_losses():
+    for seed in range(3, 30):
+        check_losses(seed)
+
+
+def changed_on_the_way(monkeypatch, session, kind, receiver, change):
+    send = session.send
+
+    def changed(sent_kind, sender, to, data):
+        if (sent_kind, to) == (kind, receiver) and data:
+            message = getattr(tree_pb2, kind).FromString(data)
+            change(message)
+            data = message.SerializeToString()
+        return send(sent_kind, sender, to, data)
+
+    monkeypatch.setattr(session, "send", changed)
+
+
+@pytest.mark.parametrize(
+    ("kind", "receiver", "change", "problem"),
+    [
+        ("MemberResult", "G", lambda one: one.ClearField("from_loss_price"), "prices of losses on tie-lines"),
+        ("MemberSubmission", "hub", lambda one: one.loss_rows.add(zone=99), "unknown zone"),
+        ("MemberSubmission", "hub", lambda one: one.loss_rows.add(tie_line=[99], tie_slope=[1]), "unknown zone or tie"),
+        ("MemberSubmission", "hub", lambda one: one.loss_rows.extend([*one.loss_rows]), "two rows"),
+    ],
+)
+def test_false_messages_about_losses_are_refused(monkeypatch, kind, receiver, change, problem):
+    market = operated(ring(), losses=True)
+    session = TreeSession(market.cut(), market.rules, TREE)
+    changed_on_the_way(monkeypatch, session, kind, receiver, change)
+    with pytest.raises(TreeMessageError, match=problem):
+        session.couple(interval(), steps_of(market))
+
+
+@pytest.mark.slow
+def test_chains_with_losses_restart_pay_and_go_on_without_a_group():
+    market = operated(ring(), losses=True)
+    net = TreeNet(market, TREE, restarts=True)
+    whole, flat = net.run(), couple(open_session(market), market)
+    assert flat.objective > 1.002 * couple(open_session(ring()), ring()).objective
+    assert whole.agreed.objective_micro_per_h == pytest.approx(flat.objective, rel=2e-4)
+    check_paid(net, [whole])
+    net.stopped = {"group 2"}
+    assert net.run(market.next_interval(1)).excluded == (3, 4, 5)
