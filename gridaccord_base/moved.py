@@ -225,6 +225,7 @@ MODULES = {
 """Maps old modules to today's. The line of a package covers all its modules that have no line of their own."""
 
 NAMES = {
+    "actors.cluster.region_gateway": {"COLUMNS_PER_BATCH": "coordinator.node.network.node_calls"},
     "actors.cluster.region_actor": {
         "DeviceFleet": "actors.cluster.device_fleet",
         "ValidatorHost": "actors.cluster.validator_host",
@@ -418,6 +419,8 @@ NAMES = {
     "coordinator.simulation.simulation": {"stuck": "coordinator.simulation.simulation:describe_stuck"},
     "coordinator.simulation.twins": {"sampled": "coordinator.simulation.twins:sample_scenarios"},
     "gridaccord.cli": {
+        "MEMBERS": "gridaccord.cli:GOVERN",
+        "TLS": "gridaccord.cli:GOVERN",
         "AsJson": "gridaccord.study.command",
         "Asset": "gridaccord.study.command",
         "CasePath": "gridaccord.study.command",

@@ -65,7 +65,7 @@ def _is_same_bill(own: bytes, other: bytes) -> bool:
     """Return True if both bills have the same energy, and `other` uses the readings of a recent block."""
     mine, theirs = Bill.decode(own), Bill.decode(other)
     is_recent = mine.readings_height - _BLOCKS <= theirs.readings_height <= mine.readings_height
-    return is_recent and theirs.rows == mine.rows
+    return is_recent and (theirs.rows, theirs.flows) == (mine.rows, mine.flows)
 
 
 def _are_close(own: tuple[int, list[int]], other: tuple[int, list[int]]) -> bool:

@@ -104,7 +104,7 @@ def _acceptances(problem: RoundProblem, accepted: IntArray, witness: IntArray) -
                 partial=partial.tolist(),
                 partial_w=taken[partial].tolist(),
                 moved=moved.tolist(),
-                witness_fine=witness[columns][moved].tolist(),
+                witness_fine=witness[columns][moved].astype(np.uint64).tolist(),
             )
         )
     return parts

@@ -126,7 +126,8 @@ def witness_fine(problem: DisplacedProblem, result: pb.IntervalResult) -> IntArr
     parts, first = [], 0
     for size, acceptance in zip(problem.region_sizes, result.acceptances, strict=True):
         taken = accepted[first : first + size] << 10
-        parts.append(overwritten(taken, acceptance.moved, acceptance.witness_fine, HUB, "witness"))
+        signed = np.array(acceptance.witness_fine, dtype=np.uint64).astype(np.int64).tolist()
+        parts.append(overwritten(taken, acceptance.moved, signed, HUB, "witness"))
         first += size
     expect(len(result.link_witness_fine) == len(accepted) - first, HUB, "the witness does not cover every link")
     return np.concatenate([*parts, integers(result.link_witness_fine)])
