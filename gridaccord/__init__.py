@@ -26,6 +26,7 @@ from typing import TYPE_CHECKING, Any
 
 from gridaccord_base import aliases
 from gridaccord_base.errors import GridAccordError
+from gridaccord_base.shadowing import check_packages
 
 __all__ = [
     "Auction",
@@ -109,6 +110,7 @@ class _SweepPackage(ModuleType):
         return import_module("gridaccord.api.sweeping").sweep
 
 
+check_packages()
 aliases.install()
 import_module("gridaccord.sweep").__class__ = _SweepPackage
 
