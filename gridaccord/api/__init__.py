@@ -5,5 +5,6 @@ files     reads cases, scenarios and the tables of runs
 running   runs a scenario to a verified report
 sweeping  runs a sweep
 sources   cases from PyPSA networks and data frames
+invoicing turns a folder of meter files into invoices
 studies   simulates a market in memory, or runs it with the same objects
 """

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
 from itertools import pairwise
@@ -17,24 +17,21 @@ from coordinator.economy.supply.profiles import STEPS_PER_DAY
 from coordinator.economy.supply.records import Community, Invoice, Month, Run, Supply
 from coordinator.economy.supply.usage import Gap, month_usage
 from coordinator.ledger.errors import Rejected
-from coordinator.ledger.storage.database import SHEET_METERS
+from coordinator.ledger.machine.registry import CURRENT, committee
 from coordinator.ledger.storage.reading_store import StoredReadings
-from coordinator.node.setup.home import Home
-from gridaccord.gateway.ledger import RegionLedger
-from gridaccord.gateway.meter_keys import state_folder
 from gridaccord.invoices.customers import CUSTOMERS, read_customers, read_payments
 from gridaccord.invoices.ledger import InvoiceError, Ledger
 from gridaccord.invoices.tariffs import TARIFFS, TariffFile
 from gridaccord.invoices.terms import changed_connections, new_payments, new_prices, new_shares, send_connections
-from gridaccord.invoices.validator import OwnValidator
-from gridaccord.readings.folders import import_folder
-from gridaccord.readings.importing import Imported
-from gridaccord.readings.own_meters import OwnMeters, Progress, time_text
 from gridaccord.results.run_ledgers import reading, stored_view
 
 METERS = "meters"
-_OWN_VALUES_AT_ONCE = SHEET_METERS * 32 * STEPS_PER_DAY
-"""A month of one page of meters, which fills the ledger's sheets."""
+ImportMeters = Callable[[Collection[str]], Awaitable[tuple[list[str], list[str]]]]
+"""Imports the files of some meters. Returns all warnings, and those about refused values of the month."""
+_ONE_VALIDATOR = (
+    "note: this ledger has one validator. A proof shows any later change to an invoice that somebody has kept."
+    " It does not protect against whoever holds the folder, who can sign wrong readings or write the ledger anew."
+)
 
 
 @dataclass(frozen=True)
@@ -50,7 +47,6 @@ class Wishes:
 class MonthInvoices:
     """All invoices and credit notes of a month, in the order of their numbers. Those from `first_new` on are new."""
 
-    month: str
     documents: list[Invoice]
     first_new: int
     warnings: list[str] = field(default_factory=list)
@@ -67,17 +63,22 @@ class MonthInvoices:
 
 
 async def invoice_month(
-    folder: Path, ledger: Ledger, tariffs: TariffFile, name: str, wishes: Wishes, progress: Progress
+    folder: Path,
+    ledger: Ledger,
+    tariffs: TariffFile,
+    month: Month,
+    wishes: Wishes,
+    import_meters: ImportMeters,
+    progress: Callable[[str], None],
 ) -> MonthInvoices:
     """Bring the files to the ledger, and let it issue the invoices and credit notes that are due."""
-    month, me, books = tariffs.month(name), ledger.supplier, ledger.books
+    me, books = ledger.supplier, ledger.books
     await ledger.until_idle()
     supplies, warnings = await _send_terms(folder, ledger, tariffs, month, wishes)
-    imported = await _import(folder, ledger, tariffs.time_zone, supplies, progress)
-    warnings += [*imported.warnings, *map(str, imported.left_out)]
-    for one in imported.left_out if not (wishes.estimate or wishes.preview) else ():
-        if one.is_error and one.last > time_text(month.from_s) and one.first <= time_text(month.until_s):
-            raise InvoiceError(f"{one}. Or give --estimate to invoice without them")
+    more, refused = await import_meters({name for name, own in supplies.items() if me in (one.operator for one in own)})
+    warnings += more
+    if refused and not (wishes.estimate or wishes.preview):
+        raise InvoiceError(f"{refused[0]}. Or give --estimate to invoice without them")
     progress(f"computing the energy of {month.name}")
     first_new = books.last_number(me) + 1
     due, gaps = _due(ledger, month)
@@ -92,7 +93,9 @@ async def invoice_month(
     documents = books.invoices(me, month=month.name) + (due if wishes.preview else [])
     if not documents:
         raise InvoiceError(f"no customer is supplied in {month.name}; check --month, and the dates in {CUSTOMERS}")
-    return MonthInvoices(month.name, documents, first_new, warnings)
+    if first_new == 1 and len(committee(ledger.view, CURRENT).names) == 1:
+        progress(_ONE_VALIDATOR)
+    return MonthInvoices(documents, first_new, warnings)
 
 
 async def _send_terms(
@@ -131,22 +134,6 @@ def _vacancies(supplies: Mapping[str, Sequence[Supply]], month: Month, zone: str
         if one
         and month.from_s < one.until_s < (month.until_s if following is None else min(month.until_s, following.from_s))
     ]
-
-
-async def _import(
-    folder: Path, ledger: Ledger, zone: str, supplies: Mapping[str, Sequence[Supply]], progress: Progress
-) -> Imported:
-    """Import the files of the meters that the supplier operates itself."""
-    meters = {meter for meter, own in supplies.items() if any(one.operator == ledger.supplier for one in own)}
-    if not (folder / METERS).is_dir():
-        return Imported()
-    chain = ledger.genesis.name
-    own = OwnMeters(
-        RegionLedger(Home(ledger.home), chain, needs_market=False), ledger.calls, state_folder(ledger.home, chain)
-    )
-    if isinstance(ledger.calls, OwnValidator):
-        own.values_at_once = _OWN_VALUES_AT_ONCE
-    return await import_folder(own, folder / METERS, meters, zone, progress)
 
 
 def _due(ledger: Ledger, month: Month) -> tuple[list[Invoice], list[Gap]]:

@@ -1,0 +1,127 @@
+"""Turns a folder of customers, tariffs and meter files into the invoices of a month."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Collection, Mapping
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
+from os import PathLike
+from pathlib import Path
+from typing import Any
+
+from coordinator.economy.supply.profiles import STEPS_PER_DAY
+from coordinator.economy.supply.records import MONTH, Invoice, Item, Line, Month
+from coordinator.ledger.storage.database import SHEET_METERS
+from coordinator.node.setup.home import Home
+from gridaccord.gateway.ledger import RegionLedger
+from gridaccord.gateway.meter_keys import state_folder
+from gridaccord.invoices.ledger import InvoiceError, Ledger, open_ledger, use_node
+from gridaccord.invoices.month import METERS, Wishes, invoice_month
+from gridaccord.invoices.tariffs import MICRO, TariffFile, read_tariffs
+from gridaccord.invoices.validator import OwnValidator
+from gridaccord.readings.folders import import_folder
+from gridaccord.readings.own_meters import OwnMeters, Progress, time_text
+from gridaccord.web.documents.writing import write_documents
+
+_OWN_VALUES_AT_ONCE = SHEET_METERS * 32 * STEPS_PER_DAY
+"""A month of one page of meters, which fills the ledger's sheets."""
+
+
+def invoice(
+    folder: str | PathLike[str],
+    month: str,
+    *,
+    preview: bool = False,
+    estimate: bool = False,
+    reprice: bool = False,
+    node: str | PathLike[str] | None = None,
+    chain: str = "",
+    progress: Callable[[str], None] = lambda text: None,
+) -> dict[str, Any]:
+    """Do what `gridaccord invoice` does for a month such as 2030-01, and return what it prints with `--json`."""
+    if not MONTH.fullmatch(month) or not "1971" <= month < "9998":
+        raise InvoiceError(f"--month: {month[:20]!r} is no month; write it like 2030-01")
+    if preview and reprice:
+        raise InvoiceError("--reprice changes the month's prices for good; leave out --preview")
+    if chain and node is None:
+        raise InvoiceError("--chain names a chain of a node; give --node too")
+    tariffs = read_tariffs(Path(folder))
+    if node is not None:
+        use_node(Path(folder), Path(node), chain)
+    work = _invoice(Path(folder), tariffs, tariffs.month(month), Wishes(preview, estimate, reprice), progress)
+    try:
+        asyncio.get_running_loop()
+    except RuntimeError:
+        pass
+    else:
+        with ThreadPoolExecutor(1) as beside_notebook:
+            return beside_notebook.submit(asyncio.run, work).result()
+    return asyncio.run(work)
+
+
+async def _invoice(
+    folder: Path, tariffs: TariffFile, month: Month, wishes: Wishes, progress: Progress
+) -> dict[str, Any]:
+    async with open_ledger(folder) as ledger:
+        import_meters = partial(_import, folder, ledger, tariffs.time_zone, month, progress)
+        result = await invoice_month(folder, ledger, tariffs, month, wishes, import_meters, progress)
+        if not wishes.preview:
+            progress("writing the pages")
+        files = {} if wishes.preview else await write_documents(folder, ledger, result.documents)
+
+        def fields(one: Invoice) -> dict[str, Any]:
+            owed = ledger.books.account(one.supplier, one.customer).owed
+            return _fields(one, files) | {"new": one.number >= result.first_new, "customer_owes": owed / MICRO}
+
+        return {
+            "month": month.name,
+            "currency": result.documents[0].currency,
+            "final": not wishes.preview,
+            "invoices": list(map(fields, result.invoices)),
+            "credit_notes": list(map(fields, result.credit_notes)),
+            "warnings": result.warnings,
+            "ledger": str(ledger.path),
+        }
+
+
+async def _import(
+    folder: Path, ledger: Ledger, zone: str, month: Month, progress: Progress, meters: Collection[str]
+) -> tuple[list[str], list[str]]:
+    """Import the files of some meters. Return all warnings, and those about refused values of the month."""
+    if not (folder / METERS).is_dir():
+        return [], []
+    home, chain = ledger.home, ledger.genesis.name
+    own = OwnMeters(RegionLedger(Home(home), chain, needs_market=False), ledger.calls, state_folder(home, chain))
+    if isinstance(ledger.calls, OwnValidator):
+        own.values_at_once = _OWN_VALUES_AT_ONCE
+    found = await import_folder(own, folder / METERS, meters, zone, progress)
+    begins, ends = time_text(month.from_s), time_text(month.until_s)
+    refused = [str(one) for one in found.left_out if one.is_error and one.last > begins and one.first <= ends]
+    return [*found.warnings, *map(str, found.left_out)], refused
+
+
+def _fields(invoice: Invoice, files: Mapping[int, Path]) -> dict[str, Any]:
+    return {
+        "customer": invoice.customer,
+        "total": invoice.total / MICRO,
+        "vat": invoice.vat / MICRO,
+        "number": invoice.number,
+        "estimated": invoice.is_estimated,
+        "cancels": invoice.cancels or None,
+        "replaces": invoice.replaces or None,
+        **{
+            f"{item.name.lower()}_kwh": sum(line.quantity for line in invoice.lines if line.item is item) / 1000
+            for item in Item
+            if item is not Item.DAYS
+        },
+        "lines": list(map(_line_fields, invoice.lines)),
+        "file": str(files[invoice.number]) if invoice.number in files else None,
+    }
+
+
+def _line_fields(line: Line) -> dict[str, Any]:
+    energy = {"kwh": line.quantity / 1000, "estimated_kwh": line.estimated_wh / 1000}
+    names = {"item": line.item.name.lower(), "meter": line.meter, "terms": line.terms, "when": line.when}
+    quantity = {"days": line.quantity} if line.item is Item.DAYS else energy
+    return {**names, **quantity, "price": line.price / MICRO, "amount": line.amount / MICRO}
