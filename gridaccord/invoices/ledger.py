@@ -151,24 +151,29 @@ async def open_ledger(folder: Path) -> AsyncIterator[Ledger]:
         (home_path, chain), is_own = place_of(folder), not (folder / ELSEWHERE).exists()
         if is_own and not (folder / OWN_LEDGER).exists():
             _create(folder)
-        home, calls = Home(home_path), None
-        if is_own and not home.settings.peers and not _is_locked(home.chain_folder(chain) / "sign.guard"):
+        home, path = Home(home_path), ledger_path(folder)
+        is_alone = is_own and not home.settings.peers and not _is_locked(path.with_name("sign.guard"))
+        calls: NodeCalls | OwnValidator
+        if is_alone:
             calls = await stack.enter_async_context(own_validator(home, chain))
-        path = ledger_path(folder)
-        ledger_calls = calls or await _node_calls(stack, home, chain)
+        else:
+            calls = await stack.enter_async_context(node_calls(home, chain))
         view = stored_view(stack.enter_context(closing(open_database(path, read_only=True))))
         if not in_force(view, VERSION_3):
             raise InvoiceError(f"the chain {chain} has no invoices yet; its validators must signal version {VERSION_3}")
-        yield Ledger(home_path, path, view, ledger_calls)
+        yield Ledger(home_path, path, view, calls)
 
 
-async def _node_calls(stack: AsyncExitStack, home: Home, chain: str) -> NodeCalls:
-    # The work reads this node's ledger, so fail at once if the node does not run.
+@asynccontextmanager
+async def node_calls(home: Home, chain: str) -> AsyncIterator[NodeCalls]:
+    """Open the calls for work that reads a node's ledger. Raises CallFailed at once if this node does not run."""
     async with Client(home.settings.listen, home.credentials("gateway")) as client:
         await client.call("GetStatus", pb.StatusRequest())
     calls = NodeCalls(home.path, chain)
-    stack.push_async_callback(calls.close)
-    return calls
+    try:
+        yield calls
+    finally:
+        await calls.close()
 
 
 def _create(folder: Path) -> None:
