@@ -233,6 +233,7 @@ def test_without_the_modules_of_unix_studies_work_and_a_run_says_why_not(tmp_pat
 # The user's own files.
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("file", ["topology.py", "actors.py", "coordinator/__init__.py", "protos/__init__.py"])
 def test_a_file_that_hides_a_package_is_named(tmp_path, file):
     (tmp_path / file).parent.mkdir(exist_ok=True)

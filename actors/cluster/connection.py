@@ -77,9 +77,11 @@ def connect(address: str | None, own_cpus: int | None = None) -> None:
 def _demand_token() -> None:
     """Keep other users of this machine out of a new cluster. Only Ray 2.60 and later do so by default."""
     os.environ.setdefault("RAY_AUTH_MODE", "token")
-    ray._raylet.Config.initialize("")  # Ray has read the environment at its import.
-    with suppress(OSError):  # Ray would leave its new token readable by all.
-        (Path.home() / ".ray").mkdir(mode=0o700)
+    # Ray has read the environment at its import.
+    ray._raylet.Config.initialize("")  # type: ignore[attr-defined]
+    with suppress(OSError):  # Ray leaves the token in this folder readable by all.
+        (folder := Path.home() / ".ray").mkdir(exist_ok=True)
+        folder.chmod(0o700)
 
 
 @contextmanager

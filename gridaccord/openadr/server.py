@@ -38,6 +38,7 @@ class Server(HttpServer, ThreadingTCPServer):
     """
 
     allow_reuse_address = daemon_threads = True
+    server_address: tuple[str, int]
 
     def __init__(
         self,

@@ -96,6 +96,16 @@ def test_an_exchange_is_estimated_until_it_is_recorded(pilot, new):
     assert billed_kwh(site) == [10] * 6
 
 
+@pytest.mark.parametrize(("is_recorded", "total_kwh"), [(False, 23), (True, 40)])
+def test_a_plug_that_returns_to_its_saved_total_needs_an_exchange(pilot, is_recorded, total_kwh):
+    site = pilot(500, 510, 503)
+    assert [one.code for one in site.refusals] == ["backwards"]
+    if is_recorded:
+        site.run("exchange", METER, "--at", site.time(1.5), "--old", "515kWh", "--new", "498kWh")
+    show(site, 513, 523)
+    assert sum(billed_kwh(site)) == total_kwh
+
+
 @pytest.mark.parametrize("rollover_wh", [None, 10**9])
 def test_a_rollover_is_recorded_by_the_gateway_or_by_hand(pilot, rollover_wh):
     site = pilot(999_975, 0, 999_995, 5, rollover_wh=rollover_wh)
