@@ -150,11 +150,11 @@ def _run_intervals(
             backend = on_ray = RayBackend(scenario.cluster, folder.logs)
 
         def plan(market: ScenarioMarket) -> list[PlannedDay]:
-            listener.say("the areas first decide which units run; this can take a minute for each day")
+            listener.say("the areas first decide which units run")
             if not in_process:
                 # The chains depend on the plans, but the processes that will run them do not.
                 stack.enter_context(on_ray.warming_up(len(scenario.organizations)))
-            return make_plans(market)
+            return make_plans(market, lambda line: listener.say(f"  {line}"))
 
         prepared = prepare(scenario, folder, resume=resume, plan=plan)
         listener.heading(prepared)
