@@ -93,8 +93,9 @@ class Street:
             text = "\n".join(["time,import register kWh,export register kWh", *rows])
         else:
             values = energies_kwh.tolist()
-            rows = [f"{self._texts[at]},{values[at][0]:.3f},{values[at][1]:.3f}" for at in range(first, last)]
-            text = "\n".join(["start,import kWh,export kWh", *rows])
+            spans = ((self._texts[at], self._texts[at + 1], *values[at]) for at in range(first, last))
+            rows = [f"{start},{end},{taken:.3f},{given:.3f}" for start, end, taken, given in spans]
+            text = "\n".join(["start,end,import kWh,export kWh", *rows])
         text = text.replace(",", ";").replace(".", ",") if house % 3 == 1 else text
         (folder / "meters" / f"M{house + 1}.csv").write_text(text + "\n", encoding="utf-8")
 
