@@ -5,5 +5,6 @@ customers  reads customers.csv and payments.csv
 validator  runs the only validator of a folder's ledger inside this process
 ledger     finds or creates the ledger of a folder, and sends transactions to it
 terms      the transactions that make the chain's terms match the files
+auditing   checks that a ledger's invoices follow from its readings
 month      all steps from the files to the invoices of a month
 """

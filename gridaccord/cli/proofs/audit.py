@@ -23,6 +23,7 @@ from coordinator.ledger.verification.audit import audit as audit_ledger
 from coordinator.ledger.verification.trusted import TrustedCheckpoint
 from coordinator.node.setup.modules import MODULES
 from gridaccord.cli.audit_progress import audit_progress
+from gridaccord.invoices.auditing import wrong_invoice
 from gridaccord.results.run_ledgers import chain_file, is_region
 
 LEDGER_FILE = "ledger.sqlite"
@@ -51,7 +52,9 @@ def audit(
     chain_id: ChainId = None,
     as_json: AsJson = False,
     quiet: Quiet = False,
-    bills: Annotated[bool, typer.Option("--bills/--no-bills", help="Compare bills with meter readings.")] = True,
+    bills: Annotated[
+        bool, typer.Option("--bills/--no-bills", help="Compare bills and invoices with meter readings.")
+    ] = True,
     checkpoint: CheckpointFile = None,
 ) -> None:
     """Verify a ledger's certificates, hashes, roots and invariants, and check its bills against the readings.
@@ -67,6 +70,8 @@ def audit(
         report = replace(report, finding=_other_history(file, trusted))
     if bills and report.valid and is_region(file):
         report = replace(report, finding=_wrong_bill(file, report))
+    if bills and report.valid and not (report.readings_pruned or report.base_height):
+        report = replace(report, finding=wrong_invoice(chain_file(file)))
     seconds = time.monotonic() - started
     if as_json:
         document = {"valid": report.valid, **asdict(report), "seconds": round(seconds, 3)}

@@ -1,0 +1,141 @@
+"""The rules of the chain for contracts, invoices and payments. Alice and Bob are suppliers."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+
+from coordinator.economy.supply.books import ACCOUNT, PREFIX, SupplyBooks, key_of
+from coordinator.economy.supply.module import SUPPLY, Confirmed, Connections, Payments, Shares
+from coordinator.economy.supply.pricing import Quantity, Usage
+from coordinator.economy.supply.records import (
+    DAY_S,
+    FOREVER_S,
+    Community,
+    Connection,
+    CustomerAccount,
+    Day,
+    HourlyShares,
+    Item,
+    Month,
+    Payment,
+    PriceList,
+    Rate,
+    SharingKey,
+    Supply,
+    Tariff,
+)
+from coordinator.economy.terms import Offset
+from coordinator.ledger.errors import BooksBroken
+from coordinator.ledger.machine.agreements import Accepted, Agreement
+from coordinator.ledger.machine.handlers import CORE
+from coordinator.ledger.machine.state import Change
+from tests.coordinator.ledger.support import TIME_MS, VALIDATORS, Chain, codes
+
+FROM_S = TIME_MS // 1000 // DAY_S * DAY_S - 35 * DAY_S
+MONTH = Month("2030-02", FROM_S, FROM_S + 28 * DAY_S, (Offset(FROM_S, 0),))
+PRICES = PriceList(0, "EUR", "UTC", 200_000, (Tariff("home", (Rate(310_000),), feed_in_price=70_000),))
+SUPPLY_OF_C1 = Supply(FROM_S, FOREVER_S, "C1", "alice", "alice", "home")
+
+
+class Market(Chain):
+    def __init__(self, **options):
+        super().__init__(real=False, modules=(CORE, SUPPLY), **options)
+
+    @property
+    def books(self):
+        return SupplyBooks.of(self.state.view)
+
+    def send(self, kind, record, signer="alice"):
+        return codes(self.add(self.transaction(signer, kind, record.encode())))[0]
+
+    def connect(self, *supplies, signer="alice"):
+        return self.send("connections", Connections(signer, (Connection("M1", supplies),)), signer)
+
+    def confirm(self, taken_wh, validators=VALIDATORS[:3]):
+        lines = Quantity(Item.FROM_GRID, "M1", "home", 0, taken_wh, 0), Quantity(Item.TO_GRID, "M1", "home", 0, 1500, 0)
+        usage = Usage("C1", FROM_S, MONTH.until_s, lines, (Day(),))
+        part = Confirmed("alice", MONTH.name, self.books.open_run(0).height, (usage,), True)
+        return [self.send("signal", Change("invoices", part.encode()), name) for name in validators]
+
+
+@pytest.fixture
+def chain():
+    chain = Market()
+    assert [chain.send("price_list", PRICES), chain.connect(SUPPLY_OF_C1)] == ["", ""]
+    return chain
+
+
+def test_only_a_quorum_with_the_same_energy_issues_an_invoice(chain):
+    assert chain.send("invoice_month", MONTH) == ""
+    assert chain.confirm(100_050, ["alice"]) == ["not_validator"]
+    chain.confirm(100_050, VALIDATORS[:2])
+    chain.confirm(999_999, VALIDATORS[2:3])
+    assert not chain.books.invoices("alice")
+    assert chain.send("price_list", PRICES, "bob") == chain.connect() == "busy"
+    chain.confirm(100_050, VALIDATORS[3:])
+    (invoice,) = chain.books.invoices("alice")
+    assert [line.amount for line in invoice.lines] == [31_020_000, -110_000], "halves are rounded away from zero"
+    assert (invoice.vat, invoice.total) == (6_200_000, 37_110_000)
+    assert chain.connect(SUPPLY_OF_C1) == ""
+
+
+def test_a_correction_is_a_credit_note_and_a_new_invoice(chain):
+    seen = []
+    for taken_wh in (100_000, 100_001, 90_000):
+        chain.send("invoice_month", MONTH)
+        chain.confirm(taken_wh)
+        seen.append(chain.books.invoices("alice"))
+    assert seen[0] == seen[1] == seen[2][:1], "a Wh that changes no amount is not worth a credit note"
+    assert [(one.number, one.cancels, one.replaces) for one in seen[2]] == [(1, 0, 0), (2, 1, 0), (3, 0, 1)]
+    assert [one.total for one in seen[2]] == [37_090_000, -37_090_000, 33_370_000]
+    paid = Payment("C1", "invoice 1", FROM_S, 37_090_000)
+    sent = [chain.send("payments", Payments((one,))) for one in (paid, paid, replace(paid, amount=1))]
+    assert (sent, chain.books.account("alice", "C1").owed) == (["", "", "exists"], -3_720_000)
+    view = chain.state.view
+    SUPPLY.check(view)
+    view.put(PREFIX + key_of(ACCOUNT, "alice", "C1"), CustomerAccount(33_370_001, paid.amount).encode())
+    with pytest.raises(BooksBroken):
+        SUPPLY.check(view)
+
+
+def test_a_request_lapses_and_old_or_running_months_are_refused(chain):
+    def shifted(days):
+        from_s = FROM_S + days * DAY_S
+        return Month("2030-01", from_s, from_s + 28 * DAY_S, (Offset(from_s, 0),))
+
+    assert [chain.send("invoice_month", shifted(days)) for days in (-10, 10)] == ["too_late", "too_early"]
+    assert chain.send("invoice_month", MONTH, "bob") == "no_prices"
+    assert chain.send("invoice_month", MONTH) == ""
+    chain.make(time_ms=TIME_MS + 3_600_000)
+    assert chain.confirm(1, ["v0"]) == ["no_run"]
+    assert chain.connect(SUPPLY_OF_C1) == ""
+
+
+def test_a_connection_changes_its_supplier_and_operator_only_with_consent(chain):
+    switch_s = FROM_S + 9 * DAY_S
+    of_bob = Supply(switch_s, FOREVER_S, "7", "bob", "bob", "home")
+    assert chain.connect(of_bob, signer="bob") == "supplied"
+    assert chain.connect(SUPPLY_OF_C1, signer="bob") == "not_party"
+    assert chain.connect(replace(SUPPLY_OF_C1, until_s=switch_s)) == ""
+    of_bob = replace(of_bob, operator="carol")
+    assert chain.connect(of_bob, signer="bob") == "not_party"
+    content = Connections("bob", (Connection("M1", (of_bob,)),)).encode()
+    agreement = Agreement(("bob", "carol"), TIME_MS + 10**6, "connections", content)
+    assert [chain.send("propose", agreement, "bob"), chain.send("accept", Accepted(agreement.id), "carol")] == ["", ""]
+    assert chain.connect(replace(of_bob, until_s=MONTH.until_s), signer="bob") == "", "leaving needs no consent"
+    found = [(one.supplier, one.operator, one.from_s) for one in chain.books.connection("M1").supplies]
+    assert found == [("alice", "alice", FROM_S), ("bob", "carol", switch_s)]
+
+
+def test_only_its_manager_changes_a_community_or_admits_members(chain):
+    community = Community("street", "bob", 0, SharingKey.BY_HOUR, 1, 1)
+    assert [chain.send("community", community, name) for name in ("alice", "bob")] == ["not_manager", ""]
+    assert chain.send("community", replace(community, manager="alice", from_s=9)) == "not_manager"
+    assert chain.send("hourly_shares", Shares((HourlyShares("street", "M1", FROM_S, (5,)),))) == "not_manager"
+    assert chain.connect(replace(SUPPLY_OF_C1, community="street")) == "not_party"
+
+
+def test_earlier_versions_know_none_of_this():
+    assert Market(version=2).send("price_list", PRICES) == "unknown_kind"

@@ -1,0 +1,179 @@
+"""`gridaccord invoice` with the ledger in the folder."""
+
+from __future__ import annotations
+
+import shutil
+from dataclasses import replace
+from datetime import timedelta
+from random import Random
+
+import pytest
+
+from benchmarks.street import Street
+from coordinator.economy.supply.usage import MonthUsage, month_usage
+from coordinator.node.between import invoicing
+from gridaccord.invoices.ledger import ledger_path
+from tests.gridaccord.invoices.support import assert_books_add_up, assert_right, books_of, edit, invoice, totals
+from tests.gridaccord.support import ROOT, gridaccord
+
+slow = pytest.mark.slow
+
+
+@pytest.fixture
+def folder(tmp_path):
+    """Three houses in June and July, with hourly values."""
+    Street.draw("2025-06", 3, 1, months=2, step_s=3600).write(tmp_path)
+    return tmp_path
+
+
+def test_the_example_gives_its_right_invoices(tmp_path):
+    shutil.copytree(ROOT / "examples/street", tmp_path, dirs_exist_ok=True)
+    ran = gridaccord("invoice", tmp_path, "--month", "2025-06", "--json")
+    assert_right(ran, Street.draw("2025-06", 5, 1, months=2, step_s=3600), "2025-06")
+    assert "does not protect against whoever holds the folder" in ran.err
+    assert not ran.json["warnings"]
+    assert not any(one["estimated"] for one in ran.json["invoices"])
+    assert len(list(tmp_path.glob("invoices/2025-06/*.html"))) == 6
+
+
+@slow
+@pytest.mark.parametrize(("month", "following", "houses"), [("2025-10", "2025-11", 6), ("2024-02", "2024-03", 11)])
+def test_the_next_month_continues_the_ledger(tmp_path, month, following, houses):
+    street = Street.draw(month, houses, seed=houses, months=2)
+    street.write(tmp_path)
+    edge = next(step for step, time in enumerate(street.times) if f"{time:%Y-%m}" == following)
+    for name, steps in ((month, slice(edge)), (following, slice(edge, None))):
+        for house in range(houses):
+            street.write_meter(tmp_path, house, steps)
+        assert_right(invoice(tmp_path, name), street, name)
+    again = invoice(tmp_path, month)
+    assert_right(again, street, month)
+    assert not any(one["new"] for one in again.json["invoices"])
+    assert_books_add_up(tmp_path)
+
+
+@slow
+@pytest.mark.parametrize("seed", range(4))
+def test_after_moves_late_files_and_exchanges_everybody_pays_for_its_own_energy(tmp_path, seed):
+    draw, month = Random(seed), ("2025-03", "2025-10", "2025-07", "2024-12")[seed]
+    street = Street.draw(month, 6, seed, step_s=3600)
+    steps, (late, cut, wrong) = len(street.times) - 1, draw.sample(range(6), 3)
+    street.write(tmp_path)
+    (tmp_path / f"meters/M{late + 1}.csv").unlink()
+    street.write_meter(tmp_path, cut, slice(draw.randrange(2, steps - 30)))
+    street.imports_wh[wrong, (glitch := draw.randrange(steps))] += 9000
+    street.write_meter(tmp_path, wrong)
+    street.imports_wh[wrong, glitch] -= 9000
+    refused = invoice(tmp_path, month)
+    assert (refused.code, "--estimate" in refused.err, books_of(tmp_path).invoices("supplier")) == (1, True, [])
+    first = invoice(tmp_path, month, "--estimate").json
+    assert {f"C{late + 1}", f"C{cut + 1}"} - {"C2"} <= {
+        one["customer"] for one in first["invoices"] if one["estimated"]
+    }
+    issued = books_of(tmp_path).invoices("supplier")
+
+    def move():
+        street.moves[draw.randrange(6)] = street.first + timedelta(draw.randrange(1, 28))
+        street.write_customers(tmp_path)
+
+    def exchange():
+        house = draw.choice([one for one in range(6) if one % 3 != 2 and one != late])
+        at = street.times[draw.randrange(1, steps)].isoformat()
+        ran = gridaccord(
+            "readings", "exchange", tmp_path, f"M{house + 1}.withdrawn", "--at", at, "--old", "2500kWh", "--new", "0kWh"
+        )
+        assert ran.code == 0, ran.err
+
+    events = [
+        move,
+        exchange,
+        *(lambda house=house: street.write_meter(tmp_path, house) for house in (late, cut, wrong)),
+    ]
+    for event in draw.sample(events, len(events)):
+        event()
+        assert invoice(tmp_path, month, "--estimate").code == 0
+    last = invoice(tmp_path, month)
+    assert_right(last, street, month)
+    assert not any(one["estimated"] for one in last.json["invoices"])
+    assert all(one["customer_owes"] == one["total"] for one in last.json["invoices"])
+    assert books_of(tmp_path).invoices("supplier")[: len(issued)] == issued
+    assert_books_add_up(tmp_path)
+
+
+@slow
+def test_new_prices_reach_an_invoiced_month_only_on_request(folder):
+    previewed = invoice(folder, "2025-06", "--preview")
+    assert not books_of(folder).invoices("supplier")
+    june = totals(invoice(folder, "2025-06"))
+    assert june == totals(previewed)
+    edit(folder / "tariffs.yaml", "per_day: 0.30", "per_day: 1.30")
+    july, again = totals(invoice(folder, "2025-07")), invoice(folder, "2025-06")
+    assert (totals(again), "--reprice" in again.err) == (june, True)
+    assert totals(invoice(folder, "2025-06", "--reprice"))["C1"] == pytest.approx(june["C1"] + 36)
+    assert totals(invoice(folder, "2025-07")) == july
+
+
+@slow
+def test_a_deleted_row_ends_a_contract_but_cancels_no_invoice(folder):
+    june = totals(invoice(folder, "2025-06"))
+    edit(folder / "customers.csv", "C3,House 3,M3,home,neighbours,2025-06-01,\n", "")
+    (folder / "payments.csv").write_text(f"customer,date,amount,reference\nC3,2025-07-09,{june['C3']},4\n")
+    assert totals(invoice(folder, "2025-07")).keys() == {"C1", "C2b"}
+    again = invoice(folder, "2025-06")
+    assert (totals(again), again.json["invoices"][3]["customer_owes"]) == (june, 0)
+
+
+@slow
+@pytest.mark.parametrize("key", ["fixed", "by_hour, shares: shares.csv"])
+def test_shares_divide_a_roof(tmp_path, key):
+    """M2 exports 1 kWh in each hour. M1 uses 0.1 kWh, and M3 uses 1 kWh until it leaves on the 11th."""
+    street = Street.draw("2025-06", 3, 1, step_s=3600)
+    street.imports_wh[:], street.exports_wh[:] = [[100], [0], [1000]], [[0], [1000], [0]]
+    street.write(tmp_path)
+    edit(tmp_path / "tariffs.yaml", "by_use", key)
+    (tmp_path / "shares.csv").write_text(
+        "time,M1,M3\n" + "".join(f"{hour}:00,60,{80 * (hour < 12)}\n" for hour in range(24)).replace("60,80", "20,80")
+    )
+    rows = [
+        "C1,M1,neighbours,2025-06-01,,60",
+        "C2,M2,neighbours,2025-06-01,,",
+        "C3,M3,neighbours,2025-06-01,2025-06-11,40",
+        "C3,M3,,2025-06-11,,",
+    ]
+    (tmp_path / "customers.csv").write_text(
+        "\n".join(["tariff,customer,meter,community,from,until,share_percent", *(f"home,{row}" for row in rows)])
+    )
+    found = [
+        (one["from_community_kwh"], one["to_community_kwh"], one["from_grid_kwh"])
+        for one in invoice(tmp_path, "2025-06").json["invoices"]
+    ]
+    assert found == [(72, 0, 0), (0, 168, 0), (96, 0, 624)]
+
+
+@slow
+def test_the_audit_finds_a_validator_that_confirms_wrong_energy(folder, monkeypatch):
+    def dishonest(*arguments):
+        first, *others = month_usage(*arguments).usages
+        line, *rest = first.quantities
+        return MonthUsage([replace(first, quantities=(replace(line, quantity=line.quantity + 500), *rest)), *others])
+
+    monkeypatch.setattr(invoicing, "month_usage", dishonest)
+    invoice(folder, "2025-06")
+    ran = gridaccord("audit", ledger_path(folder), "--quiet")
+    assert (ran.code, "number 1 of supplier does not follow from the readings" in ran.err) == (1, True)
+
+
+@slow
+def test_mistakes_get_one_line_and_lose_nothing(folder):
+    def error(*arguments):
+        ran = invoice(folder, *arguments)
+        assert (ran.code, ran.out, ran.err.count("\n")) == (1, "", 1)
+        return ran.err
+
+    assert "write it like 2030-01" in error("June")
+    assert "no customer is supplied" in error("2025-05")
+    edit(folder / "customers.csv", "2025-06-01,2025-06-16", "2025-06-01,2025-06-15")
+    assert "nobody is invoiced for M2 from 2025-06-15 on" in invoice(folder, "2025-06").err
+    assert "M1 lacks readings for 744 hours" in error("2025-08")
+    (folder / "ledger").rename(folder / "moved")
+    assert "their numbers would be used again" in error("2025-07")
