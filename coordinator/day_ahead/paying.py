@@ -2,14 +2,15 @@
 
 A unit receives its registered costs for the day, less the value of its schedules, if that is more than nothing. It
 receives nothing if it was released, or if it delivered less than 90 % of its scheduled energy. The region's consumers
-pay, in proportion to the energy that they withdrew during the day. Later versions of bills change nothing.
+pay, in proportion to the energy that they withdrew during the day. From protocol version 3 on, their shares follow
+later versions of bills (`region/charges.py`). What the units receive stays the same.
 """
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Sequence
 from dataclasses import replace
+from itertools import compress
 
 from coordinator.commitment.costs import day_cost_micro, shares_micro
 from coordinator.commitment.model import Unit
@@ -29,7 +30,9 @@ from coordinator.escrow.ledger.money import money, set_sum
 from coordinator.escrow.protocol.netting import WATT_SECONDS_PER_MWH, WATT_SECONDS_PER_WH
 from coordinator.interval.chain.region import Billed, RegionIntervals, pay
 from coordinator.interval.chain.region.books import SCHEDULE_KEY
+from coordinator.interval.chain.region.charges import Charge, Reason, note, share, withdrawals_wh
 from coordinator.interval.statements.topics import Interval
+from coordinator.ledger.machine.versions import VERSION_3, in_force
 from coordinator.ledger.machine.view import Context
 from coordinator.market.fixed_point import PRICE_BITS, divide_half_even
 
@@ -57,13 +60,11 @@ def _note(context: Context, planned: DayPlan, interval: Interval) -> None:
     """Keep what the side payments need of an interval, because the region may forget it before the day ends."""
     if context.records.get(BILLED_KEY + interval.encode()) is not None:
         return
-    positions, withdrawn_wh = RegionIntervals(context).positions(interval), Counter[str]()
+    positions = RegionIntervals(context).positions(interval)
     found = (positions.get(unit.name) for unit in planned.assets.units)
     units = tuple(Delivery(one.owner, one.power_w, one.price, one.metered_wh) if one else None for one in found)
     context.records.put(BILLED_KEY + interval.encode(), Deliveries(units).encode())
-    for position in positions.values():
-        withdrawn_wh[position.owner] += max(0, -position.metered_wh)
-    for owner, energy_wh in withdrawn_wh.items():
+    for owner, energy_wh in withdrawals_wh(positions.values()).items():
         key = WITHDRAWN_KEY + planned.day.encode() + owner.encode()
         set_sum(context.records, key, money(context.records, key) + energy_wh)
 
@@ -96,11 +97,26 @@ def _pay(context: Context, planned: DayPlan) -> None:
     for line in lines:
         if line.amount:
             pay(RegionIntervals(context), line.owner, line.amount)
+    if any(shares) and in_force(context.view, VERSION_3):
+        _keep_lines(RegionIntervals(context), planned, lines, [one is not None for one in billed])
     for first in range(0, len(lines) or 1, _LINES_PER_EVENT):
         context.emit(PAID_EVENT, SidePayments(day, tuple(lines[first : first + _LINES_PER_EVENT])).encode())
     for key in (*(key for key, _ in records.items(prefix)), *(BILLED_KEY + one.encode() for one in planned.intervals)):
         records.delete(key)
     records.put(PAID_KEY + day.encode(), b"\x01")
+
+
+def _keep_lines(
+    region: RegionIntervals, planned: DayPlan, lines: Sequence[SidePayment], billed: Sequence[bool]
+) -> None:
+    """Note the payments with the day's last bill, and let the shares follow the corrections that came before."""
+    intervals = list(compress(planned.intervals, billed))
+    for line in lines:
+        reason = Reason.SIDE_PAYMENT if line.resource else Reason.SHARE_OF_SIDE_PAYMENTS
+        note(region, reason, intervals[-1], line.owner, Charge(line.amount, planned.day.start_s, line.withdrawn_wh))
+    if region.positions(intervals[0]):
+        positions = (position for interval in intervals for position in region.positions(interval).values())
+        share(region, Reason.SHARE_OF_SIDE_PAYMENTS, intervals[-1], withdrawals_wh(positions))
 
 
 def _claim(unit: Unit, on: Sequence[bool], billed: Sequence[Delivery | None], duration_s: int) -> SidePayment | None:

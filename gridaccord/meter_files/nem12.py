@@ -28,6 +28,7 @@ _VISITED_DIRECTIONS: dict[str, Direction] = {"E": "withdrawn", "I": "injected"}
 _ACTUAL, _ESTIMATE, _NULL, _VARIABLE = "A", "E", "N", "V"
 _QUALITY = re.compile(r"[AEFNSV]\d*")
 _SECONDS_PER_DAY = 86_400
+_VISIT_S, _RECENT_VISITS = 900, 500
 _ASK = "ask the sender for a complete file"
 _START = re.compile(r'^ *"?(?:100"?([,;\t]) ?"?NEM1[23]|200(,).*\s+300,\d{8},)', re.IGNORECASE | re.MULTILINE)
 
@@ -68,23 +69,20 @@ def read_nem12(text: str, source: str, suffix: str | None) -> MeterFile:
     for channel, some in days.items():
         of_meter.setdefault((channel.meter, channel.direction), []).extend(some)
     for channel, some in days.items():
-        some += _before_or_after(channel.name, some, of_meter[channel.meter, channel.direction])
+        some += list(_before_or_after(channel.name, some, of_meter[channel.meter, channel.direction]))
     series = (_series(channel, some, source) for channel, some in days.items())
     return MeterFile(tuple(filter(None, series)), tuple(warnings))
 
 
-def _before_or_after(suffix: str, own: Sequence[_Day], of_meter: Sequence[_Day]) -> list[_Day]:
-    """Return days without energy for the time in which a connection had other channels, but not this one."""
-    from_s, until_s = min(day.bounds_s[0] for day in own), max(day.bounds_s[-1] for day in own)
-    others = {
-        day.bounds_s[0]: day
-        for day in of_meter
-        if suffix not in day.suffixes and (day.bounds_s[-1] <= from_s or day.bounds_s[0] >= until_s)
-    }
-    return [
-        replace(day, energy_wh=np.zeros_like(day.energy_wh), qualities=np.full_like(day.qualities, _ACTUAL))
-        for day in others.values()
-    ]
+def _before_or_after(suffix: str, own: Sequence[_Day], of_meter: Sequence[_Day]) -> Iterator[_Day]:
+    """Yield days without energy for the time in which a connection had other channels, but not this one."""
+    starts_s = np.concatenate([day.bounds_s[:-1][day.qualities != _NULL] for day in own])
+    ends_s = np.concatenate([day.bounds_s[1:][day.qualities != _NULL] for day in own])
+    from_s, until_s = starts_s.min(initial=2**62), ends_s.max(initial=0)
+    for day in {day.bounds_s[0]: day for day in of_meter if suffix not in day.suffixes and until_s}.values():
+        is_outside = (day.bounds_s[1:] <= from_s) | (day.bounds_s[:-1] >= until_s)
+        qualities = np.where(is_outside & (day.qualities != _NULL), _ACTUAL, _NULL)
+        yield replace(day, energy_wh=np.zeros_like(day.energy_wh), qualities=qualities)
 
 
 def _days(text: str, source: str) -> Iterator[tuple[str, str, _Day]]:
@@ -93,6 +91,7 @@ def _days(text: str, source: str) -> Iterator[tuple[str, str, _Day]]:
     assert start
     reader = csv.reader(io.StringIO(text, newline=None), delimiter=start[1] or start[2], skipinitialspace=True)
     details: list[str] = []
+    visits_s: dict[str, list[int]] = {}
     record, day, is_nem13 = "", None, False
     try:
         for cells in filter(any, ([cell.strip() for cell in row] for row in reader)):
@@ -100,7 +99,7 @@ def _days(text: str, source: str) -> Iterator[tuple[str, str, _Day]]:
             if record == "100":
                 is_nem13 = cells[1].upper() == "NEM13"
             if record == "250" and is_nem13:
-                yield cells[1], cells[4].upper(), _visit(cells, reader.line_num)
+                yield cells[1], cells[4].upper(), _visit(cells, reader.line_num, visits_s.setdefault(cells[1], []))
             elif record == "400" and day:
                 _mark(day, cells)
             elif record == "300" and details:
@@ -137,10 +136,10 @@ def _day(cells: Sequence[str], details: Sequence[str], line: int) -> _Day:
     return _Day(line, bounds_s, energy_wh, qualities, _version(updated), direction, _suffixes(details[2]))
 
 
-def _visit(cells: Sequence[str], line: int) -> _Day:
+def _visit(cells: Sequence[str], line: int, visits_s: list[int]) -> _Day:
     """Read the quantity of a record 250. Unlike its registers, it includes the meter's multiplier and any rollover."""
     direction, quantity = _VISITED_DIRECTIONS.get(cells[7].upper()), float(cells[18])
-    bounds_s = np.array([_time_s(cells[9]), _time_s(cells[14])])
+    bounds_s = np.array([_visit_s(cells[9], visits_s), _visit_s(cells[14], visits_s)])
     if direction is None or not np.isfinite(quantity) or bounds_s[0] >= bounds_s[1]:
         raise CellError("the record needs a direction E or I, a quantity, and two times in their order", _ASK)
     # Some senders give injected energy a minus sign. The quantity is measured only if both registers were read.
@@ -150,8 +149,11 @@ def _visit(cells: Sequence[str], line: int) -> _Day:
     return _Day(line, bounds_s, np.array([energy_wh]), qualities, updated, direction, _suffixes(cells[2]))
 
 
-def _time_s(text: str) -> int:
-    return int(datetime.fromisoformat(f"{text[:8]}T{text[8:] or '00'}+10").timestamp())
+def _visit_s(text: str, visits_s: list[int]) -> int:
+    """Return the time of a visit, and add it to those of its meter. Registers are read one after another."""
+    read_s = int(datetime.fromisoformat(f"{text[:8]}T{text[8:] or '00'}+10").timestamp())
+    visits_s.append(next((at_s for at_s in visits_s[-_RECENT_VISITS:] if abs(at_s - read_s) <= _VISIT_S), read_s))
+    return visits_s[-1]
 
 
 def _version(updated: str) -> int:

@@ -125,7 +125,7 @@ async def _send(own: OwnMeters, plans: Mapping[str, Plan]) -> None:
     with own.ledger.meters() as (stored, facts):
         sieve = Sieve(stored, facts, int(time.time()), {})
         for plan in plans.values():
-            passed, refused = sieve.sift_columns(plan.columns)
+            passed, refused = sieve.sift(plan.readings)
             columns += passed
             plan.left_out |= {reading.end_s: flaw.refusal.code for reading, flaw in refused}
     await own.deliver(columns)

@@ -15,7 +15,7 @@ from typing import NamedTuple
 
 import numpy as np
 
-from coordinator.interval.metering.sieve import columns_of
+from coordinator.interval.metering.sieve import InColumns, columns_of
 from coordinator.ledger.errors import Flaw
 from coordinator.ledger.formats.column import COLUMN_READINGS_MAX, Column, Reading
 from coordinator.ledger.machine.meter_log import SUM_ORIGIN_WH, Happened, Mark, MeterEvent, MeterFacts, is_sum
@@ -56,13 +56,9 @@ class Plan:
     """What to send for one meter, events first. `left_out` has the reason for each such value, by its end."""
 
     events: list[MeterEvent] = field(default_factory=list)
-    columns: list[Column] = field(default_factory=list)
+    readings: Sequence[Reading] = field(default_factory=list)
     unchanged: int = 0
     left_out: dict[int, str] = field(default_factory=dict)
-
-    @property
-    def readings(self) -> list[Reading]:
-        return [reading for column in self.columns for reading in column.readings()]
 
     def leave_out(self, values: IntArray, is_doubtful: BoolArray, reason: str) -> IntArray:
         """Note the doubtful values, and return the others."""
@@ -277,7 +273,8 @@ class _TimeLine:
             replace(one, version=one.version + 1, register_wh=wh) for one, wh in known if one.register_wh != wh
         )
         columns = [*columns_of(corrected), *self._new_columns(registers[~is_stored])]
-        self.plan.events, self.plan.columns = [*self._events.values()], sorted(columns, key=lambda one: one.start_s)
+        self.plan.events = [*self._events.values()]
+        self.plan.readings = InColumns(sorted(columns, key=lambda one: one.start_s))
         return self.plan
 
     def _new_columns(self, registers: IntArray) -> Iterator[Column]:

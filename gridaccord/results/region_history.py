@@ -116,6 +116,8 @@ class RegionHistory:
     day_ahead: DayAheadHistory = field(default_factory=DayAheadHistory)
     snapshot_height: int = 0
     """If the ledger began as a snapshot, the history has only what is needed to check the bills after this height."""
+    deficits_micro: dict[Interval, int] = field(default_factory=dict)
+    """The deficit of the neutral account that the owners of each interval have covered."""
 
     @staticmethod
     def empty(name: str, genesis: Genesis, view: View) -> RegionHistory:
@@ -191,7 +193,10 @@ class RegionHistory:
                 self.loss_refunds_micro[refund.interval] = -refund.amount
                 self.recovered_micro += refund.amount
             elif event.kind in (RECOVERED_EVENT, RENT_EVENT, UNOPENED_EVENT):
-                self.recovered_micro += Paid.decode(event.payload).amount
+                paid = Paid.decode(event.payload)
+                self.recovered_micro += paid.amount
+                if event.kind == RECOVERED_EVENT:
+                    self.deficits_micro[paid.interval] = self.deficits_micro.get(paid.interval, 0) + paid.amount
 
     def _add_offers(self, given: Offers) -> None:
         self.offers.setdefault(given.interval, {}).update(given.curves)

@@ -222,7 +222,8 @@ class Billing:
         for readings has passed. Later versions cover only the resources whose energy has changed.
         """
         positions, period = books.positions(interval), books.period(interval)
-        own = meters_of_owners(books, self._by_owner, {name: position.owner for name, position in positions.items()})
+        owners = {name: position.owner for name, position in positions.items()}
+        own = meters_of_owners(books, self._by_owner, owners, interval)
         self._held.discard(interval)
         if any(position.version == 0 for position in positions.values()):
             # Readings come in many batches. Computing all rows after each would take quadratic time.
@@ -278,10 +279,13 @@ class Billing:
             self._held.add(interval)
         if period is not None:
             own = self.counting.in_service(own, interval, period, counted.energy_wh)
-        rows = metered(counted.energy_wh, own, interval, positions)
+        keeps_imports = RegionIntervals.of(view).is_of_version_3(interval)
+        rows = metered(counted.energy_wh, own, interval, positions, keeps_imports)
         lacks_readings = any(row.substituted and row.resource in own for row in rows)
         if found is not None:
-            rows = estimated(counted.energy_wh, own, interval, positions, behind(self._feeders, own), found)
+            rows = estimated(
+                counted.energy_wh, own, interval, positions, behind(self._feeders, own), found, keeps_imports
+            )
         spread = resources_with(counted.spread, own)
         return lacks_readings, [replace(row, substituted=True) if row.resource in spread else row for row in rows]
 

@@ -17,6 +17,9 @@ scheduled energy / number of points. The result is marked as substituted. If the
 is low, the assumed energy includes a penalty (`Position.substitute_w`). A resource without any meters is billed by its
 schedule, without a penalty.
 
+From protocol version 3 on, a point that lacks only its injection is billed for its measured withdrawal. The schedule
+then replaces only injection: the point's share if the resource was to inject, and otherwise nothing.
+
 The operator of the grid can install a feeder meter, `<name>.feeder`, which measures the total of several meters.
 
 The registers of a tie-line are named like those of a resource, with the tie-line's name instead of `<resource>`. The
@@ -91,7 +94,10 @@ def meters(view: View) -> Meters:
 
 
 def meters_of_owners(
-    books: RegionIntervals, found: Mapping[tuple[str, str], Sequence[Point]], owners: Mapping[str, str] | None = None
+    books: RegionIntervals,
+    found: Mapping[tuple[str, str], Sequence[Point]],
+    owners: Mapping[str, str] | None = None,
+    interval: Interval | None = None,
 ) -> Meters:
     """Return the meters in `found` that belong to the owner of their resource. By default, that is today's owner.
 
@@ -101,7 +107,8 @@ def meters_of_owners(
     """
     if owners is None:
         owners = {name: resource.owner for name, resource in books.resources().items()} | books.ties.owners()
-    operator = books.parameters.operator if in_force(books.context.view, VERSION_3) else ""
+    is_new = in_force(books.context.view, VERSION_3) if interval is None else books.is_of_version_3(interval)
+    operator = books.parameters.operator if is_new else ""
     chosen = ((name, found.get((name, owner)) or found.get((name, operator))) for name, owner in owners.items())
     return {name: points for name, points in chosen if points}
 
@@ -153,11 +160,16 @@ def behind(feeder_meters: Collection[str], meters: Meters) -> dict[str, list[str
 
 
 def metered(
-    increase_wh: Mapping[str, int], meters: Meters, interval: Interval, positions: Mapping[str, Position]
+    increase_wh: Mapping[str, int],
+    meters: Meters,
+    interval: Interval,
+    positions: Mapping[str, Position],
+    keeps_imports: bool = False,
 ) -> list[Metered]:
     """Return one row for each resource, in the order of `positions`.
 
-    `increase_wh` has the increase of each register that was read at both ends of the interval.
+    `increase_wh` has the increase of each register that was read at both ends of the interval. `keeps_imports` bills
+    the withdrawal of points that lack only their injection.
     """
     rows = []
     for name, position in positions.items():
@@ -165,14 +177,22 @@ def metered(
         whole_wh = _Points.of(points).whole_wh(increase_wh, interval) if len(points) > 1 else None
         energies = point_energies_wh(increase_wh, points, interval) if whole_wh is None else [whole_wh]
         missing = len(points) - len(energies) if whole_wh is None else 0
-        share = (interval.duration_s, missing, len(points))
-        total = sum(energies) + (scheduled_wh(position.substitute_w, *share) if missing else 0)
-        if not energies or not is_plausible(total, interval.duration_s):
+        imports = _lone_imports_wh(increase_wh, points, interval) if missing and keeps_imports else []
+        guessed = missing - len(imports) * (position.power_w < 0)
+        share = (interval.duration_s, guessed, len(points))
+        total = sum(energies) + sum(imports) + (scheduled_wh(position.substitute_w, *share) if guessed else 0)
+        if not (energies or imports) or not is_plausible(total, interval.duration_s):
             missing, share = 1, (interval.duration_s, 1, 1)
             total = scheduled_wh(position.substitute_w if points else position.power_w, *share)
         estimated = scheduled_wh(position.power_w, *share) if missing and points else 0
         rows.append(Metered(name, total, missing > 0, abs(estimated)))
     return rows
+
+
+def _lone_imports_wh(increase_wh: Mapping[str, int], points: Sequence[Point], interval: Interval) -> list[int]:
+    """Return the withdrawal, as negative energy, of each point whose register of injection has no reading."""
+    lacking = (point for point in points if any(one.sign > 0 and one.device not in increase_wh for one in point))
+    return point_energies_wh(increase_wh, [(one,) for point in lacking for one in point if one.sign < 0], interval)
 
 
 def point_energies_wh(increase_wh: Mapping[str, int], points: Sequence[Point], interval: Interval) -> list[int]:

@@ -3,6 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+from functools import cached_property
+from typing import Any
 
 from coordinator.ledger.errors import HELD, Flaw, InvalidReadings
 from coordinator.ledger.formats.column import COLUMN_READINGS_MAX, Column, Reading, SignedColumn
@@ -54,11 +57,7 @@ class Sieve:
 
     def sift(self, readings: Sequence[Reading]) -> tuple[list[Column], list[tuple[Reading, InvalidReadings]]]:
         """Return the columns in which one meter's readings can be sent, in that order, and the readings left out."""
-        return self.sift_columns(columns_of(readings))
-
-    def sift_columns(self, columns: Sequence[Column]) -> tuple[list[Column], list[tuple[Reading, InvalidReadings]]]:
-        """Like `sift`, for readings that are in columns already."""
-        passed, left_out = list[Column](), list[tuple[Reading, InvalidReadings]]()
+        passed, left_out, columns = list[Column](), list[tuple[Reading, InvalidReadings]](), columns_of(readings)
         for column in columns:
             if column.device not in self._jumped and self._add(column) is None:
                 passed.append(column)
@@ -120,8 +119,27 @@ class Sieve:
         return False
 
 
+@dataclass(frozen=True)
+class InColumns(Sequence[Reading]):
+    """Readings that are in columns already. They need an object each only if somebody looks at them."""
+
+    columns: list[Column]
+
+    @cached_property
+    def _readings(self) -> list[Reading]:
+        return [reading for column in self.columns for reading in column.readings()]
+
+    def __len__(self) -> int:
+        return sum(len(column.clocks_ms) for column in self.columns)
+
+    def __getitem__(self, place: Any) -> Any:
+        return self._readings[place]
+
+
 def columns_of(readings: Iterable[Reading]) -> list[Column]:
     """Put one meter's readings, which must be in the order of time, into as few columns as possible."""
+    if isinstance(readings, InColumns):
+        return readings.columns
     runs: list[list[Reading]] = []
     expected = None
     for reading in readings:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import asdict, dataclass
 from datetime import UTC, datetime
 from typing import Annotated
@@ -12,9 +12,13 @@ import typer
 from rich.console import Console
 from rich.table import Table
 
+from coordinator.economy.contracts.books import RegionContracts
 from coordinator.interval.chain.region import RegionIntervals
+from coordinator.interval.chain.region.charges import Reason, charged_intervals, charges
 from coordinator.interval.conduct.scores import BEST
 from coordinator.interval.metering.energy import suspected_resources
+from coordinator.interval.statements.topics import Interval
+from coordinator.ledger.machine.registry import present_name
 from coordinator.ledger.machine.view import View
 from coordinator.market.fixed_point import PRICE_BITS
 from coordinator.market.offers import MICRO
@@ -25,6 +29,7 @@ from gridaccord.results.errors import RunError
 from gridaccord.results.run_ledgers import read_ledger, region_ledgers, scores_of
 
 _W_PER_MW = 1_000_000
+_ENERGY, _CONTRACT = "energy", "contract"
 _SMALL_MW = 0.1
 """A table with a power or an energy below this uses kW and kWh."""
 
@@ -37,6 +42,8 @@ class Row:
     before the first bill. `estimated` is true if an estimate replaces missing or suspect readings.
     `suspected` is true if the region's validators suspect that a meter shows too little. It is None
     without the region's ledger, because the list of suspects names other owners too.
+
+    A row of another `kind` than `energy` has only money, and its `resource` describes it in brackets.
     """
 
     interval: str
@@ -48,6 +55,7 @@ class Row:
     estimated: bool
     suspected: bool | None
     paid: float | None
+    kind: str = _ENERGY
 
 
 def bills(
@@ -57,6 +65,7 @@ def bills(
     as_json: AsJson = False,
     chain: Annotated[str, typer.Option(help="A region, even one without your seat. Default: those of the node.")] = "",
     address: Address = "",
+    with_contracts: Annotated[bool, typer.Option("--with-contracts", help="Add contracts to the JSON too.")] = False,
 ) -> None:
     """Show the schedules, prices and bills of an organization's resources. This also works while the node runs."""
     scores: dict[str, int] = {}
@@ -64,7 +73,7 @@ def bills(
         own = read_excerpt(remote, last)
         if owner not in ("", own.party):
             raise RunError(f"--owner {owner}: without a seat, you can read only your own bills; leave out --owner")
-        owner, rows = own.party, list(_rows(own.view, own.whole.chain.name, None, last))
+        owner, rows = own.party, _rows(own.view, own.whole.chain.name, own.party, last, is_excerpt=True)
     else:
         opened = Home(home)
         owner, chain = owner or opened.settings.organization, chain and own_region(opened, chain)
@@ -75,23 +84,53 @@ def bills(
         problem = f"no region of this node has a schedule for {owner}"
         raise RunError(f"{home}: {problem}; check --owner, or wait for the first interval")
     if as_json:
-        typer.echo(json.dumps([asdict(row) for row in rows], indent=2))
+        typer.echo(json.dumps([asdict(row) for row in rows if with_contracts or row.kind != _CONTRACT], indent=2))
     else:
         _show(rows)
         for region, score in scores.items():
             typer.echo(f"score of {owner} in {region}: {score} of {BEST}")
 
 
-def _rows(view: View, region: str, owner: str | None, last: int) -> Iterator[Row]:
-    """Yield an owner's rows in order of time. `owner` is None if `view` is an excerpt with one party's entries."""
+def _rows(view: View, region: str, owner: str, last: int, *, is_excerpt: bool = False) -> list[Row]:
+    """Return an owner's rows in order of time. An excerpt has only that party's entries, also under former names."""
+    intervals = RegionIntervals.of(view).scheduled()[-last:]
+    rows = list(_energy_rows(view, region, None if is_excerpt else owner, intervals))
+    for interval, kind, name, amount in _other_payments(view, owner, intervals, is_excerpt):
+        if amount:
+            rows.append(Row(_time(interval), region, f"({name})", 0.0, 0.0, 0.0, False, None, amount / MICRO, kind))
+    return sorted(rows, key=lambda row: row.interval)
+
+
+def _other_payments(
+    view: View, owner: str, intervals: Sequence[Interval], is_excerpt: bool
+) -> Iterator[tuple[Interval, str, str, int]]:
+    """Yield what an owner received besides the bills of its resources, from the first of these intervals on."""
+    books, contracts = RegionIntervals.of(view), RegionContracts.of(view)
+    for reason in Reason if intervals else ():
+        for interval in charged_intervals(books, reason, intervals[0]):
+            for name, line in charges(books, reason, interval).items():
+                if is_excerpt or name == owner:
+                    yield interval, reason.text, reason.text, line.amount
+    for number, contract in contracts.all().items():
+        terms = contract.terms
+        sign = sum(side for side, name in ((1, terms.payee), (-1, terms.payer)) if present_name(view, name) == owner)
+        for interval in intervals if sign else ():
+            yield interval, _CONTRACT, f"contract {terms.name}", sign * contracts.payment(interval, number)
+
+
+def _time(interval: Interval) -> str:
+    return datetime.fromtimestamp(interval.start_s, UTC).isoformat()
+
+
+def _energy_rows(view: View, region: str, owner: str | None, intervals: Sequence[Interval]) -> Iterator[Row]:
     books = RegionIntervals.of(view)
-    for interval in books.scheduled()[-last:]:
+    for interval in intervals:
         suspected = None if owner is None else suspected_resources(view, interval)
         for name, position in books.positions(interval).items():
             if owner in (None, position.owner):
                 is_billed = position.version > 0
                 yield Row(
-                    datetime.fromtimestamp(interval.start_s, UTC).isoformat(),
+                    _time(interval),
                     region,
                     name,
                     position.power_w / _W_PER_MW,
@@ -116,6 +155,10 @@ def _show(rows: list[Row]) -> None:
         metered = "" if row.metered_mwh is None else f"{row.metered_mwh * factor:,.3f}{mark}"
         paid = "" if row.paid is None else f"{row.paid:,.{places}f}"
         place = (row.interval.removesuffix("+00:00"), row.region, row.resource)
-        table.add_row(*place, f"{row.scheduled_mw * factor:,.3f}", f"{row.price_per_mwh:,.2f}", metered, paid)
-    Console(width=140).print(table)
-    typer.echo(f"sum of the bills: {sum(row.paid or 0.0 for row in rows):,.2f}; negative if the owner pays")
+        energy = f"{row.scheduled_mw * factor:,.3f}", f"{row.price_per_mwh:,.2f}", metered
+        table.add_row(*place, *(energy if row.kind == _ENERGY else ("",) * 3), paid)
+    Console(width=140, markup=False, emoji=False).print(table)
+    billed = sum(row.paid or 0.0 for row in rows if row.kind != _CONTRACT)
+    typer.echo(f"sum of the bills: {billed:,.2f}; negative if the owner pays")
+    if any(row.kind == _CONTRACT for row in rows):
+        typer.echo(f"sum with contracts: {sum(row.paid or 0.0 for row in rows):,.2f}")

@@ -78,15 +78,25 @@ def billed_wh(street: Street, rules: SuspectRules) -> dict[str, int | None]:
     return billed | {meter: shown + shares.get(meter, 0) for meter, shown in known.items()}
 
 
-def energy_wh(points_wh: Sequence[int | None], scheduled_w: int, duration_s: int, distrust_per_mille: int = 0) -> int:
-    """Return a resource's energy, given the energy at each metering point (None if the point lacks a reading)."""
+def energy_wh(
+    points_wh: Sequence[int | None],
+    scheduled_w: int,
+    duration_s: int,
+    distrust_per_mille: int = 0,
+    withdrawals_wh: Sequence[int] = (),
+) -> int:
+    """Return a resource's energy, given the energy at each metering point (None if the point lacks a reading).
+
+    `withdrawals_wh` has the withdrawal of those points that lack only a reading of their injection.
+    """
     if points_wh:
         scheduled_w -= floor(abs(scheduled_w) * Fraction(distrust_per_mille, 1000))
     most_wh, scheduled_wh = (Fraction(power_w * duration_s, 3600) for power_w in (_MOST_W, scheduled_w))
     known_wh = [point_wh for point_wh in points_wh if point_wh is not None and abs(point_wh) <= most_wh]
-    if known_wh:
-        silent_share = 1 - Fraction(len(known_wh), len(points_wh))
-        total_wh = sum(known_wh) + round(scheduled_wh * silent_share)
+    halves_wh = [-one_wh for one_wh in withdrawals_wh if abs(one_wh) <= most_wh]
+    if known_wh or halves_wh:
+        silent_share = 1 - Fraction(len(known_wh) + (len(halves_wh) if scheduled_w < 0 else 0), len(points_wh))
+        total_wh = sum(known_wh) + sum(halves_wh) + round(scheduled_wh * silent_share)
         if abs(total_wh) <= most_wh:
             return total_wh
     return round(scheduled_wh)

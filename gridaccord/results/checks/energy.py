@@ -112,15 +112,26 @@ class _Expected:
         registered = meters.region.registered
         self._owners = {name: owner for name, owner in meters.owners.items() if registered.get(name, 0) <= height}
         self._points: dict[str, list[Point]] = {}
-        for name, own in meters.points({name: position.owner for name, position in positions.items()}).items():
+        self._is_new = meters.books.is_of_version_3(bill.interval)
+        found = meters.points({name: position.owner for name, position in positions.items()})
+        if self._is_new:
+            # The operator's meters count for a resource whose owner has registered none yet.
+            of_owner = {name: own for name, own in found.items() if any(self._owners.keys() & one for one in own)}
+            found = {**meters.points(dict.fromkeys(positions, self._operator)), **of_owner}
+        for name, own in found.items():
             counting = ({meter: sign for meter, sign in point.items() if self._counts(meter)} for point in own)
             self._points[name] = [point for point in counting if point]
         self._billed_wh, self._sources = self._billed(self._points)
 
     def energy_wh(self, resource: str) -> int:
         position = self._positions[resource]
-        points_wh = [_point_wh(point, self._billed_wh) for point in self._points.get(resource, ())]
-        return energy_wh(points_wh, position.power_w, self._interval.duration_s, position.distrust_per_mille)
+        points, billed_wh = self._points.get(resource, ()), self._billed_wh
+        points_wh = [_point_wh(point, billed_wh) for point in points]
+        silent = (point for point, point_wh in zip(points, points_wh, strict=True) if point_wh is None and self._is_new)
+        taken_wh = [
+            wh for point in silent for meter in point if point[meter] < 0 and (wh := billed_wh[meter]) is not None
+        ]
+        return energy_wh(points_wh, position.power_w, self._interval.duration_s, position.distrust_per_mille, taken_wh)
 
     def sources(self, resource: str) -> list[str]:
         """Return the devices on which a resource's energy depends."""

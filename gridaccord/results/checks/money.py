@@ -7,10 +7,13 @@ The amounts are computed again from the schedules, readings and agreements on th
 from __future__ import annotations
 
 from collections import Counter
+from fractions import Fraction
+from math import floor
 
 from coordinator.escrow.protocol.types import NEUTRAL, Leg, Outcome
 from coordinator.interval.chain.hub_exchange import AmountsDue
 from coordinator.interval.chain.region import RegionIntervals
+from coordinator.interval.chain.region.charges import Reason, charged_intervals, charges
 from coordinator.interval.statements.decisions import ROUNDED_FLOWS
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.formats.records import ESCROW, Escrow
@@ -147,8 +150,37 @@ class MoneyChecks:
                 due = max(0, losses.surplus) * any(row.energy_wh < 0 for row in bill.rows)
                 refund = region.loss_refunds_micro.get(bill.interval, 0)
                 self.paid.add_deviation(abs(refund - due), bill.interval, region.name, "surplus of loss prices")
+        self._shares(region)
         check_energy(self.metered, chain, region)
         self._neutral(view, region)
+
+    def _shares(self, region: RegionHistory) -> None:
+        """Check that the lines of shared sums add up to what was moved, and follow the energy of the latest bills."""
+        books = RegionIntervals.of(region.view)
+        for reason, moved in (
+            (Reason.DEFICIT, {interval: -amount for interval, amount in region.deficits_micro.items()}),
+            (Reason.LOSS_REFUND, region.loss_refunds_micro),
+            (Reason.SHARE_OF_SIDE_PAYMENTS, {}),
+        ):
+            retained = [one for one in moved if books.is_of_version_3(one) and not books.is_settled(one)]
+            for interval in sorted({*charged_intervals(books, reason), *retained}):
+                lines = charges(books, reason, interval)
+                total = sum(line.amount for line in lines.values())
+                if interval in retained:
+                    self.paid.add_deviation(abs(total - moved[interval]), interval, region.name, reason.text)
+                from_s, energies_wh = min((line.from_s for line in lines.values()), default=0), Counter[str]()
+                spanned = (
+                    [one for one in region.schedules if from_s <= one.start_s <= interval.start_s] if total else []
+                )
+                for position in (position for one in spanned for position in books.positions(one).values()):
+                    energies_wh[position.owner] += max(
+                        -position.metered_wh, position.metered_wh * (reason is Reason.DEFICIT)
+                    )
+                is_whole = energies_wh.total() and not region.snapshot_height and not books.is_settled(spanned[0])
+                for owner in energies_wh.keys() | lines.keys() if is_whole else ():
+                    due = Fraction(total * energies_wh[owner], energies_wh.total())
+                    miss = floor(abs(due - (lines[owner].amount if owner in lines else 0)))
+                    self.paid.add_deviation(miss, interval, region.name, f"{reason.text} of {owner}")
 
     def _bill(self, region: RegionHistory, bill: Bill, credited: dict[tuple[Interval, str], int]) -> None:
         """Check the money paid for a bill. A corrected bill must pay only the difference from its previous version."""

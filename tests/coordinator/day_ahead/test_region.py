@@ -24,6 +24,7 @@ from coordinator.day_ahead.books import (
 from coordinator.day_ahead.module import DAY_AHEAD
 from coordinator.escrow.ledger.handlers import ESCROW_REGION
 from coordinator.interval.chain.region import INTERVAL_REGION
+from coordinator.interval.chain.region.charges import Reason, charges
 from coordinator.interval.chain.region.sealing import OPEN, SEAL, SEALING
 from coordinator.interval.statements.schedules import Bill, Curve, Metered, Offers, Schedule, Scheduled
 from coordinator.interval.statements.sealed import OpenedOffers, SealedOffers
@@ -253,3 +254,19 @@ def test_no_content_and_no_offer_stops_the_chain() -> None:
     assert offer(chain, "alice", FIRST, unit=widest) == ""
     assert state(chain, Topic(FIRST, Step.GATE), b"") == ""
     assert books(chain).offers(FIRST)["unit"].fixed_w >= 4 * M
+
+
+def test_shares_of_side_payments_follow_late_readings() -> None:
+    def balances(*bills: tuple[Interval, int, int]) -> list[int]:
+        chain = planned_region()
+        for interval, power_w in ((FIRST, 6 * M), (SECOND, 8 * M)):
+            schedule(chain, interval, power_w, PRICE // 2)
+        for interval, version, load_wh in bills:
+            rows = Metered("load", -load_wh), Metered("mill", -2 * M), Metered("unit", 8 * M)
+            assert state(chain, Topic(interval, Step.METERED, 0, version), Bill(1, rows).encode()) == ""
+        assert len(charges(books(chain), Reason.SHARE_OF_SIDE_PAYMENTS, SECOND)) == 2
+        return [balance(chain.state.view, name, "EUR") + books(chain).owed(name) for name in ("alice", "bob")]
+
+    punctual = balances((FIRST, 1, 6 * M), (SECOND, 1, 6 * M))
+    assert balances((FIRST, 1, 0), (FIRST, 2, 6 * M), (SECOND, 1, 6 * M)) == punctual
+    assert balances((FIRST, 1, 0), (SECOND, 1, M), (SECOND, 2, 6 * M), (FIRST, 2, 6 * M)) == punctual

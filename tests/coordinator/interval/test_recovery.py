@@ -2,24 +2,28 @@
 
 from __future__ import annotations
 
+from random import Random
+
 import pytest
 
 from coordinator.escrow.ledger.handlers import ESCROW_REGION
 from coordinator.escrow.protocol.types import NEUTRAL
-from coordinator.interval.chain.region import INTERVAL_REGION, OFFERS, Paid
+from coordinator.interval.chain.region import INTERVAL_REGION, OFFERS, Paid, RegionIntervals, recovery
 from coordinator.interval.chain.region.recovery import RECOVERED_EVENT, RECOVERY
 from coordinator.interval.statements.schedules import (
     Bill,
     Curve,
+    Losses,
     Metered,
     Offers,
     Schedule,
     Scheduled,
 )
-from coordinator.interval.statements.topics import Step, Topic
+from coordinator.interval.statements.topics import Interval, Step, Topic
 from coordinator.ledger.machine.accounts import balance
 from coordinator.ledger.machine.handlers import CORE
 from coordinator.ledger.machine.invariants import check_books
+from gridaccord.cli.accounts.bills import _rows
 from protos.gridaccord.v1 import ledger_pb2 as pb
 from tests.coordinator.interval.interval_chain import CREDIT, IntervalChain
 from tests.coordinator.interval.test_interval_region import FIRST, PRICE, SECOND, UNIT, offer, region, state
@@ -31,7 +35,12 @@ MWH_EUR = 40 * MILLION
 
 
 def billed(
-    transfer: int, load_mwh: int, unit_mwh: int, threshold: int = MILLION, next_transfer: int | None = None
+    transfer: int,
+    load_mwh: int,
+    unit_mwh: int,
+    threshold: int = MILLION,
+    next_transfer: int | None = None,
+    version: int = 3,
 ) -> IntervalChain:
     """Return a region with a bill for a load and a unit, which were both scheduled with 8 MW.
 
@@ -41,7 +50,7 @@ def billed(
     plain = region()
     sections = {**plain.sections, "recovery": {"threshold": threshold}}
     modules = (CORE, ESCROW_REGION, INTERVAL_REGION, RECOVERY)
-    chain = IntervalChain(modules=modules, name="A", sections=sections)
+    chain = IntervalChain(modules=modules, name="A", sections=sections, version=version)
     for signer, name, curve in (("alice", "unit", UNIT), ("bob", "load", Curve(-8 * MILLION, ()))):
         assert chain.block((OFFERS, Offers(FIRST, ((name, curve),)).encode()), signer=signer) == [""]
     rows = (Scheduled("load", -8 * MILLION, PRICE), Scheduled("unit", 8 * MILLION, PRICE))
@@ -96,8 +105,8 @@ def test_the_cost_of_the_next_interval_is_not_part_of_the_deficit() -> None:
     assert recovered(billed(0, load_mwh=-8, unit_mwh=8, next_transfer=-8 * MWH_EUR)) == 0
 
 
-def test_only_the_first_version_of_a_bill_recovers_a_deficit() -> None:
-    chain = billed(0, load_mwh=-8, unit_mwh=8)
+def test_under_version_2_only_the_first_version_of_a_bill_recovers_a_deficit() -> None:
+    chain = billed(0, load_mwh=-8, unit_mwh=8, version=2)
     later = Bill(2, (Metered("load", -7 * MILLION),)).encode()
     assert chain.block(chain.statement(Topic(FIRST, Step.METERED, 0, 2), later)) == [""]
     assert recovered(chain) == 0
@@ -119,3 +128,85 @@ def test_a_penalty_reduces_the_deficit_only_if_it_is_paid(moved_away: int, paid:
     assert state(chain, Topic(FIRST, Step.METERED, 0, 1), Bill(1, (Metered("unit", 8 * MILLION),)).encode()) == ""
     assert recovered(chain) == 8 * MWH_EUR - paid
     assert balance(chain.state.view, NEUTRAL.decode(), "EUR") == 0
+
+
+class Town:
+    """Alice's unit supplies the loads of Bob and Carol. `bill` takes their energy in MWh, withdrawal positive."""
+
+    def __init__(self, hours: int, threshold: int = MILLION, surplus: int = 0) -> None:
+        owners = {"early": "bob", "late": "carol", "unit": "alice"}
+        resources = [{"name": name, "bus": "1", "owner": owner, "kind": "load"} for name, owner in owners.items()]
+        sections = {**region(resources=resources).sections, "recovery": {"threshold": threshold}}
+        self.chain = IntervalChain(
+            modules=(CORE, ESCROW_REGION, INTERVAL_REGION, RECOVERY), name="A", sections=sections
+        )
+        self.hours = [Interval(3600 * (1 + hour), 3600) for hour in range(hours)]
+        for interval in self.hours:
+            assert state(self.chain, Topic(interval, Step.GATE), b"") == ""
+            unoffered = tuple(Scheduled(name, 0, PRICE) for name in owners)
+            schedule = Schedule(0, (), unoffered, losses=Losses(0, surplus) if surplus else None)
+            assert state(self.chain, Topic(interval, Step.SCHEDULE, 0, 1), schedule.encode()) == ""
+
+    def bill(self, hour: int, early: int, late: int, unit: int) -> None:
+        view, interval = self.chain.state.view, self.hours[hour]
+        version = RegionIntervals.of(view).position(interval, "unit").version + 1
+        rows = Metered("early", -early * MILLION), Metered("late", -late * MILLION), Metered("unit", unit * MILLION)
+        assert state(self.chain, Topic(interval, Step.METERED, 0, version), Bill(1, rows).encode()) == ""
+        check_books(self.chain.state.tree)
+        for owner, amount in self.balances().items():
+            listed = sum(row.paid or 0 for row in _rows(self.chain.state.view, "A", owner, 99))
+            assert round(listed * MILLION) == amount or owner == "neutral", "every payment is a line of `bills`"
+
+    def balances(self) -> dict[str, int]:
+        view = self.chain.state.view
+        found = {name: balance(view, name, "EUR") for name in ("alice", "bob", "carol", "neutral")}
+        owed = {name: RegionIntervals.of(view).owed(name) for name in found}
+        return {name: found[name] + (-sum(owed.values()) if name == "neutral" else owed[name]) for name in found}
+
+
+@pytest.mark.parametrize(("lost", "surplus"), [(0, 0), (1, 0), (0, 900)])
+def test_a_late_file_ends_like_a_punctual_one(lost: int, surplus: int) -> None:
+    punctual, late = Town(1, surplus=surplus), Town(1, surplus=surplus)
+    punctual.bill(0, 2, 2, 4 + lost)
+    late.bill(0, 2, 0, 4 + lost)
+    assert late.balances()["bob"] < punctual.balances()["bob"]
+    late.bill(0, 2, 2, 4 + lost)
+    assert late.balances() == punctual.balances()
+
+
+def test_a_deficit_that_a_late_file_reveals_is_covered_by_its_own_interval() -> None:
+    punctual, late = Town(1), Town(1)
+    punctual.bill(0, 2, 1, 4)
+    late.bill(0, 2, 2, 4)
+    late.bill(0, 2, 1, 4)
+    assert late.balances() == punctual.balances()
+
+
+@pytest.mark.parametrize("seed", range(6))
+def test_after_late_files_in_any_order_each_has_paid_for_its_own_energy(seed: int) -> None:
+    draw, hours = Random(seed), 5
+    town = Town(hours, threshold=draw.choice((0, 3 * MWH_EUR)))
+    true = [(early, late, early + late) for early, late in (draw.sample(range(1, 5), 2) for _ in range(hours))]
+    billed, unbilled = {}, list(range(hours))
+    while unbilled or any(tuple(billed[hour]) != true[hour] for hour in billed):
+        if (unbilled and draw.random() < 0.6) or not billed:
+            hour = unbilled.pop(0)
+            billed[hour] = [draw.choice((energy, 0, 3)) for energy in true[hour]]
+        else:
+            hour, place = draw.choice([*billed]), draw.randrange(3)
+            billed[hour][place] = true[hour][place]
+        town.bill(hour, *billed[hour])
+    early, late, unit = (sum(energies) * MWH_EUR for energies in zip(*true, strict=True))
+    assert town.balances() == {"alice": unit, "bob": -early, "carol": -late, "neutral": 0}
+
+
+def test_a_large_correction_is_returned_over_several_bills(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(recovery, "_INTERVALS_AT_ONCE", 1)
+    town = Town(4)
+    town.bill(0, 0, 0, 0)
+    town.bill(1, 1, 0, 2)
+    town.bill(2, 1, 0, 2)
+    town.bill(0, 0, 3, 0)
+    assert town.balances()["neutral"] == 2 * MWH_EUR
+    town.bill(3, 1, 0, 1)
+    assert town.balances() == {"alice": 5 * MWH_EUR, "bob": -3 * MWH_EUR, "carol": -3 * MWH_EUR, "neutral": MWH_EUR}

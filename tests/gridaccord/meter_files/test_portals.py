@@ -52,8 +52,8 @@ FLUVIUS += "".join(
 NORWEGIAN = """Fra;Til;Volum;Kvalitet
 2026-11-10T00:00:00+01:00;2026-11-10T01:00:00+01:00;0,3;Målt
 2026-11-10T01:00:00+01:00;2026-11-10T02:00:00+01:00;0,3;Beregnet"""
-ENEDIS = """Identifiant PRM;Type de donnees;Date de debut;Date de fin;Grandeur physique;Grandeur metier;Etape metier;Unite;Pas
-00000000000001;Courbe de charge;10/11/2026;11/11/2026;Energie active;Consommation;Comptage Brut;W;
+ENEDIS = """Identifiant PRM;Type de donnees;Date de debut;Date de fin;Grandeur physique;Grandeur metier;Unite;Pas
+00000000000001;Courbe de charge;10/11/2026;11/11/2026;Energie active;Consommation;W;
 Horodate;Valeur
 2026-11-10T00:30:00+01:00;400
 2026-11-10T01:00:00+01:00;600
@@ -92,7 +92,8 @@ PORTALS = {
     "two-headers": (ENEDIS, {"unit": "W", "stamp": "end"}, {"withdrawn": (600, 0)}),
     "enedis-production": (ENEDIS.replace("Consommation", "Production"), {"stamp": "end"}, {"injected": (600, 0)}),
     "enedis-one-header": (
-        "Identifiant PRM;Date de début;Date de fin;Grandeur métier;Unité;Horodate;Valeur;Nature;Indice de vraisemblance\n"
+        "Identifiant PRM;Date de début;Date de fin;Grandeur métier;Unité;Horodate;Valeur;Nature;"
+        "Indice de vraisemblance\n"
         "01;2026-11-10 00:00:00;2026-11-11 00:00:00;PROD;W;2026-11-10 00:30:00;400;B;0\n"
         "01;2026-11-10 00:00:00;2026-11-11 00:00:00;PROD;W;2026-11-10 01:00:00;600;E;0",
         {"stamp": "end"},
@@ -179,8 +180,8 @@ def test_channels_of_nem12_add_up_across_lengths_and_from_their_first_day(read):
 
 
 def test_nem13_gives_the_quantity_between_two_visits(read):
-    visit = "250,QX1,114112,1,{},11,M7,{},99990,20260901103000,A,,,00015,20261001091500,{},,,{},kWh,,20261002000000,\n"
-    visits = [("11", "E", "A", 250), ("41", "E", "A", 50.5), ("12", "I", "S52", -30)]
+    visit = "250,QX1,114112,1,{},11,M7,{},99990,20260901103000,A,,,00015,202610010915{},{},,,{},kWh,,20261002000000,\n"
+    visits = [("11", "E", "00", "A", 250), ("41", "E", "40", "A", 50.5), ("12", "I", "59", "S52", -30)]
     found = read(
         "100,NEM13,202610020000,MDP,RETAILER\n" + "".join(visit.format(*one) for one in visits) + "550,N,,R,\n900"
     )

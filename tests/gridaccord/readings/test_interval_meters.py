@@ -141,3 +141,16 @@ def test_meters_that_are_newer_than_the_backup_work_after_a_restore(site, has_ow
         site.load_file(METER, "interval", {3: 2000}, "--new-keys")
     hours(site, 3, 4)
     assert site.billed_wh() == [2000] * 4
+
+
+@pytest.mark.parametrize(("version", "billed_wh"), [(2, [1000, 1000, 2000, 2000]), (3, [2000] * 4)])
+def test_a_blank_export_cell_leaves_the_import_alone(utility, version, billed_wh):
+    site = utility(length_s=3600, offer_w=1000, version=version)
+    for _ in range(4):
+        site.interval()
+    table(site, "import kWh,export kWh", ["2,", "2,", "2,0", "2,0"], "--meter", "load")
+    assert site.billed_wh() == billed_wh
+    assert [site.books.position(one, "load").substituted for one in site.books.scheduled()] == [1, 1, 0, 0]
+    table(site, "import kWh,export kWh", ["2,0.5", "2,0", "2,0", "2,0"], "--meter", "load")
+    assert site.billed_wh() == [1500, 2000, 2000, 2000]
+    site.check()

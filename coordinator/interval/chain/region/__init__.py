@@ -6,6 +6,7 @@ connections  resources with their owners, agents and limits
 offers       checks and stores offers
 meters       who may register which meter
 ceilings     the most energy that a resource's meters can count
+charges      payments besides the bills of resources, and their shares
 loss_surplus  returns the surplus of marginal loss prices to consumers
 scheduling   positions and dispatch instructions
 bills        applies bills and pays them
@@ -15,7 +16,7 @@ sealing      offers that stay secret until the gate is closed
 recovery     charges owners for a deficit in a region's neutral account
 """
 
-from coordinator.interval.chain.region.bills import pay, release_owed
+from coordinator.interval.chain.region.bills import release_owed
 from coordinator.interval.chain.region.books import (
     BILLED_EVENT,
     BILLING_PREFIXES,
@@ -42,6 +43,7 @@ from coordinator.interval.chain.region.books import (
     Paid,
     RegionIntervals,
 )
+from coordinator.interval.chain.region.charges import pay
 from coordinator.interval.chain.region.gates import are_offers_final, check_open
 from coordinator.interval.chain.region.meters import check_meter_name
 from coordinator.interval.chain.region.module import INTERVAL_REGION

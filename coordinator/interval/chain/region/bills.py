@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from dataclasses import replace
 
 from coordinator.escrow.ledger.money import money_key, set_sum
-from coordinator.escrow.protocol.types import AMOUNT_MAX, NEUTRAL
+from coordinator.escrow.protocol.types import AMOUNT_MAX
 from coordinator.interval.chain.region.books import (
     BILLED_EVENT,
     FLOWS_KEY,
@@ -18,6 +18,7 @@ from coordinator.interval.chain.region.books import (
     Paid,
     RegionIntervals,
 )
+from coordinator.interval.chain.region.charges import Charge, Reason, follow_withdrawals, note, pay, withdrawals_wh
 from coordinator.interval.chain.region.loss_surplus import take_loss_refunds
 from coordinator.interval.chain.region_records import (
     Position,
@@ -34,8 +35,6 @@ from coordinator.interval.statements.topics import (
 )
 from coordinator.ledger.errors import Rejected
 from coordinator.ledger.formats.codec import INT64_MAX
-from coordinator.ledger.machine import accounts
-from coordinator.ledger.machine.registry import present_name
 from coordinator.ledger.machine.versions import VERSION_3, in_force
 
 
@@ -48,7 +47,7 @@ def apply_bill(books: RegionIntervals, topic: Topic, message: bytes) -> None:
     if bill.readings_height >= books.context.block.height:
         raise Rejected("malformed", f"{topic}: the bill refers to block {bill.readings_height}, which does not exist")
     positions = books.positions(interval)
-    missed_before = _missed_ppm(positions, interval.duration_s)
+    missed_before, withdrawn_before_wh = _missed_ppm(positions, interval.duration_s), withdrawals_wh(positions.values())
     for row in bill.rows:
         before = positions.get(row.resource)
         if before is None:
@@ -70,10 +69,15 @@ def apply_bill(books: RegionIntervals, topic: Topic, message: bytes) -> None:
         pay(books, before.owner, amount - before.credited)
         paid += amount - before.credited
     _keep_flows(books, interval, bill)
+    withdrawn_wh = withdrawals_wh(positions.values())
     if refunds := take_loss_refunds(books, interval, positions.values()):
         for owner, amount in refunds.items():
             pay(books, owner, amount)
+            note(books, Reason.LOSS_REFUND, interval, owner, Charge(amount, interval.start_s, withdrawn_wh[owner]))
         books.context.emit(LOSS_REFUND_EVENT, Paid(interval, -sum(refunds.values())).encode())
+    elif topic.round > 1:
+        withdrawn_wh.subtract(withdrawn_before_wh)
+        follow_withdrawals(books, interval, withdrawn_wh)
     books.context.emit(BILLED_EVENT, Billed(interval, topic.round, paid).encode())
     for name, missed_ppm in _missed_ppm(positions, interval.duration_s).items():
         is_unpaid = topic.round == 1 and books.owed(name) < 0
@@ -112,24 +116,6 @@ def _missed_ppm(positions: Mapping[str, Position], duration_s: int) -> dict[str,
             whole_wh[name] += energy_wh
             missed_wh[name] += not_delivered_wh
     return {name: missed_wh[name] * PPM // max(1, energy_wh) for name, energy_wh in whole_wh.items()}
-
-
-def pay(books: RegionIntervals, owner: str, amount: int) -> None:
-    """Transfer an amount between the neutral account and an owner, together with any earlier unpaid bills.
-
-    A positive amount goes to the owner. If the payer cannot afford the whole sum, nothing is paid and the debt remains.
-    """
-    view, asset, neutral = books.context.view, books.parameters.asset, NEUTRAL.decode()
-    owner = present_name(view, owner)
-    due = amount + books.owed(owner)
-    payer, payee = (neutral, owner) if due > 0 else (owner, neutral)
-    still_owed = 0
-    if due:
-        try:
-            accounts.transfer(view, asset, payer, payee, abs(due))
-        except Rejected:
-            still_owed = due
-    set_sum(books.records, money_key(OWED_KEY, owner.encode(), asset), still_owed)
 
 
 def release_owed(books: RegionIntervals, owner: str) -> int:

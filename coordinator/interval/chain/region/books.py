@@ -12,12 +12,13 @@ period/<interval>                Period; written at gate closure under protocol 
 flows/<interval>                 `Flows.step_s` in 8 bytes, if the interval's bill has flows; kept like the schedule
 flows/<interval><name>           Flows with the one row of this resource
 wants_flows/<name>               the time from which contracts need a resource's flows, in 8 bytes
+version_3                        the first interval whose gate closed under protocol version 3
 since/<name>                     the first interval of a resource that was connected under protocol version 2
 loss_surplus/<interval>          the surplus of marginal loss prices (16 bytes); kept until the first bill
 stated/<topic>                   present once this TIES, ACCEPT or REPAY statement has been applied; prevents a replay
 owed/<owner> 0x00 <asset>        what the region still owes the owner (16 bytes); negative if the owner is in debt
 
-`region_ties`, `region_outages`, `region_grids`, `conduct/suspects` and `conduct/scores` list further entries.
+`charges`, `region_ties`, `region_outages`, `region_grids`, `conduct/suspects` and `conduct/scores` list more entries.
 """
 
 from __future__ import annotations
@@ -74,6 +75,7 @@ PARAMETERS_KEY, RESOURCE_KEY, GATE_KEY, TARGET_KEY = b"parameters", b"resource/"
 OFFER_KEY, SCHEDULED_KEY, SCHEDULE_KEY = b"offer/", b"scheduled", b"schedule/"
 OWED_KEY, STATED_KEY = b"owed/", b"stated/"
 PERIOD_KEY, SINCE_KEY = b"period/", b"since/"
+VERSION_3_KEY = b"version_3"
 FLOWS_KEY, WANTS_FLOWS_KEY = b"flows/", b"wants_flows/"
 LOSS_SURPLUS_KEY, LOSS_REFUND_EVENT = b"loss_surplus/", "loss_refund"
 GATES_FOR_READINGS = "gates_for_readings"
@@ -202,6 +204,11 @@ class RegionIntervals:
     def period(self, interval: Interval) -> Period | None:
         """Return the period of an interval. It has none if its gate closed under protocol version 1."""
         return self.records.find(PERIOD_KEY + interval.encode(), Period)
+
+    def is_of_version_3(self, interval: Interval) -> bool:
+        """Return whether an interval's gate closed under protocol version 3 or later."""
+        first = self.records.find(VERSION_3_KEY, Interval)
+        return first is not None and first <= interval
 
     def want_flows(self, resource: str, from_s: int) -> None:
         """Let a resource's bills have flows from a time on. Any module may call this."""

@@ -10,6 +10,7 @@ from coordinator.interval.chain.region.books import (
     SEALED,
     SEALING_NAME,
     TARGET_KEY,
+    VERSION_3_KEY,
     Period,
     RegionIntervals,
 )
@@ -19,7 +20,7 @@ from coordinator.interval.statements.topics import (
 )
 from coordinator.ledger.errors import Rejected
 from coordinator.ledger.machine.readings import reading_rules
-from coordinator.ledger.machine.versions import VERSION_2, in_force
+from coordinator.ledger.machine.versions import VERSION_2, VERSION_3, in_force
 from coordinator.ledger.machine.view import Context, View
 
 
@@ -76,6 +77,8 @@ def close_gate(books: RegionIntervals, interval: Interval) -> None:
         from_s = _unbilled_from_s(books, interval)
         period = Period(from_s, reading_rules(view).late_limit_s, block.height, block.time_ms // 1000)
         books.records.put(PERIOD_KEY + interval.encode(), period.encode())
+    if in_force(view, VERSION_3) and not books.is_of_version_3(interval):
+        books.records.put(VERSION_3_KEY, interval.encode())
 
 
 def _unbilled_from_s(books: RegionIntervals, interval: Interval) -> int:

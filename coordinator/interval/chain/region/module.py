@@ -59,6 +59,7 @@ from coordinator.interval.chain.region.books import (
     TARGET,
     RegionIntervals,
 )
+from coordinator.interval.chain.region.charges import CHARGE_KEY
 from coordinator.interval.chain.region.connections import change_resource, connect, on_mandate, put_resource
 from coordinator.interval.chain.region.gates import (
     check_open,
@@ -191,6 +192,6 @@ INTERVAL_REGION = Module(
     genesis=_genesis,
     listeners={MISCONDUCT_EVENT: _on_conviction, NEW_RULES_EVENT: _on_new_rules},
     since={GRID_CHANGE: VERSION_2},
-    dated=(SCHEDULE_KEY, STATED_KEY, PERIOD_KEY, FLOWS_KEY, TIED_KEY),
+    dated=(SCHEDULE_KEY, STATED_KEY, PERIOD_KEY, FLOWS_KEY, CHARGE_KEY, TIED_KEY),
 )
 """The ledger module. It needs the escrow module of a region."""

@@ -8,6 +8,10 @@ paid yet.
 The module checks the balance after the first bill of each interval. If the deficit exceeds `threshold`, the owners pay
 all of it. Each owner's share is proportional to the energy that its resources injected or withdrew in that interval.
 
+From protocol version 3 on, corrections of a bill settle this again. The interval's shares follow the corrected energy.
+What a correction brings in goes back to those who covered a deficit: first in that interval, then in later ones, then
+in earlier ones. What it costs is charged to the owners of its own interval, if the deficit then exceeds `threshold`.
+
 A surplus stays on the account and covers later deficits. This surplus is the congestion rent of the region's lines.
 Holders of transmission rights are paid from this rent, and the event `rent_paid` reports how much they got.
 
@@ -19,14 +23,16 @@ Key                  entry
 threshold            owners are charged only if the deficit exceeds this sum; in micro-units, from genesis
 received/<interval>  the amount due from other regions for the scheduled exchange; kept until the interval is billed
 position             income minus payments, summed over all billed intervals, in micro-units
+returnable           what corrections have brought in, and has not yet been given back
 
-Event: `recovered`, with the interval and the sum that owners paid.
+Event: `recovered`, with the interval and the sum that owners paid. The sum is negative if they got money back.
 """
 
 from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Mapping
+from itertools import chain
 
 from coordinator.escrow.ledger.money import money, set_sum
 from coordinator.escrow.protocol.netting import recovery_shares
@@ -40,18 +46,22 @@ from coordinator.interval.chain.region.books import (
     Paid,
     RegionIntervals,
 )
+from coordinator.interval.chain.region.charges import Reason, charged_intervals, charges, share
 from coordinator.interval.chain.region.sealing import COLLECTED_EVENT
 from coordinator.interval.statements.schedules import Dispatch
 from coordinator.interval.statements.topics import Interval
+from coordinator.ledger.formats.codec import INT64_MAX
 from coordinator.ledger.machine import accounts
 from coordinator.ledger.machine.genesis_section import number_of
 from coordinator.ledger.machine.registry import present_name
 from coordinator.ledger.machine.state import Module
+from coordinator.ledger.machine.versions import VERSION_3, in_force
 from coordinator.ledger.machine.view import Context
 
 NAME = "recovery"
 RECOVERED_EVENT, RENT_EVENT = "recovered", "rent_paid"
-_THRESHOLD, _RECEIVED, _POSITION = b"threshold", b"received/", b"position"
+_THRESHOLD, _RECEIVED, _POSITION, _RETURNABLE = b"threshold", b"received/", b"position", b"returnable"
+_INTERVALS_AT_ONCE = 16
 
 
 def _on_dispatch(context: Context, payload: bytes) -> None:
@@ -71,20 +81,62 @@ def _on_billed(context: Context, payload: bytes) -> None:
     _add_to_position(context, money(context.records, received) - billed.paid)
     set_sum(context.records, received, 0)
     deficit = -money(context.records, _POSITION)
-    if billed.version == 1 and deficit > money(context.records, _THRESHOLD):
-        _recover(context, billed.interval, deficit)
+    is_due = deficit > money(context.records, _THRESHOLD)
+    if not in_force(context.view, VERSION_3):
+        if billed.version == 1 and is_due:
+            _recover(context, billed.interval, deficit)
+    elif billed.version == 1:
+        if is_due:
+            _charge(context, billed.interval, deficit)
+        _give_back(context, billed.interval, 0)
+    else:
+        back = min(_covered(context, billed.interval), max(0, -billed.paid))
+        _charge(context, billed.interval, min(deficit, billed.paid) if is_due and billed.paid > 0 else -back)
+        _give_back(context, billed.interval, max(0, -billed.paid) - back)
+
+
+def _covered(context: Context, interval: Interval) -> int:
+    """Return the deficit that the owners of an interval have covered."""
+    return -sum(line.amount for line in charges(RegionIntervals(context), Reason.DEFICIT, interval).values())
+
+
+def _charge(context: Context, interval: Interval, more: int) -> None:
+    """Let the owners of an interval cover `more` of the deficit, and share all that they cover by today's energy."""
+    if not more and not _covered(context, interval):
+        return
+    books, energies_wh = RegionIntervals(context), Counter[str]()
+    for position in books.positions(interval).values():
+        energies_wh[position.owner] += abs(position.metered_wh)
+    if paid := -share(books, Reason.DEFICIT, interval, energies_wh, -max(-INT64_MAX, min(more, INT64_MAX))):
+        _add_to_position(context, paid)
+        context.emit(RECOVERED_EVENT, Paid(interval, paid).encode())
+
+
+def _give_back(context: Context, interval: Interval, more: int) -> None:
+    """Return the income of corrections to those who covered deficits. A long list is continued with the next bills."""
+    books, left = RegionIntervals(context), money(context.records, _RETURNABLE) + more
+    later, every = (charged_intervals(books, Reason.DEFICIT, first) for first in (interval, None))
+    for count, charged in enumerate(chain(later, every) if left else ()):
+        if not left or count == _INTERVALS_AT_ONCE:
+            break
+        back = min(left, _covered(context, charged), INT64_MAX)
+        _charge(context, charged, -back)
+        left -= back
+    else:
+        left = 0
+    set_sum(context.records, _RETURNABLE, left)
 
 
 def _recover(context: Context, interval: Interval, deficit: int) -> None:
-    """Charge each owner a share of the deficit. If an owner cannot pay, its share stays part of the deficit."""
+    """Charge each owner a share, as versions 1 and 2 do. If an owner cannot pay, its share stays in the deficit."""
     books = RegionIntervals.of(context.view)
     rows, asset = books.positions(interval), books.parameters.asset
     weights = [abs(position.metered_wh) for position in rows.values()]
     if not any(weights):
         return
     shares = Counter[str]()
-    for position, share in zip(rows.values(), recovery_shares(deficit, weights)[0], strict=True):
-        shares[present_name(context.view, position.owner)] += share
+    for position, part in zip(rows.values(), recovery_shares(deficit, weights)[0], strict=True):
+        shares[present_name(context.view, position.owner)] += part
     paying = {o: due for o, due in sorted(shares.items()) if 0 < due <= accounts.available(context.view, o, asset)}
     for owner, due in paying.items():
         accounts.transfer(context.view, asset, owner, NEUTRAL.decode(), due)

@@ -18,6 +18,7 @@ from coordinator.interval.chain.region.books import (
     RegionIntervals,
 )
 from coordinator.interval.chain.region.ceilings import update_ceiling
+from coordinator.interval.chain.region.charges import Reason
 from coordinator.interval.chain.region.loss_surplus import keep_loss_surplus
 from coordinator.interval.chain.region_records import (
     Position,
@@ -97,7 +98,7 @@ def _dispatch(books: RegionIntervals, interval: Interval, rows: Sequence[Schedul
 def _prune(books: RegionIntervals, interval: Interval) -> None:
     """Delete the records of intervals whose deadline for late readings has passed."""
     late_s = reading_rules(books.context.view).late_limit_s
-    for prefix in (SCHEDULE_KEY, STATED_KEY, PERIOD_KEY, FLOWS_KEY, LOSS_SURPLUS_KEY):
+    for prefix in (SCHEDULE_KEY, STATED_KEY, PERIOD_KEY, FLOWS_KEY, LOSS_SURPLUS_KEY, *(one.prefix for one in Reason)):
         for key, _ in books.records.items(prefix):
             if Interval.of_key(key[len(prefix) :]).end_s + late_s >= interval.start_s:
                 break

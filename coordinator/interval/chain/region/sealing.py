@@ -37,8 +37,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 
-from coordinator.interval.chain.region.bills import pay
 from coordinator.interval.chain.region.books import SEALED, SEALING_NAME, Paid, RegionIntervals
+from coordinator.interval.chain.region.charges import Charge, Reason, note, pay
 from coordinator.interval.chain.region.connections import AT_GATE, resource_at_gate
 from coordinator.interval.chain.region.gates import check_open
 from coordinator.interval.chain.region.offers import put_offers
@@ -188,7 +188,9 @@ def _end_of_block(context: Context) -> None:
             context.records.put(_CLOSING, Closing(gate, now, rules).encode())
     elif not unopened or now.waited_ms(closing.since) >= 1000 * closing.rules.opening_s:
         for owner in unopened:
-            pay(RegionIntervals(context), owner, -closing.rules.unopened_penalty)
+            books, penalty = RegionIntervals(context), Charge(-closing.rules.unopened_penalty, gate.start_s)
+            pay(books, owner, penalty.amount)
+            note(books, Reason.UNOPENED_OFFER, gate, owner, penalty)
             _put_hashes(context, gate, owner, ())
         if unopened:
             # Each event covers all owners. An event per owner could exceed the receipt's limit, and code at

@@ -1,0 +1,139 @@
+"""What an owner pays or receives besides the bills of its resources. Protocol version 3 keeps a line for each.
+
+Some sums are shared by energy. Their shares follow corrected bills, so that nobody pays for another's late readings.
+
+Key                               entry
+charge/<reason><interval><owner>  Charge; kept like the schedule
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass, replace
+from enum import IntEnum
+
+from coordinator.commitment.costs import shares_micro
+from coordinator.escrow.ledger.money import money_key, set_sum
+from coordinator.escrow.protocol.types import NEUTRAL
+from coordinator.interval.chain.region.books import OWED_KEY, RegionIntervals
+from coordinator.interval.chain.region_records import Position
+from coordinator.interval.statements.topics import INTERVAL_BYTES, Interval
+from coordinator.ledger.errors import Rejected
+from coordinator.ledger.formats.codec import Height, Int128, Record
+from coordinator.ledger.machine import accounts
+from coordinator.ledger.machine.registry import present_name
+from coordinator.ledger.machine.versions import VERSION_3, in_force
+
+CHARGE_KEY = b"charge/"
+
+
+class Reason(IntEnum):
+    DEFICIT = 1
+    LOSS_REFUND = 2
+    SIDE_PAYMENT = 3
+    SHARE_OF_SIDE_PAYMENTS = 4
+    UNOPENED_OFFER = 5
+
+    @property
+    def text(self) -> str:
+        return self.name.lower().replace("_", " ")
+
+    @property
+    def prefix(self) -> bytes:
+        return CHARGE_KEY + bytes([self])
+
+
+@dataclass(frozen=True, slots=True)
+class Charge(Record):
+    """`amount` is what the owner receives, in micro-units. A share is for `energy_wh` from `from_s` to its interval."""
+
+    amount: Int128
+    from_s: Height
+    energy_wh: Int128 = 0
+
+
+def pay(books: RegionIntervals, owner: str, amount: int) -> None:
+    """Transfer an amount between the neutral account and an owner, together with any earlier unpaid bills.
+
+    A positive amount goes to the owner. If the payer cannot afford the whole sum, nothing is paid and the debt remains.
+    """
+    view, asset, neutral = books.context.view, books.parameters.asset, NEUTRAL.decode()
+    owner = present_name(view, owner)
+    due = amount + books.owed(owner)
+    payer, payee = (neutral, owner) if due > 0 else (owner, neutral)
+    still_owed = 0
+    if due:
+        try:
+            accounts.transfer(view, asset, payer, payee, abs(due))
+        except Rejected:
+            still_owed = due
+    set_sum(books.records, money_key(OWED_KEY, owner.encode(), asset), still_owed)
+
+
+def charge_key(reason: Reason, interval: Interval, owner: str = "") -> bytes:
+    return reason.prefix + interval.encode() + owner.encode()
+
+
+def charges(books: RegionIntervals, reason: Reason, interval: Interval) -> dict[str, Charge]:
+    """Return the lines of an interval by owner."""
+    prefix = charge_key(reason, interval)
+    return {key[len(prefix) :].decode(): Charge.decode(value) for key, value in books.records.items(prefix)}
+
+
+def charged_intervals(books: RegionIntervals, reason: Reason, first: Interval | None = None) -> Iterator[Interval]:
+    """Yield the intervals that have lines, from `first` on."""
+    after = None if first is None else charge_key(reason, first)
+    while found := next(books.records.items(reason.prefix, after), None):
+        encoded = found[0][len(reason.prefix) :][:INTERVAL_BYTES]
+        yield Interval.decode(encoded)
+        after = reason.prefix + encoded + b"\xff"
+
+
+def note(books: RegionIntervals, reason: Reason, interval: Interval, owner: str, paid: Charge) -> None:
+    """Add what has been paid to an owner's line."""
+    if in_force(books.context.view, VERSION_3):
+        known = books.records.find(key := charge_key(reason, interval, owner), Charge)
+        books.records.put(key, replace(paid, amount=paid.amount + (known.amount if known else 0)).encode())
+
+
+def share(
+    books: RegionIntervals, reason: Reason, interval: Interval, energies_wh: Mapping[str, int], more: int = 0
+) -> int:
+    """Share the sum of an interval's lines and `more` anew, and pay the differences. Return what the owners got."""
+    lines = charges(books, reason, interval)
+    total, owners = sum(line.amount for line in lines.values()) + more, sorted(lines.keys() | energies_wh.keys())
+    weights_wh = [max(0, energies_wh.get(owner, 0)) for owner in owners]
+    if not any(weights_wh):
+        weights_wh = [lines[owner].energy_wh if owner in lines else 0 for owner in owners]
+    from_s, sign = min([interval.start_s, *(line.from_s for line in lines.values())]), 1 if total > 0 else -1
+    due = {}
+    for owner, energy_wh, amount in zip(owners, weights_wh, shares_micro(abs(total), weights_wh), strict=True):
+        due[owner] = sign * amount - (lines[owner].amount if owner in lines else 0)
+        if total and energy_wh:
+            books.records.put(charge_key(reason, interval, owner), Charge(sign * amount, from_s, energy_wh).encode())
+        elif owner in lines:
+            books.records.delete(charge_key(reason, interval, owner))
+    # Payers come first, so that the neutral account has the money for the others.
+    for owner in sorted(filter(due.__getitem__, due), key=due.__getitem__):
+        pay(books, owner, due[owner])
+    return sum(due.values())
+
+
+def withdrawals_wh(positions: Iterable[Position]) -> Counter[str]:
+    """Return the energy that the resources of each owner withdrew."""
+    found = Counter[str]()
+    for position in positions:
+        found[position.owner] += max(0, -position.metered_wh)
+    return found
+
+
+def follow_withdrawals(books: RegionIntervals, interval: Interval, more_wh: Mapping[str, int]) -> None:
+    """Share anew the sums that go by withdrawn energy, because a correction has changed that of an interval."""
+    for reason in (Reason.LOSS_REFUND, Reason.SHARE_OF_SIDE_PAYMENTS) if any(more_wh.values()) else ():
+        last = next(charged_intervals(books, reason, interval), interval)
+        lines = charges(books, reason, last)
+        if any(line.from_s <= interval.start_s for line in lines.values()):
+            energies_wh = Counter({owner: line.energy_wh for owner, line in lines.items()})
+            energies_wh.update(more_wh)
+            share(books, reason, last, energies_wh)
