@@ -19,12 +19,11 @@ from rich.console import Console
 from rich.table import Table
 
 from coordinator.ledger.machine.meter_log import Happened, MeterEvent
-from coordinator.node.network.client import Client
-from coordinator.node.network.node_calls import NodeCalls
 from coordinator.node.setup.home import Home
 from gridaccord.gateway.ledger import RegionLedger
 from gridaccord.gateway.meter_keys import state_folder
 from gridaccord.gateway.store import STORE_FILE, refused_readings
+from gridaccord.invoices.ledger import is_invoice_folder, node_calls, open_ledger, place_of
 from gridaccord.meter_files.formats import Formats, options_in
 from gridaccord.meter_files.series import WH_PER_UNIT, Direction, Kind, MeterFormat, Stamp, Unit
 from gridaccord.readings.importing import Imported, import_series
@@ -34,7 +33,6 @@ from gridaccord.readings.planning import Choices
 from gridaccord.readings.recording import last_reading_s, record_event
 from gridaccord.readings.showing import HistoryRow, MeterRow, history_rows, meter_rows
 from gridaccord.results.run_ledgers import region_ledgers
-from protos.gridaccord.v1 import service_pb2 as pb
 from topology.tables.text import DateOrder, DecimalMark
 
 _T = TypeVar("_T")
@@ -76,7 +74,7 @@ def _format(text: str, **limits: Any) -> Any:
     return typer.Option(help=text, rich_help_panel="If the file does not say it", **limits)
 
 
-HomePath = Annotated[Path, typer.Argument(metavar="HOME", help="The folder of your node.")]
+HomePath = Annotated[Path, typer.Argument(metavar="HOME", help="The folder of your node, or a folder of invoices.")]
 DeviceName = Annotated[str, typer.Argument(metavar="DEVICE", help="A meter, such as load-town.withdrawn.")]
 Region = Annotated[str, typer.Option("--chain", help="The region. Default: the only one in which you own resources.")]
 At = Annotated[int, _time("The time, such as 2030-01-31T06:00Z.")]
@@ -124,8 +122,7 @@ def import_file(
     Doubtful values are left out and listed. All others are imported, and the exit code is then 1. The node's folder
     remembers the options for later files with the same columns.
     """
-    chain = chain or _own_region(Home(home))
-    formats, columns = Formats(state_folder(home, chain)), (column, time_column, meter_column)
+    formats, columns = Formats(state_folder(*_place(home, chain))), (column, time_column, meter_column)
     given = MeterFormat(
         kind, unit, time_zone, decimal, date_order, encoding, *columns, interval_s, stamp,
         clock_column=clock_column, quality_column=quality_column, measured=measured, direction=direction,
@@ -183,9 +180,9 @@ def show(
     as_json: AsJson = False,
 ) -> None:
     """Show your meters, or one meter's readings and events: who signed them, and which are replaced or held back."""
+    home, chain = _place(home, chain)
     opened = Home(home)
-    chain = chain or _own_region(opened)
-    ledger, held = RegionLedger(opened, chain), refused_readings(state_folder(home, chain) / STORE_FILE)
+    ledger, held = _ledger(home, chain), refused_readings(state_folder(home, chain) / STORE_FILE)
     rows = (
         history_rows(ledger, device, held)[-last:] if device else meter_rows(ledger, opened.settings.organization, held)
     )
@@ -287,7 +284,7 @@ def remove(
 ) -> None:
     """Record that a meter stopped counting. From then on, bills estimate nothing for it."""
     if at is None:
-        at = last_reading_s(RegionLedger(Home(home), chain or _own_region(Home(home))), device)
+        at = last_reading_s(_ledger(*_place(home, chain)), device)
     _record(home, chain, device, MeterEvent(Happened.REMOVED, at, register, None, reason), force, as_json)
 
 
@@ -309,27 +306,42 @@ def _record(home: Path, chain: str, device: str, event: MeterEvent, is_forced: b
         typer.echo(f"{device} {kind} at {time}: {f'final in block {height}' if height else 'already in the log'}")
 
 
-def _with_node(home: Path, chain: str, work: Callable[[OwnMeters], Awaitable[_T]]) -> _T:
-    opened = Home(home)
-    chain = chain or _own_region(opened)
-    ledger = RegionLedger(opened, chain)
+def _with_node(folder: Path, chain: str, work: Callable[[OwnMeters], Awaitable[_T]]) -> _T:
+    home, chain = _place(folder, chain)
 
     async def main() -> _T:
-        # The work reads this node's ledger, so fail at once if the node does not run.
-        async with Client(opened.settings.listen, opened.credentials("gateway")) as client:
-            await client.call("GetStatus", pb.StatusRequest())
-        calls = NodeCalls(home, chain)
-        try:
+        if is_invoice_folder(folder):
+            async with open_ledger(folder) as opened:
+                return await work(OwnMeters(_ledger(home, chain), opened.calls, state_folder(home, chain)))
+        ledger = _ledger(home, chain)
+        async with node_calls(Home(home), chain) as calls:
             return await work(OwnMeters(ledger, calls, state_folder(home, chain)))
-        finally:
-            await calls.close()
 
     return asyncio.run(main())
+
+
+def _place(folder: Path, chain: str) -> tuple[Path, str]:
+    """Return the folder of the node and the chain, for a node's folder or a folder of invoices."""
+    if not is_invoice_folder(folder):
+        return folder, chain or _own_region(Home(folder))
+    home, own_chain = place_of(folder)
+    if chain not in ("", own_chain):
+        raise MeterError(f"--chain: the meters of {folder} are on the chain {own_chain}; leave out --chain")
+    if not home.exists():
+        raise MeterError(f"{folder} has no ledger yet; run `gridaccord invoice` with --preview first")
+    return home, own_chain
+
+
+def _ledger(home: Path, chain: str) -> RegionLedger:
+    opened = Home(home)
+    return RegionLedger(opened, chain, needs_market=bool(region_ledgers(opened)))
 
 
 def _own_region(home: Home) -> str:
     regions, me = [file.parent.name for file in region_ledgers(home)], home.settings.organization
     own = [name for name in regions if any(one.owner == me for one in RegionLedger(home, name).resources().values())]
+    if not regions and len(home.settings.chains) == 1:
+        return home.settings.chains[0].name
     if not regions:
         raise MeterError(f"{home.path} has no ledger of a region; use a node that validates the region, and start it")
     if len(own or regions) > 1:

@@ -13,11 +13,11 @@ from coordinator.interval.chain.region.recovery import RECOVERED_EVENT, RECOVERY
 from coordinator.interval.statements.schedules import (
     Bill,
     Curve,
-    Losses,
     Metered,
     Offers,
     Schedule,
     Scheduled,
+    ScheduledLosses,
 )
 from coordinator.interval.statements.topics import Interval, Step, Topic
 from coordinator.ledger.machine.accounts import balance
@@ -80,12 +80,13 @@ def recovered(chain: IntervalChain) -> int:
     return sum(Paid.decode(one.payload).amount for one in events if one.kind == RECOVERED_EVENT)
 
 
+@pytest.mark.parametrize("version", [2, 3])
 @pytest.mark.parametrize("transfer", [0, -5 * MILLION, 5 * MILLION])
-def test_owners_share_a_deficit_in_proportion_to_metered_energy(transfer: int) -> None:
-    chain = billed(transfer, load_mwh=-7, unit_mwh=8)
+def test_owners_share_a_deficit_in_proportion_to_metered_energy(transfer: int, version: int) -> None:
+    chain = billed(transfer, load_mwh=-7, unit_mwh=8, version=version)
     view, deficit = chain.state.view, MWH_EUR - transfer
     assert recovered(chain) == deficit
-    share = round(deficit * 7 / 15)
+    share = round(deficit * 7 / 15) if version == 2 else deficit - deficit * 8 // 15
     assert (balance(view, "bob", "EUR"), balance(view, "alice", "EUR")) == (
         -7 * MWH_EUR - share,
         8 * MWH_EUR - (deficit - share),
@@ -144,7 +145,7 @@ class Town:
         for interval in self.hours:
             assert state(self.chain, Topic(interval, Step.GATE), b"") == ""
             unoffered = tuple(Scheduled(name, 0, PRICE) for name in owners)
-            schedule = Schedule(0, (), unoffered, losses=Losses(0, surplus) if surplus else None)
+            schedule = Schedule(0, (), unoffered, losses=ScheduledLosses(surplus, *[()] * 6) if surplus else None)
             assert state(self.chain, Topic(interval, Step.SCHEDULE, 0, 1), schedule.encode()) == ""
 
     def bill(self, hour: int, early: int, late: int, unit: int) -> None:
@@ -166,7 +167,7 @@ class Town:
 
 @pytest.mark.parametrize(("lost", "surplus"), [(0, 0), (1, 0), (0, 900)])
 def test_a_late_file_ends_like_a_punctual_one(lost: int, surplus: int) -> None:
-    punctual, late = Town(1, surplus=surplus), Town(1, surplus=surplus)
+    punctual, late = Town(1, 0, surplus), Town(1, 0, surplus)
     punctual.bill(0, 2, 2, 4 + lost)
     late.bill(0, 2, 0, 4 + lost)
     assert late.balances()["bob"] < punctual.balances()["bob"]

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import os
 from random import Random
 
@@ -20,6 +21,7 @@ class History:
         self.site, self.random, self.paperwork = site, Random(seed), []
         self.registers_wh = {name: RANGE_WH - self.random.randrange(1, 300_000) for name in WIRED}
         self.true_wh, self.file_wh = dict.fromkeys(LOADS, 0), {}
+        self.old_register = "--old", "2500kWh"
 
     def happens(self, chance):
         return self.random.random() < chance
@@ -49,6 +51,10 @@ class History:
     def fill_file(self, step):
         self.file_wh[step] = self.random.randrange(40_000)
         self.true_wh["shop"] += self.file_wh[step]
+        if self.happens(0.2):
+            old, self.old_register = self.old_register, ()
+            at_step, new_wh = step - self.random.choice((0.5, 0.1)), self.random.randrange(RANGE_WH)
+            self.note("exchange", FILED, at_step, *old, "--new", f"{new_wh}Wh")
         if self.happens(0.4) or step == STEPS:
             values_wh, self.file_wh = self.file_wh, {}
             if self.happens(0.3):
@@ -72,6 +78,7 @@ def test_billed_energy_equals_true_energy(utility, seed):
     history = History(site, seed)
     site.start_gateway(WIRED)
     site.read(history.registers_wh)
+    asyncio.run(site.own.register([FILED]))
     for step in range(1, STEPS + 1):
         if history.happens(0.15):
             site.start_gateway(WIRED)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 import shutil
 
@@ -146,6 +147,7 @@ def test_meters_that_are_newer_than_the_backup_work_after_a_restore(site, has_ow
 @pytest.mark.parametrize(("version", "billed_wh"), [(2, [1000, 1000, 2000, 2000]), (3, [2000] * 4)])
 def test_a_blank_export_cell_leaves_the_import_alone(utility, version, billed_wh):
     site = utility(length_s=3600, offer_w=1000, version=version)
+    asyncio.run(site.own.register([METER, "load.injected"]))
     for _ in range(4):
         site.interval()
     table(site, "import kWh,export kWh", ["2,", "2,", "2,0", "2,0"], "--meter", "load")
