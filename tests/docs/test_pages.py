@@ -16,6 +16,7 @@ from coordinator.node.setup.errors import ConfigurationError
 from coordinator.node.setup.home import read_settings
 from gridaccord.cli.consortium.grid_file import ChangeFile
 from gridaccord.gateway.settings import GatewaySettings
+from gridaccord.invoices.tariffs import TariffFile
 from gridaccord.scenario.scenario import Scenario
 from gridaccord.sweep.combinations import SweepFile
 from tests.docs.pages import LONG_WALKS, PAGES, QUICK_WALKS, Block, blocks, walk
@@ -39,6 +40,7 @@ READERS: tuple[tuple[type[BaseModel], dict[str, str]], ...] = (
     (SweepFile, {"name": "x", "scenario": "x"}),
     (ContractFile, {"contracts": "[]"}),
     (ChangeFile, {}),
+    (TariffFile, {}),
     (GatewaySettings, {"home": "x", "chain": "x", "devices": "{x: {}}"}),
     (Consortium, {"name": "x", "organizations": "[{name: x, address: 'x:1'}]", "chains": "[{name: x}]"}),
 )
