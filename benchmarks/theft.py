@@ -33,7 +33,7 @@ from coordinator.interval.statements.topics import Interval
 from gridaccord.scenario.case_plan import buses_of_resources
 from gridaccord.scenario.market import ScenarioMarket, market_of
 from gridaccord.scenario.scenario import Scenario
-from gridaccord.study.market import RegionalMarket
+from gridaccord.simulation.market import RegionalMarket
 from gridaccord.sweep.exchange import Coupled
 from topology.arrays import FloatArray
 from topology.case_files import read_case

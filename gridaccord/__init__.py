@@ -1,17 +1,17 @@
 """Regions that do not trust each other clear one electricity market.
 
 scenario/  turns a scenario file into a market and a consortium
+simulation/  the market in memory, with pricing rules and for learning agents
 study/     couples the regions of a case, without chains or devices
 runner/    runs a scenario, interval after interval
 results/   tables and checks from the ledgers of a run
 report/    the report of a run, as a web page
 compare/   the results of several runs, side by side
 sweep/     runs a scenario with many combinations of parameters
-simulation/  simulates a market in memory, with pricing rules and for learning agents
 meter_files/  reads files of meter readings
 gateway/   connects meters and devices to a node
-readings/  imports meter files, and writes the logs of meters
 invoices/  turns a folder of customers, tariffs and meter files into invoices
+readings/  imports meter files, and writes the logs of meters
 backup/    backs up and restores the folder of a node
 serving/   serves an application over HTTP, with TLS and limits
 openadr/   serves prices to devices, and receives their usage reports
@@ -55,6 +55,7 @@ __all__ = [
     "connected",
     "copy_example",
     "example",
+    "invoice",
     "make_sweep",
     "prove_possession",
     "read_case",
@@ -91,6 +92,7 @@ _HOMES = {
     "connected": "actors.cluster.connection",
     "copy_example": "gridaccord.api.examples",
     "example": "gridaccord.api.studies",
+    "invoice": "gridaccord.api.invoicing",
     "make_sweep": "gridaccord.sweep.combinations",
     "prove_possession": "coordinator.ledger.formats.envelope",
     "read_case": "gridaccord.api.files",
@@ -126,6 +128,7 @@ if TYPE_CHECKING:
     from coordinator.node.setup.home import Home
     from gridaccord.api.examples import copy_example
     from gridaccord.api.files import read_case, read_scenario, read_tables
+    from gridaccord.api.invoicing import invoice
     from gridaccord.api.running import RunListener, RunResult, run
     from gridaccord.api.studies import Study, example
     from gridaccord.api.sweeping import sweep

@@ -218,7 +218,10 @@ MODULES = {
     "gridaccord.results.verdict": "gridaccord.results.checks.verdict",
     "gridaccord.results.verification": "gridaccord.results.checks.verification",
     "gridaccord.runner.market": "gridaccord.scenario.market",
+    "gridaccord.simulation.program": "coordinator.market.direct.program",
     "gridaccord.study.area_price": "actors.fleet.area_price",
+    "gridaccord.study.market": "gridaccord.simulation.market",
+    "gridaccord.study.money": "gridaccord.simulation.money",
     "topology.pypsa_export": "topology.pypsa.writing",
     "topology.pypsa_import": "topology.pypsa.reading",
 }
@@ -480,8 +483,9 @@ NAMES = {
         "BATTERY": "actors.fleet.plan",
         "found_consortium": "gridaccord.scenario.consortium:write_consortium",
     },
+    "gridaccord.simulation.clearing": {"limits_w": "coordinator.market.direct.program"},
     "gridaccord.study": {
-        "DEFAULT_WINDOW_PER_MWH": "gridaccord.study.market",
+        "DEFAULT_WINDOW_PER_MWH": "gridaccord.simulation.market",
         "Settings": "gridaccord.study.study",
         "Study": "gridaccord.study.study",
         "check_case": "gridaccord.study.study",

@@ -11,6 +11,7 @@ fixed-point number, as in schedules: its unit is 2**-20 micro-units per MWh.
 from __future__ import annotations
 
 from collections.abc import Sequence
+from copy import copy, deepcopy
 from datetime import UTC, datetime
 from itertools import accumulate, pairwise
 from math import isfinite
@@ -31,8 +32,16 @@ _SECONDS_PER_HOUR = 3600
 class Bidder:
     """A unit that offers at cost, or a load that bids for its demand. Other bidders override these methods."""
 
+    _CHANGING: tuple[str, ...] = ()
+
     def __init__(self, curves: Sequence[Curve]) -> None:
         self.curves = curves
+
+    def __deepcopy__(self, memo: dict[int, object]) -> Bidder:
+        """Return a copy with its own state. The tables for all intervals never change, so copies share them."""
+        found = copy(self)
+        vars(found).update({name: deepcopy(getattr(self, name), memo) for name in self._CHANGING})
+        return found
 
     @property
     def stored_wh(self) -> float:
@@ -89,6 +98,10 @@ class Store(Bidder):
         """Change the stored energy."""
         self._stored = storage.stored_after(self._store, number, self._stored, power_w, self._duration_s)
 
+    def go_to(self, number: int) -> None:
+        """Continue with another interval, with at least the energy that the owner's needs require by then."""
+        self._stored = max(self._stored, self._values[number - 1].least if number else 0)
+
     def state(self) -> list[int]:
         """Return the stored energy."""
         return [self._stored]
@@ -106,6 +119,8 @@ class Strategic(Bidder):
     The saved state consists of the power and the price in each past interval. `resume` uses these values to replay all
     calls to the strategy, so the strategy object need not be saved.
     """
+
+    _CHANGING = ("_honest", "_strategy", "_random", "_state", "_past")
 
     def __init__(self, plan: FleetPlan, name: str, honest: Bidder, strategy: PlannedStrategy) -> None:
         super().__init__(())

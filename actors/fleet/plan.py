@@ -24,8 +24,8 @@ from gridaccord_base.identities import counted_repr
 
 PER_MILLE = 1000
 MILLION = 1_000_000
-LOAD, BATTERY, CONVERTER = "load-", "battery-", "converter-"
-"""The names of loads, batteries and converters begin with these prefixes."""
+LOAD, UNIT, BATTERY, CONVERTER = "load-", "unit-", "battery-", "converter-"
+"""The names of loads, units, batteries and converters begin with these prefixes."""
 TANK, CHP = "tank-", "chp-"
 STORES = (BATTERY, TANK, CHP, "vehicle-", "heat-pump-", "electrolyser-", "water-pump-", "storage-")
 """The names of stores begin with one of these prefixes."""

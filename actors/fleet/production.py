@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
-from actors.fleet.plan import CHP, CONVERTER, LOAD, PER_MILLE, STORES, FleetPlan, PlannedStore
+from actors.fleet.plan import CHP, CONVERTER, LOAD, PER_MILLE, STORES, UNIT, FleetPlan, PlannedStore
 from coordinator.interval.statements.schedules import Curve
 from coordinator.interval.statements.topics import Interval
 from coordinator.market.fixed_point import PRICE_BITS
@@ -18,6 +18,7 @@ from coordinator.market.offers import MICRO, Step
 from topology.units import W_PER_MW
 
 _WITHOUT_FUEL = tuple(prefix for prefix in STORES if prefix != CHP)
+_NO_LOADS = (*STORES, UNIT, CONVERTER)
 
 
 @dataclass(frozen=True, slots=True)
@@ -26,7 +27,8 @@ class Operation:
 
     `flexed_mw` is demand that customers gave up because the price was too high. `flexed_cost` is what they would have
     been willing to pay for it. `shed_mw` is demand that could not be served. `curtailed_mw` is power that was offered
-    at no cost and not injected. The costs here include neither shed demand nor curtailed power.
+    at no cost and not injected. The costs here include neither shed demand nor curtailed power. The demand of a unit
+    that can withdraw power is what it withdraws, and not its whole range.
     """
 
     production_cost: float
@@ -48,15 +50,16 @@ def operation(rows: Iterable[tuple[str, Curve, int]]) -> Operation:
     stored = [power_w for name, _, power_w in given if name.startswith(_WITHOUT_FUEL)]
     others = [(curve, power_w) for name, curve, power_w in given if not name.startswith(_WITHOUT_FUEL)]
     free = [(curve, power_w) for name, curve, power_w in given if not name.startswith((*STORES, CONVERTER))]
-    loads = [(curve, power_w) for curve, power_w in others if curve.fixed_w < 0]
-    shed_w = sum(_shed_w(curve, power_w) for curve, power_w in loads)
-    reduced_w = sum(min(power_w, 0) - curve.fixed_w for curve, power_w in loads)
+    loads = [(curve, power_w) for name, curve, power_w in given if curve.fixed_w < 0 and not name.startswith(_NO_LOADS)]
+    shed_w = sum(_shed_w(curve, power_w) for curve, power_w in others)
+    served_w = -sum(min(power_w, 0) for _, power_w in others)
+    flexed_w = sum(min(power_w, 0) - curve.fixed_w - _shed_w(curve, power_w) for curve, power_w in loads)
     return Operation(
         production_cost=sum(production_cost(curve, power_w) for curve, power_w in others),
         flexed_cost=sum(_steps_cost(curve, curve.fixed_w, min(power_w, 0)) for curve, power_w in loads),
-        demand_mw=-sum(curve.fixed_w for curve, _ in loads) / W_PER_MW,
+        demand_mw=(served_w + flexed_w + shed_w) / W_PER_MW,
         curtailed_mw=sum(_curtailed_w(curve, power_w) for curve, power_w in free) / W_PER_MW,
-        flexed_mw=(reduced_w - shed_w) / W_PER_MW,
+        flexed_mw=flexed_w / W_PER_MW,
         shed_mw=shed_w / W_PER_MW,
         charged_mw=-sum(min(power_w, 0) for power_w in stored) / W_PER_MW,
         discharged_mw=sum(max(power_w, 0) for power_w in stored) / W_PER_MW,

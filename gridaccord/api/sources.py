@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import replace
+from os import PathLike
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
@@ -25,15 +26,17 @@ _WITH_DEFAULT = {
 }
 
 
-def case_of(source: object) -> Case:
-    """Return the case of an object in memory. Raises ConfigurationError, GridError."""
+def case_of(source: object, *, plan: bool = False) -> Case:
+    """Return the case of a path or an object. For `plan`, see `read_case`. Raises ConfigurationError, GridError."""
+    if isinstance(source, str | PathLike):
+        return read_case(Path(source), plan=plan)
     if isinstance(source, Case):
         return source
     if isinstance(source, Mapping):
         return _case_of_frames(source)
     if any(kind.__module__.startswith("pypsa.") for kind in type(source).__mro__):
         name = str(getattr(source, "name", "") or "PyPSA network")
-        return check_plausibility(case_of_network(source, name), name)
+        return check_plausibility(case_of_network(source, name, plan=plan), name)
     remedy = "give a path, a Scenario, a Case, a PyPSA network, or a dictionary of data frames"
     raise ConfigurationError(f"a study cannot begin with a {type(source).__name__}; {remedy}")
 

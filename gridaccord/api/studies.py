@@ -15,20 +15,23 @@ from typing import TYPE_CHECKING, Any
 
 from pydantic import ValidationError
 
+from coordinator.market.coupling.session import DEFAULT_ROUND_LIMIT
 from coordinator.market.tree.layout import Tree
 from coordinator.node.setup.errors import ConfigurationError
 from coordinator.node.setup.setting_errors import explain
 from gridaccord.api.examples import EXAMPLES, example_folder
-from gridaccord.api.files import AnyPath, new_results_folder, read_case, read_scenario
+from gridaccord.api.files import AnyPath, new_results_folder, read_scenario
 from gridaccord.api.running import RunListener, RunResult, run
 from gridaccord.api.sources import case_of
 from gridaccord.scenario.cases import SECONDS_PER_HOUR
+from gridaccord.scenario.market import MOST_UNDATED_HOURS
 from gridaccord.scenario.packing import plain
 from gridaccord.scenario.scenario import STORE_KEYS, Scenario, resolved_paths
 from gridaccord.scenario.stores import OwnStore, Store
 from gridaccord.simulation.pricing import PricingRule, nodal, pricing_rule, rule_name
 from gridaccord.simulation.result import StudyResult, finished
-from gridaccord.simulation.simulation import Setting, Simulation, named_strategies
+from gridaccord.simulation.setting import Setting
+from gridaccord.simulation.simulation import Simulation, named_strategies
 from topology.csv_folder import write_csv_folder
 from topology.errors import suggestion
 from topology.grid import Case
@@ -36,8 +39,6 @@ from topology.grid import Case
 if TYPE_CHECKING:
     from gridaccord.simulation.environment import MarketEnv
 
-_UNDATED = "2000-01-01T00:00:00+00:00"
-_MOST_UNDATED_HOURS = 87_840
 _KEY_OF_STORE = {Scenario.model_fields[key].annotation.__args__[0]: key for key in STORE_KEYS}  # type: ignore[union-attr]
 
 
@@ -58,22 +59,25 @@ class Study:
         """
         if isinstance(source, str | PathLike) and Path(source).suffix.lower() in (".yaml", ".yml"):
             source = read_scenario(source)
-        self._has_files = isinstance(source, Scenario | str | PathLike)
         if "case" in keys:
             raise ConfigurationError("case: give the case as the first argument of Study")
+        plan = keys.get("plan", isinstance(source, Scenario) and source.plan) is True
         if isinstance(source, Scenario):
-            self.case, document = read_case(source.case), source.model_dump(mode="json")
+            self.case = source.model_copy(update={"plan": plan}).read_case()
+            document, held = source.model_dump(mode="json"), source.held_case
         else:
-            self.case = read_case(source) if isinstance(source, str | PathLike) else case_of(source)
+            self.case = case_of(source, plan=plan)
+            held = None if isinstance(source, str | PathLike) else self.case
             path = Path(source).resolve() if isinstance(source, str | PathLike) else Path(self.case.grid.name)
             document = {"name": self.case.grid.name, "case": path, "devices": {"flexible_share": 0.0}}
+            document["market"] = {"round_limit": DEFAULT_ROUND_LIMIT}
         for key, value in plain(keys).items():
             is_section = isinstance(value, dict) and isinstance(document.get(key), dict)
             document[key] = document[key] | value if is_section else value
         for store in stores:
             key, entry = _store_entry(store)
             document[key] = [*document.get(key, ()), entry]
-        self.scenario = resolved_paths(_for_hours(document, self.case, hours), Path(), keys)
+        self.scenario = resolved_paths(_for_hours(document, self.case, hours), Path(), keys).holding(held)
         self._latest: Mapping[str, object] = {}
 
     def __repr__(self) -> str:
@@ -83,7 +87,7 @@ class Study:
     def simulate(
         self,
         strategies: Mapping[str, object] | None = None,
-        pricing: str | PricingRule = "nodal",
+        pricing: str | PricingRule | None = None,
         *,
         coupled: bool = False,
         groups: int | Tree | None = None,
@@ -91,21 +95,23 @@ class Study:
         """Simulate the market in this process, and return data frames. Raises GridAccordError.
 
         `strategies` maps the ids of units and the names of stores to objects or classes. Each one gets its own copy.
-        `pricing` is `nodal`, `zonal`, `pay-as-bid`, or a function from an `Auction` to a `Settlement`.
+        `pricing` is `nodal`, `zonal`, `pay-as-bid`, or a function from an `Auction` to a `Settlement`. By default,
+        it is the scenario's key `pricing`.
         With `coupled`, the regions clear each interval as in a run. This is slower, and decides ties as a run does.
         With `groups`, they couple in a tree. Give the most members of a group, or nested lists of the regions' names.
         """
-        given, rule = named_strategies(strategies or {}), pricing_rule(pricing)
-        setting = self._setting(given, None, groups)
-        self._warn(setting)
-        result = finished(Simulation(setting, given, rule, coupled=coupled or groups is not None))
+        given = named_strategies(strategies or {})
+        setting = Setting(self.scenario, self.case, given, groups, rule=self._rule(pricing))
+        simulation = Simulation(setting, given, coupled=coupled)
+        result = finished(simulation)
+        self._warn(simulation.warnings)
         self._latest = given
         return result
 
     def environment(
         self,
         agents: Sequence[str] | None = None,
-        pricing: str | PricingRule = "nodal",
+        pricing: str | PricingRule | None = None,
         *,
         strategies: Mapping[str, object] | None = None,
         max_mark_up: float = 100.0,
@@ -119,13 +125,15 @@ class Study:
         except ModuleNotFoundError as error:
             remedy = "install it with `pip install 'gridaccord[learning]'`"
             raise ConfigurationError(f"an environment needs the library {error.name}; {remedy}") from None
-        given = named_strategies(strategies or {})
-        return MarketEnv(partial(self._setting, given), agents, given, pricing_rule(pricing), max_mark_up)
+        given, rule = named_strategies(strategies or {}), self._rule(pricing)
+        environment = MarketEnv(partial(self._steered, given, rule), agents, given, rule, max_mark_up)
+        self._warn(environment.setting.warnings)
+        return environment
 
     def run(
         self,
         strategies: Mapping[str, object] | None = None,
-        pricing: str | PricingRule = "nodal",
+        pricing: str | PricingRule | None = None,
         *,
         output: AnyPath | None = None,
         address: str | None = None,
@@ -137,11 +145,11 @@ class Study:
         Without `strategies`, those of the latest `simulate` start anew; `{}` means none. `address="auto"` uses the Ray
         cluster that is running. If there is none, the run warns, and starts its own on this machine.
         """
-        if (rule := pricing_rule(pricing)) is not nodal:
+        if (rule := self._rule(pricing)) is not nodal:
             remedy = "use `simulate` for this rule, or run with nodal pricing"
             raise ConfigurationError(f"pricing {rule_name(rule)}: a chain can verify only nodal prices; {remedy}")
         given = self._latest if strategies is None else named_strategies(strategies)
-        document = self.scenario.model_dump(mode="json")
+        document = self.scenario.model_dump(mode="json") | {"pricing": "nodal"}
         kept = [one | {"units": [unit for unit in one["units"] if unit not in given]} for one in document["strategies"]]
         added = [{"units": [unit], "class": made} for unit, made in given.items()]
         document["strategies"] = [*(one for one in kept if one["units"]), *added]
@@ -149,17 +157,18 @@ class Study:
             document["cluster"]["address"] = _reachable(address)
         scenario = _validated(document)
         folder = new_results_folder(scenario.name) if output is None else Path(output)
-        with nullcontext(scenario.case) if self._has_files else _stored_beside(self.case, folder) as case:
+        with _stored_beside(self.case, folder) if self.scenario.held_case else nullcontext(scenario.case) as case:
             return run(scenario.model_copy(update={"case": case}), folder, in_process=in_process, listener=listener)
 
-    def _setting(self, strategies: Mapping[str, object], seed: int | None, groups: int | Tree | None = None) -> Setting:
-        scenario = self.scenario if seed is None else self.scenario.model_copy(update={"seed": seed})
-        return Setting(scenario, self.case, strategies, groups)
+    def _rule(self, pricing: str | PricingRule | None) -> PricingRule:
+        return pricing_rule(self.scenario.pricing if pricing is None else pricing)
 
-    def _warn(self, setting: Setting) -> None:
-        keys = [key for key in ("faults", "contracts", "communities") if getattr(self.scenario, key)]
-        unused = [f"`{key}` have no effect without chains; use `run`" for key in keys]
-        for text in (*setting.market.warnings, *(text for day in setting.days for text in day.warnings), *unused):
+    def _steered(self, strategies: Mapping[str, object], rule: PricingRule, seed: int | None) -> Setting:
+        scenario = self.scenario if seed is None else self.scenario.model_copy(update={"seed": seed})
+        return Setting(scenario, self.case, strategies, rule=rule, is_steered=True)
+
+    def _warn(self, texts: Sequence[str]) -> None:
+        for text in texts:
             warnings.warn(f"{self.scenario.name}: {text}", StudyWarning, stacklevel=3)
 
 
@@ -194,19 +203,16 @@ def _validated(document: Mapping[str, object]) -> Scenario:
 def _for_hours(document: Mapping[str, object], case: Case, hours: float | None) -> Scenario:
     """Return the scenario with the intervals of its first hours. A case without series has a constant demand."""
     scenario = _validated(document)
+    if hours is None:
+        return scenario
     profile = scenario.load_profile
     length_s = 60 * profile.minutes if profile else gcd(*case.table.durations_s) or SECONDS_PER_HOUR
-    known = len(profile.factors) if profile else sum(case.table.durations_s) // length_s
-    is_undated = profile is None and not case.series
-    count = (scenario.intervals or 1) if hours is None else hours * SECONDS_PER_HOUR / length_s
-    most = _MOST_UNDATED_HOURS if is_undated else known
-    if hours is not None and not (1 <= count <= most and isclose(count, round(count))):
+    most = len(profile.factors) if profile else sum(case.table.durations_s) // length_s or MOST_UNDATED_HOURS
+    count = hours * SECONDS_PER_HOUR / length_s
+    if not (1 <= count <= most and isclose(count, round(count))):
         remedy = f"give a multiple of {length_s / SECONDS_PER_HOUR:g}, up to {most * length_s / SECONDS_PER_HOUR:g}"
         raise ConfigurationError(f"hours: {scenario.name} does not have {hours:g} hours; {remedy}")
-    if is_undated:
-        flat = {"start": _UNDATED, "factors": [1.0] * round(min(count, most))}
-        scenario = _validated(scenario.model_dump() | {"load_profile": flat})
-    return scenario if hours is None else scenario.model_copy(update={"intervals": round(count)})
+    return scenario.model_copy(update={"intervals": round(count)})
 
 
 @contextmanager

@@ -1,7 +1,7 @@
 """Computes the production cost of each interval from the schedules and offers on the regions' chains.
 
-Two inputs are not on the chains, and come from the run's folder. `stores.json` has the limits of stores, which are
-needed to value stored energy. `scenario.yaml` names the case that has the true costs of the units.
+Some inputs are not on the chains, and come from the run's folder. The limits of stores in `stores.json` and the
+forecast in `market.json` value stored energy. `scenario.yaml` names the case that has the true costs of the units.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from gridaccord.results.region_history import RegionHistory
 from gridaccord.results.tables import FOLDER, PRODUCTION, Row
 from gridaccord.runner.day_ahead import stored_plans
 from gridaccord.runner.run_folder import RunFolder
-from gridaccord.runner.run_market import stored_market
+from gridaccord.runner.run_market import stored_choices, stored_market
 from gridaccord.scenario.cases import SECONDS_PER_HOUR
 from gridaccord.scenario.forecast import expected_prices
 from gridaccord.scenario.scenario import read_scenario
@@ -64,7 +64,11 @@ def production_rows(
 ) -> dict[Interval, Row]:
     """Return the columns `PRODUCTION` of each interval for which every region has a schedule."""
     known = [interval for interval in intervals if all(interval in region.schedules for region in regions)]
-    prices = expected_prices(network, sites_of(regions), (offers_at_cost(regions, one, costs) for one in known))
+    choices, site_of = stored_choices(RunFolder(run)), sites_of(regions)
+    if choices is None or choices.forecast is None:
+        prices = expected_prices(network, site_of, (offers_at_cost(regions, one, costs) for one in known))
+    else:
+        prices = {name: choices.forecast.get(site, ()) for name, site in site_of.items()}
     stores = {store.name: store for store in RunFolder(run).stores()}
     stored = {name: store.stored_wh * UNITS_PER_WH for name, store in stores.items()}
     rows: dict[Interval, Row] = {}

@@ -15,11 +15,8 @@ from coordinator.ledger.storage.files import replace_file
 from coordinator.node.setup.errors import ConfigurationError
 from gridaccord.runner.run_folder import RunFolder
 from gridaccord.scenario.day_ahead.inputs import days
-from gridaccord.scenario.day_ahead.planning import PlannedDay, planned_days
+from gridaccord.scenario.day_ahead.planning import PlannedDay
 from gridaccord.scenario.market import ScenarioMarket
-from topology.dc import build_dc_network
-from topology.regions import RegionCut, cut_network
-from topology.varying import Values, varied_grid
 
 _FILE = "plans.bin"
 
@@ -40,12 +37,7 @@ class _Days(Record):
 
 def make_plans(market: ScenarioMarket, say: Say = quiet) -> list[PlannedDay]:
     """Take all regions through the day-ahead stage in this process. Raises CommitmentError, SolverError."""
-
-    def cut_with(values: Values) -> RegionCut:
-        grid = varied_grid(market.case.grid, values)
-        return cut_network(build_dc_network(grid), tuple(market.region_of_site[bus.id] for bus in grid.buses))
-
-    return [*planned_days(market.intervals, market.region_days, cut_with, market.parameters.rules, say)]
+    return list(market.planned_days(say))
 
 
 def plans_for_chains(day: PlannedDay) -> dict[str, DayPlan]:

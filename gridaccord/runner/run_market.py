@@ -26,7 +26,9 @@ _CHOICES = TypeAdapter(Choices)
 
 def store_market(folder: RunFolder, market: ScenarioMarket) -> None:
     """Write the choices that the market of a run rests on."""
-    choices = Choices(market.case.grid.convention, market.region_of_site, market.parameters.focus_w)
+    choices = Choices(
+        market.case.grid.convention, market.region_of_site, market.parameters.focus_w, market.parameters.forecast
+    )
     replace_file(folder.path / _FILE, json.dumps(_FORMAT.stamped(_CHOICES.dump_python(choices, mode="json"))).encode())
 
 
@@ -40,14 +42,18 @@ def stored_case(folder: RunFolder, scenario: Scenario) -> Case:
 
 def stored_market(folder: RunFolder, scenario: Scenario) -> ScenarioMarket:
     """Return the market with which a run began. Raises the errors of `market_of`, and FormatError."""
-    path = folder.path / _FILE
-    if not path.exists():
+    if (choices := stored_choices(folder)) is None:
         return _market_of_early_release(folder, scenario)
+    return market_of(scenario, stored_case(folder, scenario), choices=choices)
+
+
+def stored_choices(folder: RunFolder) -> Choices | None:
+    """Return the choices of a run, or None if its release wrote none. Raises ConfigurationError, FormatError."""
+    path = folder.path / _FILE
     try:
-        choices = _CHOICES.validate_python(_FORMAT.read_json(path))
+        return _CHOICES.validate_python(_FORMAT.read_json(path)) if path.exists() else None
     except ValidationError:
         raise ConfigurationError(f"{path}: the file is damaged; restore it") from None
-    return market_of(scenario, stored_case(folder, scenario), choices=choices)
 
 
 def _market_of_early_release(folder: RunFolder, scenario: Scenario) -> ScenarioMarket:

@@ -7,7 +7,7 @@ scenario    the keys of a scenario file
 groups      the tree of groups that a scenario's regions form
 cases       the intervals of a case, with the demand and the offers in each
 horizon     fits the intervals of a case to devices and to chains
-grid_changes  the changes of the network that regions announce in a run
+grid_changes  the network of each interval, and the changes that regions announce in a run
 price_caps  costs beyond the market's usual price cap
 units       the offers of units, with the steps of quadratic costs
 forecast    the prices that stores can expect

@@ -1,7 +1,6 @@
 """Derives the devices of each region (its fleet plan) from a case.
 
 Units offer their available power, at the costs in the case. Loads withdraw the demand of the case's time series.
-`gridaccord couple` clears the same offers, but without flexible demand and stores.
 
 Flexible demand is demand that customers give up at high prices. It is part of the load's offer. It cannot be a separate
 resource, because unused energy cannot be metered. Stores plan with the prices from `gridaccord.scenario.forecast`,
@@ -12,8 +11,8 @@ from __future__ import annotations
 
 import hashlib
 from collections import defaultdict
-from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field, replace
 
 from actors.fleet.curves import Curves
 from actors.fleet.errors import FleetError
@@ -23,11 +22,12 @@ from coordinator.interval.statements.topics import Interval
 from coordinator.market.offers import MICRO, MarketRules, Offer, Step
 from coordinator.market.refinement import refined
 from gridaccord.scenario.cases import MarketInterval, interval_demand_w
-from gridaccord.scenario.forecast import expected_prices
+from gridaccord.scenario.forecast import Forecast, expected_prices
+from gridaccord.scenario.grid_changes import networks_of
+from gridaccord.scenario.horizon import without_gaps
 from gridaccord.scenario.units import has_quadratic_costs, unit_offers
-from topology.dc import build_dc_network
-from topology.grid import Case, load_name
-from topology.varying import of_network, varied_grid
+from topology.dc import DcNetwork, build_dc_network
+from topology.grid import Case, Grid, load_name
 
 Focus = Mapping[int, Mapping[str, int]]
 """The expected power of each unit with a quadratic cost, by the start of the interval (see `units`)."""
@@ -70,7 +70,7 @@ class FleetParameters:
 
     `homes` are additional households, which have their own accounts and are not part of the case's loads. `strategies`
     has an entry for each unit whose offers come from a user-defined class. `planned` has the offers that a day-ahead
-    plan sets, by the start of the interval and the name of the resource.
+    plan sets, by the start of the interval and the name of the resource. `forecast` has the prices that stores expect.
     """
 
     seed: int = 0
@@ -87,12 +87,38 @@ class FleetParameters:
     cap_offers: bool = False
     focus_w: Focus | None = None
     planned: Mapping[int, Mapping[str, Offer]] = field(default_factory=dict)
+    forecast: Forecast | None = None
+    relax_minimum: bool = True
+    segments: int | None = None
+    on_chains: bool = True
 
     def unit_offers(self, case: Case, market: MarketInterval) -> list[Offer]:
         """Return the offers of all units in an interval, under the names of their resources."""
-        focus_w = None if self.focus_w is None else self.focus_w.get(market.start_s, {})
-        usual = unit_offers(case, market, self.rules, focus_w, may_cap=self.cap_offers)
-        return list(({offer.id: offer for offer in usual} | {**self.planned.get(market.start_s, {})}).values())
+        usual = unit_offers(
+            case,
+            market,
+            self.rules,
+            None if self.focus_w is None else self.focus_w.get(market.start_s, {}),
+            may_cap=self.cap_offers,
+            relax_minimum=self.relax_minimum,
+            segments=self.segments,
+            on_chains=self.on_chains,
+        )
+        return list(({offer.id: offer for offer in usual} | {**self.planned_in(market)}).values())
+
+    def planned_in(self, market: MarketInterval) -> Mapping[str, Offer]:
+        """Return the offers that a day-ahead plan sets in an interval."""
+        return self.planned[market.start_s] if self.planned else {}
+
+    def offers(self, case: Case, market: MarketInterval, number: int) -> list[Offer]:
+        """Return the honest offers of all units, loads and homes in the interval with this number."""
+        demand_w, prices = interval_demand_w(case.grid, market), self.willingness_micro_per_mwh
+        loads = ((bus, load_curve(demand_w[bus], self.flexible_per_mille, prices)) for bus in case.load_buses)
+        return [
+            *self.unit_offers(case, market),
+            *(curve.offer(load_name(bus), bus) for bus, curve in loads),
+            *(home.resource.curves[number].offer(home.resource.name, home.bus) for home in self.homes),
+        ]
 
     def __post_init__(self) -> None:
         if not 0 <= self.flexible_per_mille <= PER_MILLE or not 0 <= self.forecast_error_per_mille <= PER_MILLE:
@@ -133,7 +159,7 @@ def plans_of_case(
             region,
             owner_of[region],
             parameters.seed,
-            case_intervals(markets),
+            case_intervals(without_gaps(markets)),
             tuple(entry for entry, bus in found.values() if region_of_site[bus] == region),
             own,
             {store.name: forecasts[prices[store.name]] for store in own},
@@ -143,22 +169,20 @@ def plans_of_case(
     return plans
 
 
-def expected_dispatch(case: Case, markets: Sequence[MarketInterval], parameters: FleetParameters) -> Focus:
+def expected_dispatch(
+    case: Case,
+    markets: Sequence[MarketInterval],
+    parameters: FleetParameters,
+    build: Callable[[Grid], DcNetwork] = build_dc_network,
+) -> Focus:
     """Return the optimal power of the units with quadratic costs, if stores stay idle and all units bid honestly."""
-    if not has_quadratic_costs(case):
+    if parameters.segments or not has_quadratic_costs(case):
         return {}
-    usual, found = build_dc_network(case.grid), {}
-    flexible = (parameters.flexible_per_mille, parameters.willingness_micro_per_mwh)
-    for number, market in enumerate(markets):
-        changes, demand_w = of_network(market.changes), interval_demand_w(case.grid, market)
-        offers = [
-            *unit_offers(case, market, parameters.rules, {}, may_cap=parameters.cap_offers),
-            *(load_curve(demand_w[bus], *flexible).offer(load_name(bus), bus) for bus in case.load_buses),
-            *(home.resource.curves[number].offer(home.resource.name, home.bus) for home in parameters.homes),
-        ]
-        network = build_dc_network(varied_grid(case.grid, changes)) if changes else usual
-        found[market.start_s] = refined(network, offers, {}, parameters.rules).focus_w
-    return found
+    honest, networks = replace(parameters, focus_w={}), networks_of(case.grid, markets, build)
+    return {
+        market.start_s: refined(network, honest.offers(case, market, number), {}, parameters.rules).focus_w
+        for number, (market, network) in enumerate(zip(markets, networks, strict=True))
+    }
 
 
 def buses_of_resources(case: Case, parameters: FleetParameters) -> dict[str, str]:
@@ -174,6 +198,8 @@ def prices_of_stores(
     case: Case, parameters: FleetParameters, resources: Sequence[PlannedResource]
 ) -> dict[str, tuple[int, ...]]:
     """Return the prices that each store can expect if these units and loads bid honestly."""
+    if parameters.forecast is not None:
+        return {site.store.name: parameters.forecast[site.bus] for site in parameters.stores}
     names, by_interval = [one.name for one in resources], zip(*(one.curves for one in resources), strict=True)
     offers = (dict(zip(names, curves, strict=True)) for curves in by_interval)
     return expected_prices(build_dc_network(case.grid), buses_of_resources(case, parameters), offers, parameters.rules)

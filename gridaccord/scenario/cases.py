@@ -6,7 +6,7 @@ import hashlib
 from array import array
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from datetime import datetime, timedelta
+from datetime import UTC, datetime, timedelta
 from typing import TypeVar
 
 import numpy as np
@@ -15,12 +15,14 @@ from coordinator.market.costs import offer_from_cost
 from coordinator.market.offers import Offer
 from topology.arrays import FloatArray
 from topology.errors import GridError
-from topology.grid import Case, Grid, SeriesRow
-from topology.series import DURATION, WEIGHT
+from topology.grid import Case, Grid, Resource
+from topology.series import DURATION, WEIGHT, Series
 from topology.units import watts
 from topology.varying import Values, is_off, varied
 
 SECONDS_PER_HOUR = 3600
+UNDATED = datetime(2000, 1, 1, tzinfo=UTC)
+"""The first hour of a case without series."""
 _POWERS = ("demand", "available", "must_take")
 _Name = TypeVar("_Name")
 
@@ -106,15 +108,16 @@ def _by_interval(columns: Mapping[_Name, FloatArray | Sequence[float]], count: i
     return [Row(places, row.tolist()) if places else {} for row in rows]
 
 
-def run_intervals(case: Case, source: str, hours: int | None) -> tuple[MarketInterval, ...]:
+def run_intervals(case: Case, source: str, hours: int | None, time: str | None = None) -> tuple[MarketInterval, ...]:
     """Return the intervals that start in the first `hours` of a case, or all its intervals if `hours` is None.
 
-    Raises GridError if the case has no series.
+    With `time`, the case begins at that interval. Raises GridError if the case has no series.
     """
     if not case.series:
-        remedy = "add series.csv to the case or load_profile to the scenario, or use 'clear' for a single interval"
+        remedy = "add series.csv to the case, or use 'clear' for a single interval"
         raise GridError(source, "", "has no series, so there are no intervals", remedy)
     intervals = market_intervals(case, source)
+    intervals = intervals[intervals.index(interval_at(intervals, time, source)) :]
     end_s = intervals[0].start_s + hours * SECONDS_PER_HOUR if hours is not None else intervals[-1].end_s
     return tuple(interval for interval in intervals if interval.start_s < end_s)
 
@@ -124,13 +127,10 @@ def with_load_profile(case: Case, start: datetime, step: timedelta, factors: Seq
 
     `factors` has one number for each interval. That number scales the demand at every bus.
     """
-    loads = [bus for bus in case.grid.buses if bus.demand_mw]
-    series = tuple(
-        SeriesRow((start + number * step).isoformat(), "demand", bus.id, bus.demand_mw * factor)
-        for number, factor in enumerate(factors)
-        for bus in loads
-    )
-    return replace(case, series=series)
+    times = [(start + number * step).isoformat() for number in range(len(factors))]
+    columns = {("demand", bus.id): bus.demand_mw * np.array(factors) for bus in case.grid.buses if bus.demand_mw}
+    hours = np.full(len(times), step.total_seconds() / SECONDS_PER_HOUR)
+    return replace(case, series=Series(tuple(times), {**columns, DURATION: hours}))
 
 
 def interval_at(intervals: Sequence[MarketInterval], time: str | None, source: str) -> MarketInterval:
@@ -161,6 +161,11 @@ def interval_demand_w(grid: Grid, interval: MarketInterval) -> dict[str, int]:
     return {bus.id: watts(interval.demand_mw.get(bus.id, bus.demand_mw) + bus.shunt_mw) for bus in grid.buses}
 
 
+def is_committable(unit: Resource) -> bool:
+    """Return whether a unit without rules of its own can be switched off. One with a fixed power cannot."""
+    return unit.min_mw < unit.max_mw
+
+
 def interval_offers(
     case: Case, interval: MarketInterval, *, segments: int, relax_minimum: bool, asset: str
 ) -> list[Offer]:
@@ -168,7 +173,8 @@ def interval_offers(
 
     The series `available` limits the power that a unit offers. The series `must_take` gives the power that a unit
     injects at any price. If `must_take` is zero or missing, the unit must still inject its minimum power, unless
-    `relax_minimum` is set and it has no series `committed`. Any further power is offered in steps.
+    `relax_minimum` is set and it has no series `committed`. Any further power is offered in steps. If less than
+    the minimum is available, the unit is off, or injects what is available unless it `is_committable`.
 
     Raises OfferError, which names the unit.
     """
@@ -180,12 +186,19 @@ def interval_offers(
             continue
         runs = not is_off(unit.id, interval.changes)
         must_take_mw = interval.must_take_mw.get(unit.id) if runs else None
+        available_mw = interval.available_mw.get(unit.id) if runs else None
+        is_free, cost = not must_take_mw and ("committed", unit.id) not in interval.changes, cost_of.get(unit.id)
+        least_mw = unit.min_mw if must_take_mw is None else must_take_mw or max(unit.min_mw, 0.0)
+        if is_free and not relax_minimum and available_mw is not None and 0 <= available_mw < least_mw:
+            if is_committable(unit):
+                available_mw, cost = 0.0, None
+            least_mw = available_mw
         offer = offer_from_cost(
-            unit if must_take_mw is None else replace(unit, min_mw=must_take_mw or max(unit.min_mw, 0.0)),
-            cost_of.get(unit.id),
+            unit if least_mw == unit.min_mw else replace(unit, min_mw=least_mw),
+            cost,
             segments=segments,
-            relax_minimum=relax_minimum and not must_take_mw and ("committed", unit.id) not in interval.changes,
-            available_mw=interval.available_mw.get(unit.id) if runs else None,
+            relax_minimum=relax_minimum and is_free,
+            available_mw=available_mw,
         )
         offers.append(replace(offer, asset=asset))
     return offers

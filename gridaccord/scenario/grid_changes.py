@@ -1,8 +1,8 @@
-"""Turns the series and faults of a run into the changes that the regions' operators announce on their chains."""
+"""The network of each interval, and the changes that the regions' operators announce on their chains in a run."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from itertools import groupby
 
 from coordinator.interval.party.changed_grid import lines_of
@@ -13,6 +13,15 @@ from gridaccord.scenario.scenario import Fault, FaultKind
 from topology.dc import DcNetwork, build_dc_network
 from topology.grid import Grid
 from topology.varying import of_network, varied_grid
+
+
+def networks_of(
+    grid: Grid, intervals: Sequence[MarketInterval], build: Callable[[Grid], DcNetwork] = build_dc_network
+) -> Iterator[DcNetwork]:
+    """Yield the network of each interval. It is the same object until a series changes it. Raises GridError."""
+    for values, same in groupby(intervals, lambda one: of_network(one.changes)):
+        network = build(varied_grid(grid, values))
+        yield from (network for _ in same)
 
 
 def grid_changes(

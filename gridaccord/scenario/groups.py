@@ -14,7 +14,7 @@ from topology.grid import Grid
 from topology.regions import cut_network
 
 
-def _tree(scenario: Scenario) -> int | Tree | None:
+def tree_of(scenario: Scenario) -> int | Tree | None:
     """Return the key `groups`, with all names as text. YAML reads a region such as `1` as a number."""
 
     def as_text(member: object) -> str | Tree:
@@ -25,7 +25,7 @@ def _tree(scenario: Scenario) -> int | Tree | None:
 
 def groups_of(scenario: Scenario, grid: Grid, region_of_site: Mapping[str, str]) -> Groups:
     """Return the members of each hub of a run. Without groups, the only hub has all regions. Raises GridError."""
-    tree = _tree(scenario)
+    tree = tree_of(scenario)
     if tree is None:
         return {TOP: [*dict.fromkeys(region_of_site.values())]}
     network = build_dc_network(grid)

@@ -51,8 +51,10 @@ def without_gaps(intervals: Sequence[MarketInterval]) -> tuple[MarketInterval, .
 
 
 def _moved(interval: MarketInterval, later_s: int) -> MarketInterval:
+    if not later_s:
+        return interval
     time = datetime.fromisoformat(interval.time) + timedelta(seconds=later_s)
-    return replace(interval, time=time.isoformat(), start_s=interval.start_s + later_s) if later_s else interval
+    return replace(interval, time=time.isoformat(), start_s=interval.start_s + later_s)
 
 
 def check_gapless(intervals: Sequence[MarketInterval], source: str) -> None:
@@ -64,12 +66,17 @@ def check_gapless(intervals: Sequence[MarketInterval], source: str) -> None:
 
 
 def check_devices(case: Case, source: str) -> None:
-    """Raise ConfigurationError if a series changes what a store cannot plan with, or a converter can reverse."""
+    """Raise ConfigurationError if a converter can reverse, or if `check_store_series` does."""
     reversing = {name for name, values in case.table.of_element("must_take").items() if (values < 0).any()}
     for unit in case.grid.resources:
         if unit.in_service and unit.bus not in case.grid.bus_position and (unit.min_mw < 0 or unit.id in reversing):
-            problem = f"converter {unit.id} can run backwards, which devices and chains do not support"
+            problem = f"converter {unit.id} can run backwards, which chains do not support"
             raise ConfigurationError(f"{source}: {problem}; declare a converter for each direction")
+    check_store_series(case, source)
+
+
+def check_store_series(case: Case, source: str) -> None:
+    """Raise ConfigurationError if a series changes what a store cannot plan with."""
     for key in case.table.columns:
         if key[0] in _CONSTANT_FOR_STORES:
             raise _refusal(source, key, "a store that bids for itself needs one value", "make it constant")

@@ -2,47 +2,57 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Mapping, Sequence
-from dataclasses import dataclass, replace
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
 from datetime import timedelta
 from statistics import fmean
+from typing import Any
 
 from actors.fleet.plan import MILLION, PER_MILLE, FleetPlan, Late, Lie, Lying
 from actors.fleet.storage import check_store
 from coordinator.commitment.disclosure import RegionDay
+from coordinator.commitment.stage import Say, quiet
+from coordinator.interval.statements.schedules import STEPS_MAX
+from coordinator.market.offers import MICRO, MarketRules, Offer, OfferBook, build_book
 from coordinator.node.setup.errors import ConfigurationError
 from gridaccord.scenario.case_plan import (
     FleetParameters,
     Focus,
     StoreSite,
-    buses_of_resources,
     case_intervals,
     expected_dispatch,
     plans_of_case,
     prices_of_stores,
 )
-from gridaccord.scenario.cases import SECONDS_PER_HOUR, MarketInterval, run_intervals, with_load_profile
+from gridaccord.scenario.cases import SECONDS_PER_HOUR, UNDATED, MarketInterval, run_intervals, with_load_profile
 from gridaccord.scenario.consortium import owner_of
 from gridaccord.scenario.day_ahead.inputs import region_days
-from gridaccord.scenario.day_ahead.planning import PlannedDay
+from gridaccord.scenario.day_ahead.planning import DayPlans, PlannedDay, planned_days
+from gridaccord.scenario.forecast import Forecast, local_prices
+from gridaccord.scenario.grid_changes import networks_of
 from gridaccord.scenario.horizon import (
     announced_outages,
     check_devices,
     check_gapless,
+    check_store_series,
     of_one_length,
-    without_gaps,
     without_series,
 )
 from gridaccord.scenario.households import battery_sites, homes_of
 from gridaccord.scenario.price_caps import rules_for
-from gridaccord.scenario.scenario import Fault, FaultKind, Scenario
+from gridaccord.scenario.scenario import DEFAULT_WINDOW_PER_MWH, Fault, FaultKind, Scenario
 from gridaccord.scenario.stores import CaseStore, Store, planned_at
 from gridaccord.scenario.units import error_warnings, has_quadratic_costs
 from topology.case_files import choose_regions
 from topology.dc import DcNetwork, build_dc_network
 from topology.errors import suggestion
-from topology.grid import Case, Convention
+from topology.grid import Case, Convention, Grid
 from topology.plausibility import convention_warnings, outage_warnings
+from topology.regions import RegionCut, cut_network
+from topology.validation import counted
+from topology.varying import Values, varied_grid
+
+MOST_UNDATED_HOURS = 87_840
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,6 +62,11 @@ class Choices:
     convention: Convention
     region_of_site: Mapping[str, str]
     focus_w: Focus | None
+    forecast: Forecast | None = None
+
+
+Reshape = Callable[[Grid, Mapping[str, str]], Grid]
+"""Takes the grid of an interval and the region of each site, and returns the grid that a market sees instead."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,11 +81,17 @@ class ScenarioMarket:
     plans: Mapping[str, FleetPlan]
     outages: tuple[Fault, ...] = ()
     """The outages in the series of the case, which regions announce on their chains."""
+    notes: tuple[str, ...] = ()
+    """The warnings about the case, and about what the market leaves out of it."""
+    is_stored: bool = False
+    """Whether a stored run has chosen the focus and the forecast."""
+    reshapes: tuple[Reshape, ...] = ()
+    _usual: list[DcNetwork] = field(default_factory=list, init=False, compare=False, repr=False)
 
     @property
     def regions(self) -> list[str]:
         """The names of the regions."""
-        return list(self.plans)
+        return list(self.owners)
 
     @property
     def repetitions(self) -> float:
@@ -79,33 +100,82 @@ class ScenarioMarket:
 
     @property
     def warnings(self) -> tuple[str, ...]:
-        """The warnings about the case, and about what a run leaves out of it."""
-        intervals = self.intervals if has_quadratic_costs(self.case) else ()
-        errors = error_warnings(self.parameters.unit_offers(self.case, one) for one in intervals)
-        grid = self.case.grid
-        left_out = outage_warnings(grid, build_dc_network(grid)) if grid.security or grid.losses else ()
-        return (*self.case.warnings, *convention_warnings(grid), *left_out, *errors)
+        """The `notes`, and a bound for the error that the steps of quadratic costs cause on chains."""
+        return (*self.notes, *self.step_warnings(self.case.grid.resource_names.values()))
+
+    def step_warnings(self, units: Iterable[str]) -> tuple[str, ...]:
+        """Return a bound for the error that steps cause, if no clearing refines those of these resources."""
+        names = set(units)
+        intervals = self.intervals if names and has_quadratic_costs(self.case) else ()
+        offers = (self.parameters.unit_offers(self.case, one) for one in intervals)
+        return error_warnings([one for one in given if one.id in names] for given in offers)
+
+    def network_of(self, grid: Grid) -> DcNetwork:
+        """Return the network that the market sees, given the grid of an interval. Raises GridError."""
+        if grid is not self.case.grid:
+            return self._built(grid)
+        if not self._usual:
+            self._usual.append(self._built(grid))
+        return self._usual[0]
+
+    def _built(self, grid: Grid) -> DcNetwork:
+        for reshape in self.reshapes:
+            grid = reshape(grid, self.region_of_site)
+        return build_dc_network(grid)
+
+    def cut_of(self, network: DcNetwork) -> RegionCut:
+        """Divide a network into the market's regions."""
+        return cut_network(network, [self.region_of_site[bus] for bus in network.bus_ids])
+
+    def offers(self, number: int) -> list[Offer]:
+        """Return the honest offers of an interval, without those of the stores that bid for themselves."""
+        return self.parameters.offers(self.case, self.intervals[number], number)
 
     def region_days(self, first: int, count: int) -> dict[str, RegionDay]:
         """Return what each region brings to the day-ahead stage for these intervals. Raises CommitmentError.
 
         The stage plans the stores of the case. It expects those of the scenario to stay idle.
         """
-        bus_of = buses_of_resources(self.case, self.parameters)
-        resources = [one for plan in self.plans.values() for one in plan.resources]
-        numbers = range(first, first + count)
-        offers = [[one.curves[number].offer(one.name, bus_of[one.name]) for one in resources] for number in numbers]
-        intervals = self.intervals[first : first + count]
-        return region_days(self.case, intervals, self.region_of_site, offers, self.parameters.rules)
+        intervals, offers = self.intervals[first : first + count], [*map(self.offers, range(first, first + count))]
+        rules, segments = self.parameters.rules, self.parameters.segments
+        return region_days(self.case, intervals, self.region_of_site, offers, rules, segments)
 
-    def with_plans(self, days: Iterable[PlannedDay]) -> ScenarioMarket:
+    def planned_days(self, say: Say = quiet) -> Iterator[PlannedDay]:
+        """Plan each day from the true costs. Raises the errors of `planning.planned_days`."""
+
+        def cut_with(values: Values) -> RegionCut:
+            return self.cut_of(self.network_of(varied_grid(self.case.grid, values)))
+
+        return planned_days(self.intervals, self.region_days, cut_with, self.parameters.rules, say)
+
+    def with_plans(self, days: Iterable[PlannedDay] | DayPlans) -> ScenarioMarket:
         """Return the market in which units, and the stores of the case, offer what these plans allow."""
-        planned = {one.start_s: day.offers(number) for day in days for number, one in enumerate(day.intervals)}
-        names = next(iter(planned.values()))
+        planned = days if isinstance(days, DayPlans) else DayPlans(days)
+        market, names = self._with(planned=planned), next(iter(planned.values()))
         stores = tuple(site for site in self.parameters.stores if site.store.name not in names)
-        parameters = replace(self.parameters, planned=planned, stores=stores)
-        plans = plans_of_case(self.case, self.intervals, self.region_of_site, self.owners, parameters)
-        return replace(self, parameters=parameters, plans=plans)
+        return market.with_fleets(stores) if self.plans else market._with(stores=stores)
+
+    def focused(self) -> ScenarioMarket:
+        """Return the market in which quadratic costs have narrow steps around their expected dispatch."""
+        return self._with(focus_w=expected_dispatch(self.case, self.intervals, self.parameters, self.network_of))
+
+    def with_fleets(self, stores: tuple[StoreSite, ...]) -> ScenarioMarket:
+        """Return the market with a forecast for all its stores, and with the `plans` of fleets that have `stores`."""
+        position, rules = self.case.grid.site_position, self.parameters.rules
+        books = (build_book(self.offers(number), {}, position, rules) for number in range(len(self.intervals)))
+        market = self._with(
+            stores=stores, forecast=self.parameters.forecast if self.is_stored else self.forecast(books)
+        )
+        plans = plans_of_case(self.case, self.intervals, self.region_of_site, self.owners, market.parameters)
+        return replace(market, plans=plans)
+
+    def forecast(self, books: Iterable[OfferBook]) -> Forecast:
+        """Return the prices at the buses of stores, given the `offers` of each interval."""
+        networks, parameters = networks_of(self.case.grid, self.intervals, self.network_of), self.parameters
+        return local_prices(networks, books, dict.fromkeys(site.bus for site in parameters.stores), parameters.rules)
+
+    def _with(self, **parameters: Any) -> ScenarioMarket:
+        return replace(self, parameters=replace(self.parameters, **parameters))
 
     def expected_prices(self) -> dict[str, tuple[int, ...]]:
         """Return the prices that each store would expect if its forecast had no random error."""
@@ -123,15 +193,28 @@ class ScenarioMarket:
 
 
 def market_of(
-    scenario: Scenario, case: Case, *, on_chains: bool = True, choices: Choices | None = None, with_plans: bool = True
+    scenario: Scenario,
+    case: Case,
+    *,
+    on_chains: bool = True,
+    choices: Choices | None = None,
+    with_plans: bool = True,
+    intervals: Sequence[MarketInterval] = (),
 ) -> ScenarioMarket:
-    """Return the market of a scenario and its case. A sweep is not `on_chains`, so it is free of their limits.
+    """Return the market of a scenario and its case. A market that is not `on_chains` is free of their limits.
 
-    Unless it is `with_plans`, its `plans` are empty. Raises ConfigurationError, GridError, OfferError, FleetError.
+    Unless it is `with_plans`, it has no `plans`, focus or forecast. `intervals` replaces those that the scenario
+    chooses. Raises ConfigurationError, GridError, OfferError, FleetError.
     """
+    _check_keys(scenario, on_chains)
     case = without_series(case, scenario.ignore_series).with_convention((choices or scenario).convention)
     case = case.operated_with(scenario.security, scenario.losses)
-    check_devices(case, scenario.shown_case)
+    # The tables of a run also value the energy in stores that follow a plan, so chains need these as devices.
+    of_devices = replace(case, stores=()) if scenario.commitment and not on_chains else case
+    if on_chains:
+        check_devices(case, scenario.shown_case)
+    elif of_devices.stores and not scenario.idle_stores:
+        check_store_series(case, scenario.shown_case)
     network = build_dc_network(case.grid)
     chosen = zip(network.bus_ids, choose_regions(case.grid, network, scenario.regions), strict=True)
     kept = choices.region_of_site if choices else {}
@@ -142,23 +225,52 @@ def market_of(
             problem = f"there is no bus {store.bus} in {scenario.shown_case}{known}"
             raise ConfigurationError(f"{key}.bus: {problem}")
     _check_households(scenario, case.grid.bus_position)
-    _check_strategies(scenario, case)
+    _check_strategies(scenario, of_devices)
     regions = list(dict.fromkeys(region_of_site.values()))
     owners = {region: owner_of(scenario, regions, region) for region in regions}
-    intervals = _intervals(scenario, case)
-    if not (on_chains or scenario.households or stores_of(scenario, case)):
-        intervals = without_gaps(intervals)
-    check_gapless(intervals, scenario.shown_case)
+    has_devices = on_chains or scenario.households or stores_of(scenario, of_devices)
+    if has_devices or not intervals:
+        intervals = tuple(of_one_length(intervals, scenario.shown_case)) or _intervals(scenario, case)
+    if has_devices:
+        check_gapless(intervals, scenario.shown_case)
     outages = announced_outages(case.grid, region_of_site, intervals, scenario.shown_case) if on_chains else ()
-    parameters = fleet_parameters(scenario, case, intervals, network)
-    if not (on_chains or scenario.cap_offers):
-        parameters = replace(parameters, rules=rules_for(case))
+    parameters = replace(
+        fleet_parameters(scenario, of_devices, intervals, network),
+        rules=MarketRules() if on_chains or scenario.cap_offers else rules_for(case),
+        focus_w=choices.focus_w if choices else {},
+        forecast=choices.forecast if choices else None,
+        on_chains=on_chains,
+    )
     for site in parameters.stores:
         check_store(site.store, len(intervals), intervals[0].duration_s)
-    focus_w = choices.focus_w if choices else expected_dispatch(case, intervals, parameters)
-    parameters = replace(parameters, focus_w=focus_w)
-    plans = plans_of_case(case, intervals, region_of_site, owners, parameters) if with_plans else {}
-    return ScenarioMarket(case, region_of_site, intervals, owners, parameters, plans, outages)
+    notes = tuple(_notes(scenario, case, network, parameters.rules, len(regions)))
+    market = ScenarioMarket(case, region_of_site, (*intervals,), owners, parameters, {}, outages, notes, bool(choices))
+    return (market if choices else market.focused()).with_fleets(parameters.stores) if with_plans else market
+
+
+def _check_keys(scenario: Scenario, on_chains: bool) -> None:
+    """Raise ConfigurationError for a key that chains or the day-ahead stage cannot follow."""
+    if (on_chains or scenario.commitment) and (scenario.segments or 0) > STEPS_MAX:
+        raise ConfigurationError(f"segments: chains and plans take offers of up to {STEPS_MAX} steps; give no more")
+    for key, is_set, problem in (
+        (f"pricing {scenario.pricing}", scenario.pricing != "nodal", "a chain can verify only nodal prices"),
+        ("plan", scenario.plan, "chains cannot follow PyPSA's results"),
+        ("market.window_per_mwh", scenario.market.window_per_mwh != DEFAULT_WINDOW_PER_MWH, "nodes keep their own"),
+    ):
+        if on_chains and is_set:
+            raise ConfigurationError(f"{key}: {problem}; remove the key, or use a sweep or a study from Python")
+
+
+def _notes(scenario: Scenario, case: Case, network: DcNetwork, rules: MarketRules, regions: int) -> Iterator[str]:
+    yield from (*case.warnings, *convention_warnings(case.grid), *outage_warnings(case.grid, network))
+    if case.stores and scenario.idle_stores and not scenario.commitment:
+        problem = "stores that stay idle (they bid in runs, sweeps, studies and `couple --bidding-stores`)"
+        yield counted(problem, [store.id for store in case.stores])
+    if rules != MarketRules():
+        lost = rules.value_of_lost_load_micro_per_mwh // MICRO
+        yield f"some costs are beyond the usual price cap, so unserved demand counts {lost:,} per MWh"
+    if scenario.regions.isdecimal() and int(scenario.regions) != regions:
+        yield f"automatic regions: asked for {scenario.regions}, but the grid is divided into {regions}"
 
 
 def _check_households(scenario: Scenario, buses: Collection[str]) -> None:
@@ -193,19 +305,29 @@ def _check_strategies(scenario: Scenario, case: Case) -> None:
 
 
 def _intervals(scenario: Scenario, case: Case) -> tuple[MarketInterval, ...]:
-    """Return the intervals to run, from the case's series or from the scenario's load profile."""
-    profile, wanted = scenario.load_profile, scenario.intervals
+    """Return the intervals to run. A case without series or a load profile has its constant demand in each hour."""
+    profile, wanted, source = scenario.load_profile, scenario.intervals, scenario.shown_case
     if profile is not None:
         if case.series:
-            raise ConfigurationError(f"load_profile: {scenario.shown_case} has series.csv; use only one of the two")
+            raise ConfigurationError(f"load_profile: {source} has series.csv; use only one of the two")
         case = with_load_profile(case, profile.start, timedelta(minutes=profile.minutes), profile.factors)
-    intervals = tuple(of_one_length(run_intervals(case, scenario.shown_case, None), scenario.shown_case))
-    if profile is not None:
-        intervals = tuple(replace(interval, duration_s=60 * profile.minutes) for interval in intervals)
+    elif not case.series:
+        if (wanted or 1) > MOST_UNDATED_HOURS:
+            raise ConfigurationError(f"intervals: {source} has no series; give at most {MOST_UNDATED_HOURS}")
+        case = with_load_profile(case, scenario.start or UNDATED, timedelta(hours=1), [1.0] * (wanted or 1))
+    start = scenario.start.isoformat() if scenario.start else None
+    intervals = tuple(of_one_length(run_intervals(case, source, None, start), source))
     if wanted is not None and wanted > len(intervals):
         problem = f"{wanted} is more than the {len(intervals)} intervals of {scenario.shown_case}"
         raise ConfigurationError(f"intervals: {problem}; give at most {len(intervals)}, or leave this key out")
     return intervals[:wanted]
+
+
+def relaxes_minimums(scenario: Scenario, case: Case) -> bool:
+    """Return whether the units that no day-ahead stage plans may run below their minimum power."""
+    if scenario.minimums is None:
+        return bool(case.series or scenario.load_profile or scenario.commitment)
+    return scenario.minimums == "relaxed"
 
 
 def fleet_parameters(
@@ -236,6 +358,8 @@ def fleet_parameters(
         ),
         late=tuple(Late(one.share_ppm, one.from_s, one.until_s) for one in late),
         cap_offers=scenario.cap_offers,
+        relax_minimum=relaxes_minimums(scenario, case),
+        segments=scenario.segments,
     )
 
 
@@ -265,4 +389,5 @@ def _timed(scenario: Scenario, kind: FaultKind, intervals: Sequence[MarketInterv
 def stores_of(scenario: Scenario, case: Case, intervals: Sequence[MarketInterval] = ()) -> list[Store]:
     """Return the stores of a scenario, then those of its case, with their series in these intervals."""
     changes = [one.changes for one in intervals]
-    return [*scenario.stores.values(), *(CaseStore.of(row, changes) for row in case.stores)]
+    rows = () if scenario.idle_stores and not scenario.commitment else case.stores
+    return [*scenario.stores.values(), *(CaseStore.of(row, changes) for row in rows)]

@@ -19,13 +19,15 @@ import hashlib
 import json
 import math
 from collections.abc import Container, Sequence
+from dataclasses import dataclass
 from enum import StrEnum
-from functools import lru_cache
+from functools import cached_property, lru_cache
 from pathlib import Path
+from tempfile import TemporaryDirectory
 from typing import Annotated, Literal, TypeVar
 
 import yaml
-from pydantic import AliasChoices, AwareDatetime, BaseModel, Field, JsonValue, model_validator
+from pydantic import AliasChoices, AwareDatetime, BaseModel, Field, JsonValue, PrivateAttr, model_validator
 
 from actors.cluster.settings import Cluster
 from coordinator.node.setup.contract_file import ContractTerms
@@ -47,9 +49,11 @@ from gridaccord.scenario.stores import (
     WaterPump,
 )
 from gridaccord_base.identities import counted_settings
-from topology.case_files import case_files, commitment_files, regions_file
-from topology.grid import Convention
+from topology.case_files import case_files, commitment_files, read_case, regions_file
+from topology.csv_folder import write_csv_folder
+from topology.grid import Case, Convention
 
+DEFAULT_WINDOW_PER_MWH = 3.0
 Share = Annotated[float, Field(ge=0, le=1)]
 _Model = TypeVar("_Model", bound=BaseModel)
 
@@ -219,6 +223,8 @@ class Market(Strict):
     absent_s: Seconds = Field(default=5, validation_alias=AliasChoices("absent_s", "absent_blocks"))
     """Like `step_s`, but for a region that was already excluded from the previous interval."""
     round_limit: Blocks = 20
+    window_per_mwh: Annotated[float, Field(ge=0, le=1e6)] = DEFAULT_WINDOW_PER_MWH
+    """At first, regions publish only the offers within this distance of the last price. A run keeps the default."""
     fallback: Literal["zero_exchange", "held"] = "zero_exchange"
     """The power that an excluded region imports or exports.
 
@@ -248,7 +254,27 @@ STORE_KEYS = (
     "own_stores",
 )
 """The keys of a scenario for devices that plan ahead."""
+MARKET_KEYS = (
+    *("case", "load_profile", "ignore_series", "cap_offers", "regions", "seed", "start", "intervals", "convention"),
+    *("security", "losses", "commitment", "minimums", "segments", "plan", "idle_stores", "groups", "pricing"),
+    *STORE_KEYS,
+    *("strategies", "households", "events", "devices.flexible_share", "market.round_limit", "market.window_per_mwh"),
+)
+"""The keys that define the market. Every way of clearing it follows them, or refuses them by name."""
+SETTLEMENT_KEYS = ("faults", "contracts", "communities")
+"""The keys that change results only on chains. All keys that neither list has set up chains and meters."""
 _WITH_CODE = ("strategies", "own_stores")
+
+
+@dataclass(eq=False)
+class _HeldCase:
+    case: Case
+
+    @cached_property
+    def hashes(self) -> dict[str, JsonValue]:
+        with TemporaryDirectory() as folder:
+            write_csv_folder(self.case, Path(folder))
+            return _case_hashes(Path(folder), with_commitment=True)
 
 
 class Scenario(Strict):
@@ -315,9 +341,31 @@ class Scenario(Strict):
     groups: Annotated[int, Field(ge=2)] | Annotated[list[JsonValue], Field(min_length=1)] | None = None
     """Joins the regions in a tree of groups, each with a chain of its own.
 
-    Give the most members that a group may have, or nested lists of the regions' names. Only a run has chains, so
-    sweeps and studies from Python do not use this key.
+    Give the most members that a group may have, or nested lists of the regions' names.
     """
+    start: AwareDatetime | None = None
+    """Start of the first interval, with its offset from UTC. Without this key, it is the first one of the case."""
+    minimums: Literal["kept", "relaxed"] | None = None
+    """`kept`: every unit runs, at its minimum power or above. `relaxed`: units may run below it, and start for free.
+
+    Without this key, minimums are relaxed if the case has series or the scenario has a `load_profile`.
+    """
+    segments: Annotated[int, Field(ge=1)] | None = None
+    """Cuts each quadratic cost into this many equal steps. Without this key, steps are narrowest at the optimum."""
+    plan: bool = False
+    """Whether stores, commitment, ramps and budgets of a PyPSA network follow PyPSA's results. A run refuses this."""
+    idle_stores: bool = False
+    """Whether the stores of the case make no offers. With `commitment`, they follow the day-ahead plan in any case."""
+    pricing: Literal["nodal", "zonal", "pay-as-bid"] = "nodal"
+    """The rule that turns a dispatch into payments. A run refuses all rules but `nodal`."""
+    _held: _HeldCase | None = PrivateAttr(None)
+
+    @model_validator(mode="after")
+    def _one_key_decides_which_units_run(self) -> Scenario:
+        if self.commitment and (self.plan or self.minimums):
+            other = "plan" if self.plan else "minimums"
+            raise ValueError(f"`commitment` and `{other}` both decide which units run; give only one")
+        return self
 
     @model_validator(mode="after")
     def _every_organization_has_a_host(self) -> Scenario:
@@ -330,6 +378,21 @@ class Scenario(Strict):
     def stores(self) -> dict[str, Store]:
         """All stores, keyed by their place in the scenario file, such as `batteries[0]`."""
         return {f"{key}[{number}]": one for key in STORE_KEYS for number, one in enumerate(getattr(self, key))}
+
+    @property
+    def held_case(self) -> Case | None:
+        """The case, if it exists only in memory. `case` is then just its name."""
+        return self._held.case if self._held else None
+
+    def holding(self, case: Case | Scenario | None) -> Scenario:
+        """Return the scenario with a case from memory, with the one that another scenario holds, or with none."""
+        found = self.model_copy()
+        found._held = case._held if isinstance(case, Scenario) else None if case is None else _HeldCase(case)
+        return found
+
+    def read_case(self) -> Case:
+        """Return the case. Raises GridError."""
+        return self.held_case or read_case(self.case, plan=self.plan)
 
     @property
     def shown_case(self) -> str:
@@ -347,9 +410,7 @@ class Scenario(Strict):
         cluster = counted_settings(self.cluster)
         left_out = ("address", "processes", "spread")
         settings["cluster"] = {key: value for key, value in cluster.items() if key not in left_out}
-        files = {path.name: path for path in case_files(self.case)}
-        files |= commitment_files(self.case) if self.commitment else {}
-        settings["case"] = {name: _file_hash(path) for name, path in files.items()}
+        settings["case"] = self._held.hashes if self._held else _case_hashes(self.case, self.commitment)
         file = regions_file(self.regions)
         return settings if file is None else settings | {"regions": _file_hash(file)}
 
@@ -372,6 +433,11 @@ _Dumper.add_representer(
     str,
     lambda dumper, text: dumper.represent_scalar("tag:yaml.org,2002:str", text, style="|" if "\n" in text else None),
 )
+
+
+def _case_hashes(case: Path, with_commitment: bool) -> dict[str, JsonValue]:
+    files = {path.name: path for path in case_files(case)} | (commitment_files(case) if with_commitment else {})
+    return {name: _file_hash(path) for name, path in files.items()}
 
 
 def _file_hash(path: Path) -> str | None:

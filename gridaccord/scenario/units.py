@@ -1,4 +1,4 @@
-"""The offers of a case's units in a run or a sweep.
+"""The offers of a case's units.
 
 A chain accepts only so many steps, and units offer before the optimum is known. A quadratic cost therefore gets equal
 steps, which bound its error, and narrow steps around the dispatch that is expected without stores and strategies.
@@ -11,7 +11,7 @@ from dataclasses import replace
 
 from coordinator.interval.statements.schedules import STEPS_MAX, Curve, check_curve
 from coordinator.market.costs import DEFAULT_SEGMENTS
-from coordinator.market.offers import MarketRules, Offer
+from coordinator.market.offers import MarketRules, Offer, check_offer
 from coordinator.market.quadratic import MOST_EXTRA_STEPS
 from coordinator.market.refinement import focused, step_error
 from gridaccord.scenario.cases import MarketInterval, interval_offers
@@ -28,20 +28,33 @@ def has_quadratic_costs(case: Case) -> bool:
 
 
 def unit_offers(
-    case: Case, interval: MarketInterval, rules: MarketRules, focus_w: Mapping[str, int] | None, *, may_cap: bool
+    case: Case,
+    interval: MarketInterval,
+    rules: MarketRules,
+    focus_w: Mapping[str, int] | None,
+    *,
+    may_cap: bool,
+    relax_minimum: bool = True,
+    segments: int | None = None,
+    on_chains: bool = True,
 ) -> list[Offer]:
     """Return the offers of all units, under the names of their resources. Raises OfferError.
 
-    `focus_w` has the expected dispatch by resource. With None, a quadratic cost gets `DEFAULT_SEGMENTS` equal steps.
+    `focus_w` has the expected dispatch by resource. With None, or with `segments`, a quadratic cost gets equal steps.
+    In memory, an empty focus gives only a few steps, from which the clearing begins to refine.
     """
-    offers = interval_offers(case, interval, segments=DEFAULT_SEGMENTS, relax_minimum=True, asset="EUR")
-    share = _SHARED_STEPS // max(1, sum(offer.true_cost is not None for offer in offers))
+    cuts = segments or DEFAULT_SEGMENTS
+    offers = interval_offers(case, interval, segments=cuts, relax_minimum=relax_minimum, asset="EUR")
+    share = _SHARED_STEPS // max(1, sum(offer.true_cost is not None for offer in offers)) if on_chains or focus_w else 0
     equal_steps, found = min(max(share, DEFAULT_SEGMENTS), STEPS_MAX - MOST_EXTRA_STEPS), []
     for offer in offers:
         name = case.grid.resource_names[offer.id]
-        stepped = offer if focus_w is None else focused(offer, rules, focus_w.get(name), equal_steps)
+        stepped = offer if focus_w is None or segments else focused(offer, rules, focus_w.get(name), equal_steps)
         capped = within_limits(stepped, rules, may_cap=may_cap)
-        check_curve(offer.id, offer.bus, Curve.of(capped), rules)
+        if on_chains:
+            check_curve(offer.id, offer.bus, Curve.of(capped), rules)
+        else:
+            check_offer(capped, rules)
         found.append(replace(capped, id=name, true_cost=stepped.true_cost if capped is stepped else None))
     return found
 

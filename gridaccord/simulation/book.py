@@ -8,7 +8,7 @@ from functools import cached_property
 import numpy as np
 
 from coordinator.interval.statements.schedules import Curve
-from coordinator.market.offers import MICRO, MarketRules, Step
+from coordinator.market.offers import MICRO, MarketRules, OfferBook, Step
 from topology.arrays import FloatArray, IntArray
 from topology.units import W_PER_MW
 
@@ -59,11 +59,40 @@ class Book:
         """Return what each resource bids for its withdrawal. Demand without a price limit does not count."""
         return self.steps_cost_per_h(np.minimum(power_w, 0), np.zeros_like(power_w))
 
+    def margin_per_h(self, power_w: FloatArray, price_per_mwh: FloatArray) -> FloatArray:
+        """Return what each resource earns at its price, beyond what it asks. Shed and curtailed power earn nothing."""
+        accepted_w = self.accepted_w(power_w)
+        asked = self.fixed_cost_micro_per_h + self.by_resource(accepted_w * self.price_micro_per_mwh) / W_PER_MW
+        return np.asarray(price_per_mwh * (self.fixed_w + self.by_resource(accepted_w)) / W_PER_MW - asked / MICRO)
+
     def marked_up(self, mark_up_per_mwh: FloatArray, rules: MarketRules) -> Book:
         """Return the book with an amount added to each resource's prices, within the market's floor and cap."""
         price = self.price_micro_per_mwh + np.rint(mark_up_per_mwh * MICRO).astype(np.int64)[self.owner]
         limited = price.clip(rules.price_floor_micro_per_mwh, rules.price_cap_micro_per_mwh)
         return replace(self, price_micro_per_mwh=limited)
+
+    @cached_property
+    def sheddable_w(self) -> FloatArray:
+        """The demand of each resource that has no price limit."""
+        return np.asarray(np.maximum(-self.fixed_w - self.offered_w, 0))
+
+    def of(self, places: IntArray) -> Book:
+        """Return the book of some resources, in this order."""
+        owner = np.full(len(self.fixed_w), -1)
+        owner[places] = np.arange(len(places))
+        rows = np.flatnonzero(owner[self.owner] >= 0)
+        rows = rows[np.argsort(owner[self.owner[rows]], kind="stable")]
+        steps = owner[self.owner[rows]], self.width_w[rows], self.price_micro_per_mwh[rows]
+        return Book(self.fixed_w[places], self.fixed_cost_micro_per_h[places], *steps)
+
+    def at_sites(self, names: tuple[str, ...], site: IntArray, sites: int) -> OfferBook:
+        """Return the offers as the market takes them. `names` and `site` have an entry for each resource."""
+        rows, fixed_w = np.flatnonzero(self.width_w), np.zeros((3, sites), dtype=np.int64)
+        parts_w = np.maximum(self.fixed_w, 0), np.maximum(-self.fixed_w, 0), self.sheddable_w.astype(np.int64)
+        for total_w, part_w in zip(fixed_w, parts_w, strict=True):
+            np.add.at(total_w, site, part_w)
+        steps = self.owner[rows], site[self.owner[rows]], self.width_w[rows], self.price_micro_per_mwh[rows]
+        return OfferBook(names, *steps, fixed_w[0], fixed_w[1], fixed_w[2], sum(self.fixed_cost_micro_per_h.tolist()))
 
     def curves(self) -> list[Curve]:
         """Return the offer of each resource."""
@@ -90,11 +119,10 @@ class Columns:
     @staticmethod
     def of(book: Book, rules: MarketRules) -> Columns:
         resources, lost = np.arange(len(book.fixed_w)), rules.value_of_lost_load_micro_per_mwh
-        sheddable_w = np.maximum(-book.fixed_w - book.offered_w, 0)
         return Columns(
             np.minimum(book.fixed_w, 0),
             np.concatenate([book.owner, resources, resources]),
-            np.concatenate([book.width_w, np.maximum(book.fixed_w, 0), sheddable_w]),
+            np.concatenate([book.width_w, np.maximum(book.fixed_w, 0), book.sheddable_w]),
             np.concatenate([book.price_micro_per_mwh, np.repeat([-lost, lost], len(resources))]) / MICRO,
         )
 

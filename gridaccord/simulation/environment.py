@@ -8,6 +8,9 @@ rule. For a region, it also counts what its loads pay, and the value of their fl
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
+from copy import copy, deepcopy
+from datetime import datetime
+from numbers import Integral
 from typing import Any, ClassVar
 
 import numpy as np
@@ -17,8 +20,10 @@ from pettingzoo import ParallelEnv
 
 from coordinator.market.offers import MICRO
 from coordinator.node.setup.errors import ConfigurationError
+from gridaccord.scenario.cases import interval_at
 from gridaccord.simulation.pricing import PricingRule
-from gridaccord.simulation.simulation import Outcome, Setting, Simulation
+from gridaccord.simulation.setting import Setting
+from gridaccord.simulation.simulation import Outcome, Simulation
 from topology.arrays import IntArray
 from topology.errors import suggestion
 from topology.units import W_PER_MW
@@ -33,7 +38,7 @@ _Infos = dict[str, dict[str, Any]]
 
 
 class MarketEnv(ParallelEnv):  # type: ignore[misc]
-    """An episode has all intervals of a study. `resources` lists the units and stores that each agent controls."""
+    """An episode ends where the study does. `resources` lists the units and stores that each agent controls."""
 
     metadata: ClassVar[dict[str, Any]] = {"name": "gridaccord_market_v0", "render_modes": []}
     render_mode = None
@@ -50,7 +55,7 @@ class MarketEnv(ParallelEnv):  # type: ignore[misc]
         if not 0 < max_mark_up < np.inf:
             raise ConfigurationError(f"max_mark_up: {max_mark_up} is not allowed; give a positive price per MWh")
         self._setting_of, self._strategies, self._rule = setting_of, strategies, rule
-        self._setting = setting = setting_of(None)
+        self.setting = setting = setting_of(None)
         self._owned = _owned(setting, agents)
         bids = setting.is_unit | setting.is_store
         self._steered = {agent: places[bids[places]] for agent, places in self._owned.items()}
@@ -65,6 +70,12 @@ class MarketEnv(ParallelEnv):  # type: ignore[misc]
             for agent, own in self._steered.items()
         }
 
+    def __deepcopy__(self, memo: dict[int, object]) -> MarketEnv:
+        """Return an environment that continues from the same state. It shares the study, which never changes."""
+        memo[id(self._setting_of)], found = self._setting_of, copy(self)
+        found.__dict__.update(deepcopy(vars(self), memo))
+        return found
+
     def observation_space(self, agent: str) -> Box:
         return self.observation_spaces[agent]
 
@@ -72,12 +83,25 @@ class MarketEnv(ParallelEnv):  # type: ignore[misc]
         return self.action_spaces[agent]
 
     def reset(self, seed: int | None = None, options: object = None) -> tuple[dict[str, _Vector], _Infos]:
-        """Begin an episode. `seed` replaces that of the scenario from now on."""
-        if seed is not None and seed != self._setting.scenario.seed:
-            self._setting = self._setting_of(int(seed))
-        self._simulation = Simulation(self._setting, self._strategies, self._rule)
+        """Begin an episode. `seed` replaces that of the scenario from now on.
+
+        `options={"start": 3}` begins with another interval, given by its number or its time. Raises GridAccordError.
+        """
+        first = self._first(options.get("start", 0) if isinstance(options, Mapping) else 0)
+        if seed is not None and seed != self.setting.scenario.seed:
+            self.setting = self._setting_of(int(seed))
+        self._simulation = Simulation(self.setting, self._strategies, self._rule)
+        self._simulation.go_to(first)
         self.agents = list(self.possible_agents)
         return self._observations(None), {agent: {} for agent in self.agents}
+
+    def _first(self, start: object) -> int:
+        intervals = self.setting.market.intervals
+        if isinstance(start, str | datetime):
+            return intervals.index(interval_at(intervals, str(start), self.setting.scenario.shown_case))
+        if not isinstance(start, Integral) or not 0 <= int(start) < len(intervals):
+            raise ConfigurationError(f"start: there is no interval {start}; give 0 to {len(intervals) - 1}, or a time")
+        return int(start)
 
     def step(
         self, actions: Mapping[str, ArrayLike]
@@ -85,7 +109,7 @@ class MarketEnv(ParallelEnv):  # type: ignore[misc]
         """Run an interval. Actions are clipped to their space, and an agent without one offers honestly."""
         if not self.agents:
             raise ConfigurationError("no episode is running; call reset first")
-        mark_up = np.zeros(len(self._setting.resources))
+        mark_up = np.zeros(len(self.setting.resources))
         for agent, action in actions.items():
             values = self._checked(agent, action)
             mark_up[self._steered[agent]] = values
@@ -117,19 +141,20 @@ class MarketEnv(ParallelEnv):  # type: ignore[misc]
         return np.asarray(values.clip(space.low, space.high))
 
     def _observations(self, last: Outcome | None) -> dict[str, _Vector]:
-        setting, simulation = self._setting, self._simulation
+        setting, simulation = self.setting, self._simulation
         features, demand_mw = np.zeros((len(setting.resources), len(RESOURCE_FEATURES))), 0.0
         if not simulation.is_over:
             book = simulation.honest_offers()
-            demand_mw = -float(book.fixed_w[~(setting.is_unit | setting.is_store)].sum()) / W_PER_MW
+            demand_mw = -float(book.fixed_w[setting.is_load].sum()) / W_PER_MW
             features[:, 0] = np.maximum(book.fixed_w + book.offered_w, 0) / W_PER_MW
             asked = book.by_resource(book.width_w * (book.price_micro_per_mwh / MICRO))
             features[:, 1] = asked / np.maximum(book.offered_w, 1)
         features[setting.bids_as_store, 2] = simulation.stored_mwh
         if last is not None:
             features[:, 3], features[:, 4] = last.price_paid, last.power_mw
-        first = setting.market.intervals[0]
-        hour = (first.start_s + simulation.number * first.duration_s) / _SECONDS_PER_HOUR % _HOURS_PER_DAY
+        intervals = setting.market.intervals
+        start_s = intervals[-1].end_s if simulation.is_over else intervals[simulation.number].start_s
+        hour = start_s / _SECONDS_PER_HOUR % _HOURS_PER_DAY
         return {
             agent: np.concatenate([(hour, demand_mw), features[own].ravel()], dtype=np.float32)
             for agent, own in self._steered.items()

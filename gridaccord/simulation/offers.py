@@ -6,23 +6,23 @@ single price are therefore rows of tables. Only stores, strategies, households a
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from itertools import pairwise
+from types import MappingProxyType
 from typing import NamedTuple
 
 import numpy as np
 
 from actors.fleet.bidders import Bidder, Store, Strategic
-from actors.fleet.plan import CONVERTER, LOAD, PER_MILLE, STORES, FleetPlan, PlannedStrategy
+from actors.fleet.plan import PER_MILLE, FleetPlan, PlannedStrategy
 from coordinator.interval.statements.schedules import Curve
-from coordinator.market.offers import MICRO, Step
+from coordinator.market.offers import MICRO, Offer, OfferBook, Step, check_offer
 from gridaccord.scenario.case_plan import buses_of_resources, case_intervals, forecast_of
-from gridaccord.scenario.forecast import expected_prices
+from gridaccord.scenario.horizon import without_gaps
 from gridaccord.scenario.market import ScenarioMarket
 from gridaccord.simulation.book import Book
-from topology.arrays import BoolArray, FloatArray, IntArray
-from topology.dc import build_dc_network
+from topology.arrays import FloatArray, IntArray
 from topology.grid import LINK_LOSSES, CostRow, Resource, load_name
 from topology.units import W_PER_MW
 from topology.varying import QUANTITIES
@@ -65,33 +65,50 @@ class OfferTables:
         """`strategic` has the ids of the units with a strategy. Raises OfferError."""
         self.market = market
         case, parameters, first = market.case, market.parameters, market.intervals[0]
-        planned = {name for offers in parameters.planned.values() for name in offers}
-        units, names = [one for one in case.grid.resources if one.in_service], case.grid.resource_names
-        units = [one for one in units if names[one.id] not in planned]
+        at_first = {offer.id: offer for offer in parameters.unit_offers(case, first)}
+        planned, names = parameters.planned_in(first), case.grid.resource_names
         self._series: dict[str, set[str]] = {}
         for element, owner in {key for one in market.intervals for key in one.changes}:
             if QUANTITIES[element].owner == "unit":
                 self._series.setdefault(owner, set()).add(element)
         costs = {cost.resource: cost for cost in case.costs}
-        at_first = {offer.id: Curve.of(offer) for offer in parameters.unit_offers(case, first)}
-        found = {one.id: self._unit_row(one, costs.get(one.id), at_first[names[one.id]]) for one in units}
+        units = [one for one in case.grid.resources if one.in_service and names[one.id] not in planned]
+        found = {one.id: self._unit_row(one, costs.get(one.id), Curve.of(at_first[names[one.id]])) for one in units}
         rows = {names[unit]: row for unit, row in found.items() if row and unit not in strategic}
         self.curves: dict[str, Sequence[Curve]] = {
             names[unit]: self._curves_of(row) for unit, row in found.items() if row and unit in strategic
         }
-        self.curves |= self._other_units([one for one in units if found[one.id] is None])
-        of_plans = (one for plan in market.plans.values() for one in plan.resources)
-        self.curves |= {one.name: one.curves for one in of_plans if one.name in planned}
+        others = [name for name in at_first if name not in rows and name not in self.curves]
+        resources = tuple(one for one in case.grid.resources if not found.get(one.id))
+        self._of_others = replace(case, grid=replace(case.grid, resources=resources)) if others else None
+        self._others: dict[int, dict[str, Offer]] = {}
+        self._known: dict[object, Offer] = {}
+        self.curves |= {name: _OtherCurves(self, name) for name in others}
         self.curves |= {home.resource.name: home.resource.curves for home in parameters.homes}
-        rows |= dict(self._load_rows())
+        loads = {load_name(bus): bus for bus in (*case.load_buses, *first.demand_mw)}
+        rows |= {name: self._load_row(name, bus) for name, bus in loads.items()}
         self.names = (*rows, *self.curves, *(site.store.name for site in parameters.stores))
-        self.sites = tuple(map(buses_of_resources(case, parameters).__getitem__, self.names))
-        self._owner = np.repeat(np.arange(len(rows)), [len(row.steps) for row in rows.values()])
+        self.sites = tuple(map((buses_of_resources(case, parameters) | loads).__getitem__, self.names))
+        self.site = np.array([case.grid.site_position[site] for site in self.sites], dtype=np.int64)
+        self._owner = np.repeat(np.arange(len(rows)), np.array([len(row.steps) for row in rows.values()], np.int64))
         self._fixed_w = _Table([row.fixed_w for row in rows.values()])
         self._fixed_cost = _Table([row.fixed_cost_micro_per_h for row in rows.values()])
         steps = [step for row in rows.values() for step in row.steps]
         self._width_w, self._price = (_Table([step[part] for step in steps]) for part in (0, 1))
-        self.forecasts = self._forecasts() if parameters.stores else {}
+        at_bus = market.forecast(self._without_stores())
+        self.expected_prices = {site.store.name: at_bus[site.bus] for site in parameters.stores}
+        forecasts = {one: forecast_of(one, market.intervals, parameters) for one in set(at_bus.values())}
+        self.forecasts = {name: forecasts[one] for name, one in self.expected_prices.items()}
+
+    def __deepcopy__(self, memo: object) -> OfferTables:
+        return self
+
+    def other_offers(self, number: int) -> Mapping[str, Offer]:
+        """Return the offers of the units and planned stores that fit no table. Equal offers share one object."""
+        if self._of_others is not None and number not in self._others:
+            offers = self.market.parameters.unit_offers(self._of_others, self.market.intervals[number])
+            self._others[number] = {one.id: self._known.setdefault((one, one.true_cost), one) for one in offers}
+        return self._others.get(number, {})
 
     def book(self, number: int, curves: Sequence[Curve], slots: Sequence[int]) -> Book:
         """Return the offers of an interval. `curves` are those that are not in tables; each gets `slots` steps."""
@@ -121,7 +138,7 @@ class OfferTables:
         if not (has_most or has_least or series):
             return _Row(first.fixed_w, first.fixed_cost_micro_per_h, first.steps)
         price: FloatArray | float | None = _single_price(cost)
-        if price is None or unit.min_mw < 0:
+        if price is None or unit.min_mw < 0 or (unit.min_mw and not self.market.parameters.relax_minimum):
             return None
         if series:
             price = np.array([one.changes.get(("marginal_cost", unit.id), price) for one in intervals])
@@ -133,19 +150,6 @@ class OfferTables:
             return None
         low_w = _rounded(low * W_PER_MW)
         return _Row(low_w, _rounded(price * low * MICRO), [(_rounded(high * W_PER_MW) - low_w, price_micro)])
-
-    def _other_units(self, units: Sequence[Resource]) -> dict[str, tuple[Curve, ...]]:
-        """Return the offers of units that fit no table. Equal offers share one object."""
-        market, own = self.market, {one.id for one in units}
-        resources = tuple(replace(one, in_service=one.id in own) for one in market.case.grid.resources)
-        case = replace(market.case, grid=replace(market.case.grid, resources=resources))
-        found: dict[str, list[Curve]] = {}
-        known: dict[Curve, Curve] = {}
-        for interval in market.intervals if units else ():
-            for offer in market.parameters.unit_offers(case, interval):
-                curve = Curve.of(offer)
-                found.setdefault(offer.id, []).append(known.setdefault(curve, curve))
-        return {name: tuple(curves) for name, curves in found.items()}
 
     def _curves_of(self, row: _Row) -> tuple[Curve, ...]:
         def each(values: _Whole) -> list[int]:
@@ -159,39 +163,38 @@ class OfferTables:
             )
         )
 
-    def _load_rows(self) -> Iterator[tuple[str, _Row]]:
-        """Yield the offers of `case_plan.load_curve`, for all intervals at once."""
-        case, parameters = self.market.case, self.market.parameters
+    def _load_row(self, name: str, at: str) -> _Row:
+        """Return the offers of `case_plan.load_curve`, for all intervals at once."""
+        grid, parameters = self.market.case.grid, self.market.parameters
         prices = parameters.willingness_micro_per_mwh if parameters.flexible_per_mille else ()
-        for name in case.load_buses:
-            bus = case.grid.buses[case.grid.bus_position[name]]
-            demand_mw = np.array([one.demand_mw.get(name, bus.demand_mw) for one in self.market.intervals])
-            demand_w = _rounded((demand_mw + bus.shunt_mw) * W_PER_MW)
-            flexible_w = np.maximum(demand_w, 0) * parameters.flexible_per_mille // PER_MILLE
-            ends = [flexible_w * part // max(1, len(prices)) for part in range(len(prices) + 1)]
-            widths = [end - begin for begin, end in pairwise(ends)]
-            yield load_name(name), _Row(-demand_w, 0, list(zip(widths, prices, strict=True)))
+        bus = grid.buses[grid.bus_position[at]]
+        demand_mw = np.array([one.demand_mw.get(at, bus.demand_mw) for one in self.market.intervals])
+        demand_w = _rounded((demand_mw + bus.shunt_mw) * W_PER_MW)
+        check_offer(Offer(name, at, int(np.abs(demand_w).max()), ()), parameters.rules)
+        flexible_w = np.maximum(demand_w, 0) * parameters.flexible_per_mille // PER_MILLE
+        ends = [flexible_w * part // max(1, len(prices)) for part in range(len(prices) + 1)]
+        widths = [end - begin for begin, end in pairwise(ends)]
+        return _Row(-demand_w, 0, list(zip(widths, prices, strict=True)))
 
-    def _forecasts(self) -> dict[str, tuple[int, ...]]:
-        """Return the forecast of each store, from the prices of `scenario.forecast`."""
-        market, names = self.market, self.names[: -len(self.market.parameters.stores)]
-        network, prices = build_dc_network(market.case.grid), None
-        if len(network.markets) == 1:
-            is_unit = np.array([not name.startswith((CONVERTER, *STORES)) for name in names])
-            is_load = np.array([name.startswith(LOAD) for name in names])
-            usual = tuple(_unlimited_price(book, is_unit, is_load) for book in self._honest_books())
-            prices = dict.fromkeys(self.names[len(names) :], usual)
-        else:
-            offers = (dict(zip(names, book.curves(), strict=True)) for book in self._honest_books())
-            site_of = dict(zip(self.names, self.sites, strict=True))
-            prices = expected_prices(network, site_of, offers, market.parameters.rules)
-        forecasts = {one: forecast_of(one, market.intervals, market.parameters) for one in set(prices.values())}
-        return {name: forecasts[one] for name, one in prices.items()}
-
-    def _honest_books(self) -> Iterator[Book]:
+    def _without_stores(self) -> Iterator[OfferBook]:
         for number in range(len(self.market.intervals)):
             curves = [own[number] for own in self.curves.values()]
-            yield self.book(number, curves, [len(curve.steps) for curve in curves])
+            book = self.book(number, curves, [len(curve.steps) for curve in curves])
+            count = len(book.fixed_w)
+            yield book.at_sites(self.names[:count], self.site[:count], len(self.market.case.grid.site_position))
+
+
+class _OtherCurves(Sequence[Curve]):
+    """The curves of a resource that fits no table. They are made when an interval first needs them."""
+
+    def __init__(self, tables: OfferTables, name: str) -> None:
+        self._tables, self._name = tables, name
+
+    def __len__(self) -> int:
+        return len(self._tables.market.intervals)
+
+    def __getitem__(self, number: int) -> Curve:  # type: ignore[override]
+        return Curve.of(self._tables.other_offers(number)[self._name])
 
 
 def _rounded(values: FloatArray | float) -> IntArray:
@@ -206,49 +209,49 @@ def _single_price(cost: CostRow | None) -> float | None:
     return None if cost.points or constant else linear
 
 
-def _unlimited_price(book: Book, counts: BoolArray, is_load: BoolArray) -> int:
-    """Return `actors.fleet.production.unlimited_price` of the resources that `counts` marks."""
-    missing_w = -int(book.fixed_w[counts].sum())
-    sells = (counts & ~(is_load & (book.fixed_w < 0)))[book.owner] & (book.width_w > 0)
-    if missing_w <= 0 or not sells.any():
-        return 0
-    order = np.argsort(price := book.price_micro_per_mwh[sells])
-    last = np.searchsorted(np.cumsum(book.width_w[sells][order]), missing_w)
-    return int(price[order[min(int(last), len(order) - 1)]])
-
-
 class Bidders:
     """The resources that make their own offers, with their state in one simulation."""
 
     def __init__(self, tables: OfferTables, strategies: Mapping[str, PlannedStrategy]) -> None:
         """`strategies` is keyed by the names of resources. Raises FleetError."""
         market, site_of = tables.market, dict(zip(tables.names, tables.sites, strict=True))
-        intervals, seed = case_intervals(market.intervals), market.parameters.seed
+        has_state = bool(strategies or market.parameters.stores)
+        intervals, seed = case_intervals(without_gaps(market.intervals)) if has_state else (), market.parameters.seed
         plans = {
             region: FleetPlan(region, owner, seed, intervals, (), (), tables.forecasts)
             for region, owner in market.owners.items()
+            if has_state
         }
-        self._tables, self._plan_of = tables, {name: plans[market.region_of_site[at]] for name, at in site_of.items()}
-        self.stores = {
-            one.store.name: Store(self._plan_of[one.store.name], one.store) for one in market.parameters.stores
-        }
+        self._tables, plan_of = (
+            tables,
+            {name: plans[market.region_of_site[at]] for name, at in site_of.items() if plans},
+        )
+        self.stores = {one.store.name: Store(plan_of[one.store.name], one.store) for one in market.parameters.stores}
         self._honest = {name: Bidder(curves) for name, curves in tables.curves.items()} | self.stores
         self._bidders = [
-            Strategic(self._plan_of[name], name, one, strategies[name]) if name in strategies else one
+            Strategic(plan_of[name], name, one, strategies[name]) if name in strategies else one
             for name, one in self._honest.items()
         ]
         self._is_honest = not strategies
         self._slots = [0] * len(self._bidders)
 
-    def books(self, number: int) -> tuple[Book, Book]:
-        """Return the offers of the next interval, and those that the resources would make without strategies."""
-        curves = [one.offer(number) for one in self._bidders]
+    def books(self, number: int, instead: Mapping[str, Offer] = MappingProxyType({})) -> tuple[Book, Book]:
+        """Return the offers of the next interval, and those that the resources would make without strategies.
+
+        The resources in `instead` make these offers in both books. They must not be in tables.
+        """
+
+        def of(bidders: Iterable[Bidder]) -> list[Curve]:
+            named = zip(self._honest, bidders, strict=True)
+            return [Curve.of(instead[name]) if name in instead else one.offer(number) for name, one in named]
+
+        curves = of(self._bidders)
         # The steps keep their places from one interval to the next, so that the solver can keep its program.
         self._slots = [max(count, len(curve.steps)) for count, curve in zip(self._slots, curves, strict=True)]
         offered = self._tables.book(number, curves, self._slots)
         if self._is_honest:
             return offered, offered
-        honest = [one.offer(number) for one in self._honest.values()]
+        honest = of(self._honest.values())
         return offered, self._tables.book(number, honest, [len(curve.steps) for curve in honest])
 
     def operate(self, number: int, power_w: FloatArray, price: FloatArray, extra_per_h: FloatArray) -> None:

@@ -2,27 +2,32 @@
 
 A rule is a function from an `Auction` to a `Settlement`. It cannot change the dispatch, which is always the cheapest
 one that the grid allows, given the offers. Strategies see the rule's prices and profits, and may change their offers.
+Under `Zonal`, stores expect the zonal prices, and the day-ahead stage first plans without the lines inside zones.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
+from typing import TYPE_CHECKING
 
 import numpy as np
-import pandas as pd
 from numpy.typing import ArrayLike
 
 from coordinator.market.offers import MICRO, MarketRules
 from coordinator.market.sites import values_at_sites
 from coordinator.node.setup.errors import ConfigurationError
 from gridaccord.simulation.book import Book
-from gridaccord.simulation.zones import ZonalMarket
+from gridaccord.simulation.zones import ZonalMarket, zonal_grid
 from topology.arrays import FloatArray, IntArray
 from topology.dc import DcNetwork
 from topology.errors import suggestion
+from topology.grid import Grid
 from topology.units import W_PER_MW
+
+if TYPE_CHECKING:
+    import pandas as pd
 
 
 @dataclass(frozen=True)
@@ -35,6 +40,7 @@ class Venue:
     site: IntArray
     regions: tuple[str, ...]
     zonal_markets: dict[object, ZonalMarket] = field(default_factory=dict)
+    grid: Grid | None = None
 
 
 @dataclass(frozen=True)
@@ -49,6 +55,8 @@ class Auction:
     """The dispatch of each of `resources`."""
     book: Book
     venue: Venue
+    zonal_book: Book | None = None
+    """The offers in the zonal market, if a day-ahead plan or the steps of quadratic costs differ from `book`."""
 
     @property
     def buses(self) -> tuple[str, ...]:
@@ -75,6 +83,8 @@ class Auction:
 
         An accepted step that does not sell is demand that its customer has given up.
         """
+        import pandas as pd  # Commands that need no data frames start without it.
+
         book = self.book
         columns = {
             "resource": np.array(self.resources)[book.owner],
@@ -115,12 +125,21 @@ def nodal(auction: Auction) -> Settlement:
 
 
 def pay_as_bid(auction: Auction) -> Settlement:
-    """Pay sellers what they have asked. Buyers share this cost at one price."""
+    """Pay sellers what they have asked. Buyers share this cost at one price, but none pays more than its bid."""
     if len(auction.venue.network.markets) > 1:
         raise ConfigurationError("pricing pay-as-bid: several carriers have no common price; use nodal or zonal")
-    asked, bought_mw = auction.offered_cost, np.maximum(-auction.power_mw, 0)
-    prices = np.full(len(auction.buses), asked.sum() / bought_mw.sum() if bought_mw.any() else 0.0)
-    return Settlement(prices, asked - auction.at_resources(prices) * np.maximum(auction.power_mw, 0))
+    book, power_w, asked = auction.book, np.rint(auction.power_mw * W_PER_MW), auction.offered_cost
+    bid = book.price_micro_per_mwh / MICRO
+    bought_mw = (book.accepted_w(np.zeros_like(power_w)) - book.accepted_w(np.minimum(power_w, 0))) / W_PER_MW
+    # Try each number of the lowest bids as those that pay only their bid. The right number needs the highest price.
+    order = np.argsort(bid)
+    sharing_mw = -np.minimum(auction.power_mw, 0).sum() - np.r_[0, np.cumsum(bought_mw[order])]
+    left = asked.sum() - np.r_[0, np.cumsum((bought_mw * bid)[order])]
+    has_buyers = sharing_mw > 0.5 / W_PER_MW
+    price = max((left[has_buyers] / sharing_mw[has_buyers]).tolist(), default=0.0)
+    refund = book.by_resource(bought_mw * np.maximum(price - bid, 0))
+    prices = np.full(len(auction.buses), price)
+    return Settlement(prices, asked + refund - auction.at_resources(prices) * np.maximum(auction.power_mw, 0))
 
 
 @dataclass(frozen=True, eq=False)
@@ -130,7 +149,7 @@ class Zonal:
     zones: Mapping[str, str] | None = None
     """The zone of each bus. By default, each region is a zone."""
     tie_share: float = 1.0
-    """The share of the ratings of the lines between zones that the market may use."""
+    """The share of the ratings of the lines and links between zones that the market may use."""
 
     def __post_init__(self) -> None:
         if not 0 <= self.tie_share < np.inf:
@@ -139,21 +158,35 @@ class Zonal:
     def __call__(self, auction: Auction) -> Settlement:
         venue, book, final_w = auction.venue, auction.book, np.rint(auction.power_mw * W_PER_MW)
         if self not in venue.zonal_markets:
-            zones = venue.regions if self.zones is None else self._zone_of_bus(auction.buses)
-            venue.zonal_markets[self] = ZonalMarket(venue.network, venue.site, zones, self.tie_share, venue.rules)
-        prices, sold_w = venue.zonal_markets[self].clear(book, final_w)
-        # Power without a price limit has no offer to be paid at, so its changes are settled at the zone's price.
-        moved_mw = book.by_resource(book.accepted_w(final_w) - book.accepted_w(sold_w)) / W_PER_MW
-        extra = book.steps_cost_per_h(sold_w, final_w) - auction.at_resources(prices) * moved_mw
+            ends, extra_buses = (venue.grid.link_ends, _extra_buses(venue.grid)) if venue.grid else ({}, ())
+            zones = self._zone_of_bus(auction.buses, extra_buses, venue.regions)
+            venue.zonal_markets[self] = ZonalMarket(venue.network, venue.site, zones, self.tie_share, venue.rules, ends)
+        first = auction.zonal_book or book
+        prices, sold_w = venue.zonal_markets[self].clear(first, final_w)
+        price = auction.at_resources(prices)
+        extra = first.margin_per_h(sold_w, price) - book.margin_per_h(final_w, price)
         return Settlement(prices, extra, (final_w - sold_w) / W_PER_MW)
 
-    def _zone_of_bus(self, buses: tuple[str, ...]) -> list[str]:
-        zones = {str(bus): str(zone) for bus, zone in ({} if self.zones is None else self.zones).items()}
+    def grid(self, grid: Grid, region_of_site: Mapping[str, str]) -> Grid:
+        """Return the grid as the zonal market sees it."""
+        buses = tuple(grid.bus_position)
+        zones = self._zone_of_bus(buses, _extra_buses(grid), [region_of_site[bus] for bus in buses])
+        return zonal_grid(grid, zones, self.tie_share)
+
+    def _zone_of_bus(self, buses: Sequence[str], extra_buses: Sequence[str], regions: Sequence[str]) -> Sequence[str]:
+        if self.zones is None:
+            return regions
+        zones = dict.fromkeys(extra_buses, "") | {str(bus): str(zone) for bus, zone in self.zones.items()}
         for bus in zones.keys() - set(buses):
             raise ConfigurationError(f"pricing zonal: zones: there is no bus {bus}{suggestion(bus, buses)}")
         for bus in (bus for bus in buses if bus not in zones):
             raise ConfigurationError(f"pricing zonal: zones: bus {bus} has no zone; give a zone for every bus")
         return [zones[bus] for bus in buses]
+
+
+def _extra_buses(grid: Grid) -> Sequence[str]:
+    """Return the buses that only the model has, inside links and converters. They need no zone."""
+    return [*grid.link_ends, *grid.drawn_from]
 
 
 RULES: Mapping[str, PricingRule] = {"nodal": nodal, "zonal": Zonal(), "pay-as-bid": pay_as_bid}
@@ -171,6 +204,9 @@ def pricing_rule(given: str | PricingRule) -> PricingRule:
 def rule_name(rule: PricingRule) -> str:
     """Return the name of a rule for messages."""
     known = next((name for name, one in RULES.items() if one is rule), None)
+    if known is None and isinstance(rule, Zonal):
+        zones = "regions" if rule.zones is None else f"{len({zone for _, zone in rule.zones.items()})} zones"
+        return f"zonal ({zones}, tie_share {rule.tie_share:g})"
     return known or str(getattr(rule, "__name__", type(rule).__name__))
 
 
@@ -183,7 +219,7 @@ def settled(rule: PricingRule, auction: Auction) -> tuple[FloatArray, FloatArray
 
     def complete(key: str, names: tuple[str, ...], kind: str) -> FloatArray:
         values = getattr(found, key)
-        if isinstance(values, pd.Series):
+        if hasattr(values, "reindex"):
             for name in set(values.index) - set(names):
                 raise refusal(f"{key}: there is no {kind} {name!r}{suggestion(str(name), names)}")
             values = values.reindex(names, fill_value=np.nan if kind == "bus" else 0.0)

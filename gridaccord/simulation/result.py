@@ -11,15 +11,14 @@ import pandas as pd
 from rich.console import Console
 from rich.progress import track
 
-from gridaccord.scenario.cases import run_intervals
-from gridaccord.scenario.horizon import of_one_length
-from gridaccord.simulation.simulation import Setting, Simulation
+from coordinator.market.limits import LimitResult
+from gridaccord.simulation.simulation import Simulation
 from topology.arrays import FloatArray
 from topology.grid import INSIDE
+from topology.units import W_PER_MW
 
 _INTERVALS_WITH_PROGRESS = 1000
-_SUMMED = ("payment", "cost", "profit", "extra", "flexed_cost", "shed_mwh")
-_KEPT = ("lmp", "prices", "flow_mw", "power_mw", "redispatch_mw", "stored_mwh", *_SUMMED)
+_KEPT = ("lmp", "prices", "flow_mw", "power_mw", "redispatch_mw", "stored_mwh", "payment", "cost", "profit")
 
 
 @dataclass(frozen=True, eq=False)
@@ -48,65 +47,58 @@ class StudyResult:
     """The energy in each store that bids for itself, at the end of the interval, in MWh."""
     strategies: Mapping[str, object] = field(repr=False)
     """Each unit's copy of its strategy, with all that it has learned."""
+    shadow_prices: pd.DataFrame = field(repr=False, default_factory=pd.DataFrame)
+    """The saving per MWh if a limit were wider: for each of `flows`, then for each other limit that ever binds."""
+    overloads: pd.DataFrame = field(repr=False, default_factory=pd.DataFrame)
+    """The MW by which a flow exceeds its limit, with the columns of `shadow_prices`."""
 
 
 def finished(simulation: Simulation) -> StudyResult:
     """Run all intervals of a new simulation. Raises the errors of `Simulation.step`."""
     setting, intervals = simulation.setting, simulation.setting.market.intervals
     found: dict[str, FloatArray] = {}
+    limits: list[tuple[int, LimitResult]] = []
     is_quiet = len(intervals) < _INTERVALS_WITH_PROGRESS or not sys.stderr.isatty()
     for number in track(range(len(intervals)), "simulating", console=Console(stderr=True), disable=is_quiet):
         outcome = simulation.step()
+        limits += ((number, one) for one in outcome.cleared.limits)
         for key in _KEPT:
             values = getattr(outcome, key)
             if not number:
                 found[key] = np.empty((len(intervals), *np.shape(values)))
             found[key][number] = values
-    grid, index, resources = setting.market.case.grid, _starts(setting), np.array(setting.resources, dtype=object)
+    grid, resources = setting.market.case.grid, np.array(setting.resources, dtype=object)
+    starts = pd.to_datetime([one.start_s for one in intervals], unit="s", utc=True)
+    index = pd.DatetimeIndex(starts, name="interval").as_unit("us")
     sells, is_shown = setting.is_unit | setting.is_store, np.array([bus.carrier != INSIDE for bus in grid.buses])
     buses = [bus.id for bus in grid.buses if bus.carrier != INSIDE]
     branches = {branch.id for branch in grid.branches}
     links = [f"link {link.id}" if link.id in branches else link.id for link in grid.links]
+    lines = [*(branch.id for branch in grid.branches), *links]
+    column = {name: place for place, name in enumerate(dict.fromkeys([*lines, *(one.name for _, one in limits)]))}
+    shadow_prices, overloads = np.zeros((2, len(intervals), len(column)))
+    for number, one in limits:
+        place = number, column[one.name]
+        shadow_prices[place], overloads[place] = one.shadow_price_per_mwh, one.overload_w / W_PER_MW
+    for name, link in zip(links, grid.links, strict=True):
+        near, far = (found["lmp"][:, grid.bus_position[bus]] for bus in (link.from_bus, link.to_bus))
+        shadow_prices[:, column[name]] = np.abs(far - near) * link.in_service
 
     def frame(values: FloatArray, names: Sequence[str] | np.ndarray, kind: str = "resource") -> pd.DataFrame:
         return pd.DataFrame(values, index, pd.Index(list(names), name=kind), copy=False)
 
     return StudyResult(
-        totals=_totals(setting, found),
+        totals=pd.Series(simulation.totals, dtype=np.float64),
         prices=frame(found["prices"][:, is_shown], buses, "bus"),
         lmp=frame(found["lmp"][:, is_shown], buses, "bus"),
         dispatch=frame(found["power_mw"], resources),
         redispatch=frame(found["redispatch_mw"], resources),
-        flows=frame(found["flow_mw"], [*(branch.id for branch in grid.branches), *links], "line"),
+        flows=frame(found["flow_mw"], lines, "line"),
         payments=frame(found["payment"], resources),
         costs=frame(found["cost"][:, sells], resources[sells]),
         profits=frame(found["profit"][:, sells], resources[sells]),
         stored=frame(found["stored_mwh"], resources[setting.bids_as_store]),
         strategies=simulation.strategies,
+        shadow_prices=frame(shadow_prices, list(column), "limit"),
+        overloads=frame(overloads, list(column), "limit"),
     )
-
-
-def _starts(setting: Setting) -> pd.DatetimeIndex:
-    """Return the times that the case gives its intervals. The market has closed the gaps between typical days."""
-    case, intervals = setting.market.case, setting.market.intervals
-    if len(set(case.table.steps_s)) > 1 or case.table.steps_s[:1] > case.table.durations_s[:1]:
-        intervals = tuple(of_one_length(run_intervals(case, "", None), ""))[: len(intervals)]
-    starts = pd.to_datetime([one.start_s for one in intervals], unit="s", utc=True)
-    return pd.DatetimeIndex(starts, name="interval").as_unit("us")
-
-
-def _totals(setting: Setting, found: Mapping[str, FloatArray]) -> pd.Series[float]:
-    hours = np.array([one.hours for one in setting.market.intervals])
-    paid, profit = found["payment"].sum(axis=0), found["profit"].sum(axis=0)
-    totals = {
-        "production_cost": found["cost"].sum(),
-        "flexed_cost": found["flexed_cost"].sum(),
-        "shed_mwh": found["shed_mwh"].sum(),
-        "consumer_payments": -paid[~(setting.is_unit | setting.is_store)].sum(),
-        "unit_profits": profit[setting.is_unit].sum(),
-        "store_profits": profit[setting.is_store].sum(),
-        "operator_surplus": -paid.sum(),
-        "extra_payments": found["extra"].sum(),
-        "redispatch_mwh": hours @ np.abs(found["redispatch_mw"]).sum(axis=1),
-    }
-    return pd.Series(totals, dtype=np.float64) + 0.0

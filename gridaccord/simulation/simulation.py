@@ -1,37 +1,38 @@
-"""Runs the market of a scenario in memory, one interval after another: offers, clearing, payments and operation."""
+"""The one loop in memory: offers, clearing, payments and operation, one interval after another."""
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping
-from copy import deepcopy
+from collections import Counter, defaultdict
+from collections.abc import Mapping
+from copy import copy, deepcopy
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from functools import cached_property
+from itertools import compress
 
 import numpy as np
 
 from actors.fleet.errors import FleetError
-from actors.fleet.plan import STORES, PlannedStrategy
+from actors.fleet.plan import PlannedStrategy
+from actors.fleet.production import stored_price
 from actors.fleet.strategies import LiveStrategy
 from coordinator.interval.statements.topics import Interval
 from coordinator.market.fixed_point import PRICE_BITS
-from coordinator.market.offers import MICRO
-from coordinator.market.tree.layout import Tree, check_supported
+from coordinator.market.offers import MICRO, Offer
+from coordinator.market.refinement import refined
 from coordinator.node.setup.errors import ConfigurationError
-from gridaccord.scenario.market import market_of
-from gridaccord.scenario.scenario import Scenario
 from gridaccord.simulation.book import Book, shed_w
 from gridaccord.simulation.clearing import CoupledClearing, DirectClearing, Dispatch
-from gridaccord.simulation.commitment import DayAccounts, days_of
-from gridaccord.simulation.offers import Bidders, OfferTables
+from gridaccord.simulation.commitment import DayAccounts
+from gridaccord.simulation.market import ChangingMarket, RegionalMarket
+from gridaccord.simulation.offers import Bidders
 from gridaccord.simulation.pricing import Auction, PricingRule, Venue, settled
-from gridaccord.study.market import RegionalMarket
+from gridaccord.simulation.setting import Setting
 from topology.arrays import FloatArray
-from topology.dc import build_dc_network
-from topology.errors import suggestion
-from topology.grid import Case
-from topology.regions import cut_network
+from topology.dc import DcNetwork
+from topology.grid import Grid
 from topology.units import W_PER_MW
+from topology.validation import counted
 from topology.varying import Values, of_network, varied_grid
 
 
@@ -43,43 +44,6 @@ def named_strategies(strategies: Mapping[str, object]) -> dict[str, object]:
         if not callable(getattr(given, "offer", None)):
             raise ConfigurationError(f"strategies[{unit!r}]: {given!r} has no method `offer`; give a Strategy")
     return {str(unit): given for unit, given in strategies.items()}
-
-
-class Setting:
-    """The part of a simulation that never changes. `resources` has the names that users know: a unit has its id."""
-
-    def __init__(
-        self, scenario: Scenario, case: Case, strategic: Collection[str], groups: int | Tree | None = None
-    ) -> None:
-        """`strategic` names the units and stores that get a strategy besides those of the scenario.
-
-        With `groups`, the regions couple in a tree. Raises ConfigurationError, GridError, OfferError, FleetError.
-        """
-        self.scenario, self.groups = scenario, groups
-        market = market_of(scenario, case, on_chains=False, with_plans=scenario.commitment)
-        if groups is not None:
-            check_supported(build_dc_network(market.case.grid), commitment=scenario.commitment)
-        self.days = days_of(market) if scenario.commitment else []
-        self.market = market = market.with_plans(self.days) if self.days else market
-        grid, stores = market.case.grid, [site.store for site in market.parameters.stores]
-        self.units = {unit.id: grid.resource_names[unit.id] for unit in grid.resources if unit.in_service}
-        self.bidding = self.units | {store.name: store.name for store in stores}
-        for unit in strategic:
-            if unit not in self.bidding:
-                problem = f"there is no unit in service or store {unit}{suggestion(unit, self.bidding)}"
-                raise ConfigurationError(f"strategies: {problem}")
-        planned = (*market.parameters.strategies, *(store.strategy for store in stores if store.strategy))
-        self.strategies = {one.unit: one for one in planned}
-        self.tables = OfferTables(market, [*self.strategies, *strategic])
-        taken = set(self.tables.names)
-        ids = {name: unit for unit, name in self.units.items() if unit not in taken}
-        self.resources = tuple(ids.get(name, name) for name in self.tables.names)
-        self.site = np.array([grid.site_position[site] for site in self.tables.sites], dtype=np.int64)
-        self.is_unit = np.isin(self.tables.names, list(self.units.values()))
-        self.is_store = np.array([name.startswith(STORES) for name in self.tables.names])
-        self.bids_as_store = np.isin(self.tables.names, [store.name for store in stores])
-        fuel = {store.name: store.fuel_micro_per_mwh or 0 for store in stores}
-        self.fuel_per_mwh = np.array([fuel.get(name, 0) / MICRO for name in self.tables.names])
 
 
 @dataclass(frozen=True, slots=True)
@@ -109,49 +73,90 @@ class Outcome:
         return self.payment + self.value - self.cost
 
 
+@dataclass(frozen=True, slots=True)
+class ClearedOutcome(Outcome):
+    """An outcome with its origin: the offers that were cleared, the true costs, and the result of the clearing."""
+
+    book: Book
+    honest: Book
+    cleared: Dispatch
+
+
 class _Network:
-    """The ways to clear one state of the grid."""
+    """One state of the grid, and the ways to clear it."""
 
     def __init__(self, setting: Setting, values: Values) -> None:
         market, self._setting, self.values = setting.market, setting, values
-        grid, rules = varied_grid(market.case.grid, values), market.parameters.rules
-        network = build_dc_network(grid)
+        self._grid = grid = varied_grid(market.case.grid, values)
+        network = market.network_of(grid)
         regions = tuple(market.region_of_site[bus] for bus in network.bus_ids)
-        self.venue = Venue(network, rules, setting.resources, setting.site, regions)
-        self.direct = None if grid.security or grid.losses else DirectClearing(network, setting.site, rules)
-        self.in_service = np.array([one.in_service for part in (grid.branches, grid.links) for one in part], np.bool_)
+        self.venue = Venue(network, market.parameters.rules, setting.resources, setting.site, regions, grid=grid)
+        kinds = ((grid.branches, set(network.branch_ids)), (grid.links, set(network.link_ids)))
+        self.in_service = np.array([one.id in ids for lines, ids in kinds for one in lines], np.bool_)
+        self.coupled: CoupledClearing | None = None
 
     @cached_property
-    def coupled(self) -> CoupledClearing:
-        scenario, tables = self._setting.scenario, self._setting.tables
-        cut = cut_network(self.venue.network, self.venue.regions)
-        market = RegionalMarket(
-            cut,
-            seed=scenario.seed,
-            round_limit=scenario.market.round_limit,
-            rules=self.venue.rules,
-            groups=self._setting.groups,
-        )
-        return CoupledClearing(market, tables.names, tables.sites)
+    def direct(self) -> DirectClearing:
+        return DirectClearing(self.venue.network, self.venue.site, self.venue.rules)
+
+    @cached_property
+    def zonal(self) -> DcNetwork:
+        return self._setting.tables.market.network_of(self._grid)
 
 
 class Simulation:
     """The state of a simulation. `number` is that of the next interval. `strategies` has its copies of the objects."""
 
     def __init__(
-        self, setting: Setting, strategies: Mapping[str, object], rule: PricingRule, *, coupled: bool = False
+        self,
+        setting: Setting,
+        strategies: Mapping[str, object] | None = None,
+        rule: PricingRule | None = None,
+        *,
+        coupled: bool = False,
     ) -> None:
-        """With `coupled`, the regions couple every interval. Raises FleetError, GridError."""
+        """With `coupled`, or with groups, the regions couple every interval. Raises FleetError, GridError."""
         self.setting, self.number = setting, 0
-        self.strategies = {unit: _own_object(unit, given) for unit, given in strategies.items()}
+        self.strategies = {unit: _own_object(unit, given) for unit, given in (strategies or {}).items()}
         live: dict[str, PlannedStrategy] = {
             unit: LiveStrategy(unit, type(made).__module__, type(made).__name__, {}, made=made)
             for unit, made in self.strategies.items()
         }
-        by_name = {setting.bidding[unit]: one for unit, one in (setting.strategies | live).items()}
-        self._bidders, self._rule, self._is_coupled = Bidders(setting.tables, by_name), rule, coupled
-        self._accounts = DayAccounts(setting.days, setting.tables.names)
-        self._network = _Network(setting, of_network(setting.market.intervals[0].changes))
+        self._strategic = {setting.bidding[unit]: one for unit, one in (setting.strategies | live).items()}
+        self._bidders, self._rule = Bidders(setting.tables, self._strategic), rule or setting.rule
+        self._is_coupled = coupled or setting.groups is not None
+        self.accounts = DayAccounts(setting.plans.reached, setting.tables.names)
+        self._money = np.zeros((3, len(setting.resources)))
+        self._sums = defaultdict[str, float](float)
+        self._overload_w: Counter[str] = Counter()
+        self._network: _Network | None = None
+
+    def __deepcopy__(self, memo: dict[int, object]) -> Simulation:
+        """A solver cannot be copied. Both simulations get new ones, so that both choose alike among equal offers."""
+        self._network = None
+        vars(self).pop("markets", None)
+        memo[id(self.setting.plans.reached)] = self.setting.plans.reached
+        found = copy(self)
+        vars(found).update(deepcopy(vars(self), memo))
+        return found
+
+    @cached_property
+    def markets(self) -> ChangingMarket:
+        """The coupling of the regions."""
+        scenario, market = self.setting.scenario, self.setting.market
+
+        def market_on(grid: Grid) -> RegionalMarket:
+            return RegionalMarket(
+                market.cut_of(market.network_of(grid)),
+                asset=scenario.market.asset,
+                seed=scenario.seed,
+                window_per_mwh=scenario.market.window_per_mwh,
+                round_limit=scenario.market.round_limit,
+                rules=market.parameters.rules,
+                groups=self.setting.groups,
+            )
+
+        return ChangingMarket(market.case.grid, market_on)
 
     @property
     def is_over(self) -> bool:
@@ -162,54 +167,139 @@ class Simulation:
         """The energy in each store."""
         return np.array([store.stored_wh / W_PER_MW for store in self._bidders.stores.values()])
 
+    def go_to(self, number: int) -> None:
+        """Let another interval be the next one. Stores keep their energy, or get the least that they need by then."""
+        if number != self.number:
+            self.number = number
+            for store in self._bidders.stores.values():
+                store.go_to(number)
+
     def honest_offers(self) -> Book:
         """Return the offers for the next interval that the resources would make without strategies."""
         return self._bidders.books(self.number)[1]
 
-    def step(self, mark_up_per_mwh: FloatArray | None = None) -> Outcome:
+    def step(self, mark_up_per_mwh: FloatArray | None = None) -> ClearedOutcome:
         """Run the next interval. Each resource adds its mark-up to the prices of its offer.
 
         Raises FleetError, ConfigurationError, GridError, OfferError, SolverError, RoundLimitError, CertificateError.
         """
         setting, timed = self.setting, self.setting.market.intervals[self.number]
-        if (values := of_network(timed.changes)) != self._network.values:
-            self._network = _Network(setting, values)
-        network, (book, honest) = self._network, self._bidders.books(self.number)
-        if mark_up_per_mwh is not None:
-            book = book.marked_up(mark_up_per_mwh, network.venue.rules)
-        cleared = self._clear(Interval(timed.start_s, timed.duration_s), book)
+        values, network = of_network(timed.changes), self._network
+        if network is None or values != network.values:
+            self._network = network = _Network(setting, values)
+        # Under zonal pricing, units offer within the zonal plan. Redispatch then follows the plan for the real grid.
+        is_zonal = setting.tables.market is not setting.market
+        plan = setting.market.parameters.planned_in(timed) if is_zonal else {}
+        book, honest = self._books(network.venue.network, plan, mark_up_per_mwh)
+        zonal_book = self._books(network.zonal, {}, mark_up_per_mwh)[0] if is_zonal else None
+        cleared = self._clear(network, Interval(timed.start_s, timed.duration_s), book)
         power_w, power_mw = cleared.power_w, cleared.power_w / W_PER_MW
         start = datetime.fromtimestamp(timed.start_s, UTC)
-        auction = Auction(start, cleared.lmp.copy(), power_mw.copy(), book, network.venue)
+        auction = Auction(start, cleared.lmp.copy(), power_mw.copy(), book, network.venue, zonal_book)
         prices, extra, redispatch_mw = settled(self._rule, auction)
-        price_paid = auction.at_resources(prices)
-        self._bidders.operate(self.number, power_w, price_paid * (MICRO << PRICE_BITS), extra)
+        price_paid, cost_per_h = auction.at_resources(prices), honest.cost_per_h(power_w)
+        # A strategy knows only its costs within the zonal plan.
+        unknown_per_h = cost_per_h - self.honest_offers().cost_per_h(power_w) if plan else 0.0
+        self._bidders.operate(self.number, power_w, price_paid * (MICRO << PRICE_BITS), extra - unknown_per_h)
         self.number += 1
         flow_mw = np.zeros(len(network.in_service))
         flow_mw[network.in_service] = np.concatenate([cleared.flow_w, cleared.link_w]) / W_PER_MW
         is_store, lowest_w = setting.is_store, np.minimum(honest.fixed_w, 0).astype(np.float64)
         paid_per_h, hours = price_paid * power_mw + extra, timed.hours
-        switching_cost, side_payment = self._accounts.due(timed, power_w, paid_per_h)
-        return Outcome(
+        switching_cost, side_payment = self.accounts.due(timed, power_w, paid_per_h)
+        outcome = ClearedOutcome(
             lmp=cleared.lmp,
             prices=prices,
             flow_mw=flow_mw,
             power_mw=power_mw,
             redispatch_mw=redispatch_mw,
             payment=paid_per_h * hours + side_payment,
-            cost=np.where(is_store, setting.fuel_per_mwh * power_mw, honest.cost_per_h(power_w)) * hours
-            + switching_cost,
+            cost=np.where(is_store, setting.fuel_per_mwh * power_mw, cost_per_h) * hours + switching_cost,
             value=np.where(is_store, 0.0, honest.value_per_h(power_w)) * hours,
             price_paid=price_paid,
             extra=float(extra.sum() * hours + side_payment.sum()),
-            flexed_cost=float(honest.steps_cost_per_h(lowest_w, np.minimum(power_w, 0))[~is_store].sum()) * hours,
+            flexed_cost=float(honest.steps_cost_per_h(lowest_w, np.minimum(power_w, 0))[setting.is_load].sum()) * hours,
             shed_mwh=float(shed_w(book, power_w)[~is_store].sum()) * hours / W_PER_MW,
             stored_mwh=self.stored_mwh,
+            cleared=cleared,
+            book=book,
+            honest=honest,
         )
+        self._count(outcome, hours)
+        return outcome
 
-    def _clear(self, interval: Interval, book: Book) -> Dispatch:
-        direct = None if self._is_coupled else self._network.direct
-        return (direct and direct.clear(book)) or self._network.coupled.clear(interval, book)
+    def _books(self, network: DcNetwork, plan: Mapping[str, Offer], mark_up: FloatArray | None) -> tuple[Book, Book]:
+        """Return the offers and the true costs. The steps of honest quadratic costs are narrowest at the optimum."""
+        tables, parameters = self.setting.tables, self.setting.market.parameters
+
+        def books(instead: Mapping[str, Offer]) -> tuple[Book, Book]:
+            book, honest = self._bidders.books(self.number, instead)
+            return book if mark_up is None else book.marked_up(mark_up, parameters.rules), honest
+
+        book, honest = books(plan)
+        curved = {name: one for name, one in tables.other_offers(self.number).items() if one.true_cost}
+        for name in (*self._strategic, *compress(tables.names, () if mark_up is None else mark_up)) if curved else ():
+            curved.pop(name, None)
+        if parameters.segments or not curved:
+            return book, honest
+        named = zip(tables.names, tables.sites, book.curves(), strict=True)
+        offers = [curved.get(name) or curve.offer(name, site) for name, site, curve in named]
+        focus_w = (parameters.focus_w or {}).get(self.setting.market.intervals[self.number].start_s)
+        found = refined(network, offers, {}, parameters.rules, focus_w).offers
+        return books({**plan, **{one.id: one for one in found if one.id in curved}})
+
+    def _clear(self, network: _Network, interval: Interval, book: Book) -> Dispatch:
+        if not self._is_coupled and (found := network.direct.clear(book)):
+            return found
+        if network.coupled is None:
+            tables = self.setting.tables
+            network.coupled = CoupledClearing(self.markets.at(network.values), tables.names, tables.sites)
+        return network.coupled.clear(interval, book)
+
+    def _count(self, outcome: ClearedOutcome, hours: float) -> None:
+        self._money += (outcome.payment, outcome.cost, outcome.value)
+        sums = self._sums
+        sums["flexed_cost"] += outcome.flexed_cost
+        sums["shed_mwh"] += outcome.shed_mwh
+        sums["extra_payments"] += outcome.extra
+        sums["redispatch_mwh"] += float(np.abs(outcome.redispatch_mw).sum()) * hours
+        for limit in (one for one in outcome.cleared.limits if one.overload_w):
+            sums["overload_mwh"] += limit.overload_w / W_PER_MW * hours
+            self._overload_w[limit.name] = max(self._overload_w[limit.name], limit.overload_w)
+
+    @property
+    def totals(self) -> dict[str, float]:
+        """The sums over the intervals so far. Profits and the net cost count the energy that stays in stores."""
+        setting, (paid, cost, value), sums = self.setting, self._money, self._sums
+        stores, profit = [site.store for site in setting.market.parameters.stores], paid + value - cost
+        stored_value = setting.market.repetitions * sum(
+            (held_mwh - one.stored_wh / W_PER_MW) * stored_price(setting.tables.expected_prices[one.name], one) / MICRO
+            for one, held_mwh in zip(stores, self.stored_mwh.tolist(), strict=True)
+        )
+        withdrawal_value = value[setting.is_unit].sum()
+        totals = {
+            "production_cost": cost.sum(),
+            "flexed_cost": sums["flexed_cost"],
+            "shed_mwh": sums["shed_mwh"],
+            "consumer_payments": -paid[setting.is_load].sum(),
+            "unit_profits": profit[setting.is_unit].sum(),
+            "store_profits": profit[setting.is_store].sum() + stored_value,
+            "operator_surplus": -paid.sum(),
+            "extra_payments": sums["extra_payments"],
+            "redispatch_mwh": sums["redispatch_mwh"],
+            "overload_mwh": sums["overload_mwh"],
+            "stored_value": stored_value,
+            "withdrawal_value": withdrawal_value,
+            "net_cost": cost.sum() + sums["flexed_cost"] - stored_value - withdrawal_value,
+        }
+        return {name: float(total) + 0.0 for name, total in totals.items()}
+
+    @property
+    def warnings(self) -> tuple[str, ...]:
+        """The warnings of the setting, and one if the intervals so far have overloaded a limit."""
+        worst = self._overload_w.most_common()
+        problem = f"limits that are overloaded, by up to {max(self._overload_w.values(), default=0) / W_PER_MW:,.6g} MW"
+        return (*self.setting.warnings, *([counted(problem, [name for name, _ in worst])] if worst else ()))
 
 
 def _own_object(unit: str, given: object) -> object:

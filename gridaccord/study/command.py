@@ -14,10 +14,10 @@ import typer
 
 from coordinator.market.coupling.session import DEFAULT_ROUND_LIMIT
 from gridaccord.scenario.cases import interval_at, market_intervals, run_intervals
+from gridaccord.scenario.scenario import DEFAULT_WINDOW_PER_MWH
 from gridaccord.study import display
 from gridaccord.study.coupled import IntervalResult
 from gridaccord.study.day_ahead import PaymentRow, PlanRow
-from gridaccord.study.market import DEFAULT_WINDOW_PER_MWH
 from gridaccord.study.output import ResultFolder, claim_folder
 from gridaccord.study.study import Settings, Study, check_case, relaxes_minimum
 from gridaccord.study.summary import summarize
@@ -28,6 +28,8 @@ from topology.plausibility import convention_warnings
 from topology.pypsa.reading import NETCDF
 from topology.pypsa.writing import write_pypsa
 from topology.varying import extreme_intervals
+
+_COMMITTING = "regions commit their units before each day; this can take a minute"
 
 
 class ConventionName(StrEnum):
@@ -96,6 +98,9 @@ DayAheadOption = Annotated[
 GroupSize = Annotated[
     int | None, typer.Option(min=2, help="Couple very many regions in a tree of groups with at most this many members.")
 ]
+Segments = Annotated[
+    int | None, typer.Option(min=1, help="Cut quadratic costs into this many equal steps, instead of refining them.")
+]
 RoundLimit = Annotated[int, typer.Option(min=1, help="Give up after this number of rounds.")]
 Seed = Annotated[int, typer.Option(help="Breaks ties between equally good prices.")]
 Asset = Annotated[str, typer.Option(help="The currency.")]
@@ -127,10 +132,7 @@ def clear(
     case: CasePath,
     regions: Regions = BY_AREA,
     convention: ConventionOption = None,
-    segments: Annotated[
-        int | None,
-        typer.Option(min=1, help="Cut quadratic costs into this many equal steps, instead of refining them."),
-    ] = None,
+    segments: Segments = None,
     relax_minimum: Commitment = None,
     time: Annotated[str | None, typer.Option(help="Start of the interval (ISO 8601); default: the first one.")] = None,
     window: Window = DEFAULT_WINDOW_PER_MWH,
@@ -168,9 +170,12 @@ def clear(
     )
     _progress(f"reading {case}", quiet)
     content = read_case(case, plan=_plans(plan, settings))
-    interval = interval_at(market_intervals(content, str(case)), time, str(case))
-    study = Study(content, settings)
-    _progress(f"coupling {len(study.region_names)} regions" + ", with a plan for each day" * commitment, quiet)
+    intervals = market_intervals(content, str(case))
+    interval = interval_at(intervals, time, str(case))
+    if commitment:
+        _progress(_COMMITTING, quiet)
+    study = Study(content, settings, intervals if commitment else [interval])
+    _progress(f"coupling {len(study.region_names)} regions", quiet)
     result = study.couple(interval)
     report = display.ClearReport(
         settings=study.settings,
@@ -181,7 +186,9 @@ def clear(
         central=study.central(interval) if check else None,
         with_prices=prices,
         tables=[name for name, wanted in (("dispatch", dispatch), ("flows", flows)) if wanted],
-        plan=None if study.day_ahead is None else list(study.day_ahead.plan_rows(interval)),
+        plan=None
+        if study.day_ahead is None
+        else list(study.day_ahead.plan_rows(interval if interval.time else study.intervals[0])),
     )
     if as_json:
         _print_json(display.clear_json(report, content.grid.name))
@@ -207,11 +214,19 @@ def couple(
     losses: Losses = False,
     commitment: DayAheadOption = False,
     group_size: GroupSize = None,
+    segments: Segments = None,
+    time: Annotated[str | None, typer.Option(help="Start of the first interval to clear (ISO 8601).")] = None,
+    idle_stores: Annotated[
+        bool,
+        typer.Option("--idle-stores/--bidding-stores", help="Whether the stores of the case bid, as they do in a run."),
+    ] = True,
 ) -> None:
     """Clear all intervals of a case, without ledgers or devices."""
     settings = Settings(
         regions,
         convention.value if convention else None,
+        segments=segments,
+        idle_stores=idle_stores,
         relax_minimum=relax_minimum,
         window_per_mwh=window,
         round_limit=round_limit,
@@ -228,7 +243,7 @@ def couple(
     documents = []
     for scenario in scenarios:
         target = output / scenario.name if output is not None and len(scenarios) > 1 else output
-        documents.append(_run_scenario(scenario, settings, hours, target, as_json, quiet, plan))
+        documents.append(_run_scenario(scenario, settings, hours, target, as_json, quiet, plan, time))
     if as_json:
         _print_json(display.run_json(settings, documents))
 
@@ -241,24 +256,26 @@ def _run_scenario(
     as_json: bool,
     quiet: bool,
     plan: bool | None,
+    time: str | None,
 ) -> display.Json:
     """Couple the intervals of one folder. Show and write each result, and the totals at the end."""
     plan = _plans(plan, settings)
     case = read_case(folder, plan=plan)
-    intervals = run_intervals(case, str(folder), hours)
-    study = Study(case, settings, intervals)
+    intervals = run_intervals(case, str(folder), hours, time)
 
     def show_line(line: str) -> None:
         # With --json these lines only show progress, so they belong on standard error.
         if not quiet:
             typer.echo(line, err=as_json)
 
+    if settings.commitment:
+        show_line(_COMMITTING)
+    study = Study(case, settings, intervals)
+    intervals = study.intervals
     show_line(
         f"{case.grid.name}: {len(case.grid.buses)} buses, {len(case.grid.resources)} units, {len(intervals)} intervals"
         f", convention {study.settings.convention}"
     )
-    if settings.commitment:
-        show_line("regions commit their units before each day; this can take a minute")
     show_line(display.interval_heading(study.area_labels, settings.asset))
     documents: list[display.Json] = []
     with ResultFolder(target) if target is not None else nullcontext() as written:
@@ -282,7 +299,7 @@ def _run_scenario(
                 )
                 written.add_table("side_payments", PaymentRow._fields, day_ahead.payment_rows())
         if written is not None:
-            written.finish(asdict(study.settings) | {"hours": hours, "plan": plan}, inputs)
+            written.finish(asdict(study.settings) | {"hours": hours, "plan": plan, "time": time}, inputs)
     if not as_json:
         display.show_summary(case.grid.name, summary, settings.asset, study.warnings)
     document = display.scenario_json(str(folder), case.grid.name, study.warnings, summary, documents)

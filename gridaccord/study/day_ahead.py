@@ -1,4 +1,4 @@
-"""The day-ahead stage of a study: it plans each day as the study reaches it, and adds up what units cost and earn."""
+"""The day-ahead stage of a study: its plans as rows, and what units cost and earn under them."""
 
 from __future__ import annotations
 
@@ -12,12 +12,13 @@ from coordinator.commitment.model import MILLION, CommitmentError
 from coordinator.market.offers import Offer
 from gridaccord.scenario.cases import MarketInterval
 from gridaccord.scenario.day_ahead.inputs import store_name
-from gridaccord.scenario.day_ahead.planning import PlannedDay
+from gridaccord.scenario.day_ahead.planning import DayPlans, PlannedDay
 from gridaccord.study.coupled import UnitDispatch
 from topology.grid import Case
 from topology.units import W_PER_MW, watts
 
 COMMITTED = "day-ahead commitment: units keep their minimums, minimum times, ramps and reserve"
+_Results = dict[int, dict[str, tuple[int, float]]]
 
 
 class PlanRow(NamedTuple):
@@ -58,17 +59,21 @@ class DayAheadReport:
     bytes: int
 
 
+def shown_names(case: Case) -> dict[str, str]:
+    """Return the id of each unit and store, by the name of its resource. A store with a unit's id keeps that name."""
+    units = case.grid.resource_names
+    stores = {store_name(store): store_name(store) if store.id in units else store.id for store in case.stores}
+    return {name: unit for unit, name in units.items()} | stores
+
+
 class DayAhead:
     """The plans of a study. `days` yields them in order of time."""
 
-    def __init__(self, case: Case, days: Iterator[PlannedDay]) -> None:
-        self._days = days
-        self._reached: list[PlannedDay] = []
-        self._place_of: dict[int, tuple[PlannedDay, int]] = {}
-        self._id_of = {name: unit for unit, name in case.grid.resource_names.items()}
-        for store in case.stores:
-            self._id_of[store_name(store)] = store_name(store) if store.id in case.grid.resource_names else store.id
-        self._cleared: dict[int, dict[str, tuple[int, float]]] = {}
+    def __init__(self, case: Case, days: Iterator[PlannedDay] | DayPlans, results: _Results | None = None) -> None:
+        """`results` are those that a simulation collects. Without them, call `record`."""
+        self._plans = days if isinstance(days, DayPlans) else DayPlans(days)
+        self._id_of = shown_names(case)
+        self._cleared = {} if results is None else results
 
     def offers(self, interval: MarketInterval, usual: Sequence[Offer], asset: str) -> list[Offer]:
         """Return the usual offers with those of planned units replaced, and the offers of stores."""
@@ -77,12 +82,10 @@ class DayAhead:
         return list({offer.id: offer for offer in (*usual, *planned)}.values())
 
     def _place(self, interval: MarketInterval) -> tuple[PlannedDay, int]:
-        while interval.start_s not in self._place_of:
-            if (day := next(self._days, None)) is None:
-                raise CommitmentError(f"no day has an interval at {interval.time}; give an interval of the case")
-            self._reached.append(day)
-            self._place_of |= {one.start_s: (day, number) for number, one in enumerate(day.intervals)}
-        return self._place_of[interval.start_s]
+        try:
+            return self._plans.place(interval.start_s)
+        except KeyError:
+            raise CommitmentError(f"no day has an interval at {interval.time}; give an interval of the case") from None
 
     def record(self, interval: MarketInterval, dispatch: Sequence[UnitDispatch], price_at: Mapping[str, float]) -> None:
         """Note the market's result. `price_at` has the price of each site, per MWh."""
@@ -91,7 +94,7 @@ class DayAhead:
 
     @property
     def warnings(self) -> tuple[str, ...]:
-        return tuple(warning for day in self._reached for warning in day.warnings)
+        return tuple(warning for day in self._plans.reached for warning in day.warnings)
 
     def plan_rows(self, interval: MarketInterval) -> Iterator[PlanRow]:
         day, number = self._place(interval)
@@ -122,4 +125,4 @@ class DayAhead:
         return DayAheadReport(len(days), starts, sum(row.switching_cost for row in rows), paid, broken, sent)
 
     def _whole_days(self) -> list[PlannedDay]:
-        return [day for day in self._reached if all(one.start_s in self._cleared for one in day.intervals)]
+        return [day for day in self._plans.reached if day.is_cleared(self._cleared)]

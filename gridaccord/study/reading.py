@@ -33,7 +33,7 @@ from topology.arrays import FloatArray, IntArray
 from topology.dc import UNLIMITED_W, DcNetwork, PowerTransferFactors
 from topology.grid import INSIDE
 from topology.regions import RegionCut
-from topology.units import W_PER_MW
+from topology.units import W_PER_MW, watts
 
 
 @dataclass(frozen=True)
@@ -76,7 +76,7 @@ def read_outcome(coupled: CoupledInterval) -> IntervalResult:
         gate_closure_seconds=outcome.gate_closure_seconds,
         disclosed_share=outcome.disclosed_share,
         flowgates=outcome.active_flowgates,
-        regions=_regions(coupled, price, steps.injection_w(clearing.accepted_w), clearing.loss_w),
+        regions=_regions(coupled, price, steps.injection_w(clearing.accepted_w), clearing.loss_w, dispatch),
         prices=_prices(coupled, price, clearing.losses),
         flows=flows,
         links=(*_link_flows(cut, outcome.public.link_w), *_conversions(cut, steps.injection_w(clearing.accepted_w))),
@@ -112,14 +112,14 @@ def _prices(coupled: CoupledInterval, price: FloatArray, losses: Losses | None) 
 
 
 def _regions(
-    coupled: CoupledInterval, price: FloatArray, site_w: IntArray, loss_w: IntArray
+    coupled: CoupledInterval, price: FloatArray, site_w: IntArray, loss_w: IntArray, dispatch: Sequence[UnitDispatch]
 ) -> tuple[RegionResult, ...]:
     """Return the result of each region and carrier. Supply and demand do not include the flows on controllable links.
 
     `site_w` is the injection at each site (bus or converter).
     """
     network = coupled.cut.network
-    injection_w, demand_w = injection_at_buses(network, site_w), _demand_w(coupled, site_w)
+    injection_w, demand_w = injection_at_buses(network, site_w), _demand_w(coupled, site_w, dispatch)
     results, priced = [], _priced_demand(coupled, price, demand_w)
     for region in coupled.cut.regions:
         carriers = np.array([network.carriers[bus] for bus in region.buses])
@@ -145,14 +145,17 @@ def _regions(
     return tuple(results)
 
 
-def _demand_w(coupled: CoupledInterval, site_w: IntArray) -> IntArray:
-    """Return the demand that is served at each bus, including the power that converters draw there."""
+def _demand_w(coupled: CoupledInterval, site_w: IntArray, dispatch: Sequence[UnitDispatch]) -> IntArray:
+    """Return the demand that is served at each bus, including the power that units and converters draw there."""
     network = coupled.cut.network
     position = {site: place for place, site in enumerate(network.site_ids)}
     demand_w = coupled.book.withdrawal_w.copy()
     for certificate in coupled.outcome.certificates:
         for bus, shed_w in certificate.shed_w.items():
             demand_w[position[bus]] -= shed_w
+    for offer, unit in zip(coupled.offers, dispatch, strict=True):
+        offered_w = min(sum(step.width_w for step in offer.steps), -offer.fixed_w) if offer.fixed_w < 0 else 0
+        demand_w[position[offer.bus]] -= max(0, min(watts(unit.mw) - offer.fixed_w, offered_w))
     ends = network.conversions
     np.add.at(demand_w, ends.bus, np.maximum(-scaled(site_w[network.bus_count :][ends.converter], ends.ratio), 0))
     return demand_w[: network.bus_count]

@@ -18,7 +18,6 @@ _TEXT, _WHOLE, _REAL, _FLAG = pa.string(), pa.int64(), pa.float64(), pa.bool_()
 _MONEY, _ENERGY, _PRICE = "money", "MWh", "money/MWh"
 LMP_PREFIX, PROFIT_PREFIX = "lmp_weighted_", "profit_"
 _MEAN_PREFIX = "lmp_mean_"
-_COSTS = ("production_cost", "flexed_cost")
 _POWERS = ("demand_mw", "curtailed_mw", "flexed_mw", "shed_mw", "charged_mw", "discharged_mw")
 
 COMBINATION = Column(
@@ -38,18 +37,18 @@ FIGURES = (
         "worst_gap", _REAL, "", "largest relative difference between an interval's objective and its central_objective"
     ),
     Column("production_cost", _REAL, _MONEY, "cost of the energy that units produced, without penalties"),
-    Column("profit", _REAL, _MONEY, "revenue of all units at the LMPs of their buses, less their true cost"),
+    Column("profit", _REAL, _MONEY, "revenue of all units under the pricing rule, less their true cost"),
     Column("flexed_cost", _REAL, _MONEY, "value of the demand that customers gave up because of high prices"),
     Column("stored_value", _REAL, _MONEY, "value of the energy in stores at the end, less its value at the start"),
     Column(
         "net_cost",
         _REAL,
         _MONEY,
-        "production_cost + flexed_cost - stored_value. Use it to compare variants with different stores",
+        "production_cost + flexed_cost - stored_value - withdrawal_value. Use it to compare variants",
     ),
     Column("foresight_cost", _REAL, _MONEY, "lowest possible net_cost, if all intervals were known in advance"),
     Column("foresight_shed_mwh", _REAL, _ENERGY, "demand that would be shed if all intervals were known in advance"),
-    Column("demand_mwh", _REAL, _ENERGY, "demand of loads before any of it is given up or shed"),
+    Column("demand_mwh", _REAL, _ENERGY, "demand of loads before any is given up or shed, and what units withdrew"),
     Column("curtailed_mwh", _REAL, _ENERGY, "energy that units offered at no cost and that was not used"),
     Column("flexed_mwh", _REAL, _ENERGY, "demand that customers gave up because of high prices"),
     Column("shed_mwh", _REAL, _ENERGY, "demand that was not served"),
@@ -72,6 +71,14 @@ FIGURES = (
         "switching_cost", _REAL, _MONEY, "cost of starts and stops. It is part of all costs, objectives and profits"
     ),
     Column("side_payments", _REAL, _MONEY, "payments that keep committed units from a loss. They are part of profits"),
+    Column("withdrawal_value", _REAL, _MONEY, "what units bid for the energy that they withdrew, such as exports"),
+    Column("overload_mwh", _REAL, _ENERGY, "energy by which flows exceeded their limits"),
+    Column("consumer_payments", _REAL, _MONEY, "what loads paid under the pricing rule"),
+    Column("store_profits", _REAL, _MONEY, "profit of all stores, including stored_value"),
+    Column("operator_surplus", _REAL, _MONEY, "what all resources paid, less what they received"),
+    Column("extra_payments", _REAL, _MONEY, "payments beyond price times energy: redispatch and side payments"),
+    Column("redispatch_mwh", _REAL, _ENERGY, "energy that the operator ordered after the market, up and down"),
+    Column("warnings", _TEXT, "", "what the market left out, approximated or overloaded, a line for each; or null"),
 )
 ERROR = Column("error", _TEXT, "", "reason why the combination failed; null if it succeeded")
 LMP = Column(f"{LMP_PREFIX}<region>", _REAL, _PRICE, "demand-weighted average LMP of the region over all intervals")
@@ -83,28 +90,22 @@ def row_of(day: MarketDay) -> dict[str, JsonValue]:
     """Return the results of a combination by column."""
     all_of = day.intervals
     energy = {f"{name}h": sum(getattr(one.operation, name) * one.hours for one in all_of) for name in _POWERS}
-    production, flexed = (sum(getattr(one.operation, name) * one.hours for one in all_of) for name in _COSTS)
     paid = {
         region: [PricedDemand(one.prices[region].lmp, one.prices[region].demand * one.hours) for one in all_of]
         for region in all_of[0].prices
     }
     means = {region: _mean([one.mean_prices[region] for one in all_of]) for region in all_of[0].mean_prices}
     switching = sum(one.switching_cost for one in day.accounts)
-    production += switching
     profits = {unit: sum(one.profits[unit] * one.hours for one in all_of) for unit in all_of[0].profits}
-    for account in day.accounts:
-        profits[account.unit] += account.side_payment - account.switching_cost
     side_payments = sum(one.side_payment for one in day.accounts)
     return {
         "intervals_run": len(all_of),
         "objective": sum(one.objective * one.hours for one in all_of) + switching,
         "central_objective": sum(one.central * one.hours for one in all_of) + switching,
         "worst_gap": max(one.gap for one in all_of),
-        "production_cost": production,
-        "profit": sum(one.profit * one.hours for one in all_of) + side_payments - switching,
-        "flexed_cost": flexed,
-        "stored_value": day.stored_value,
-        "net_cost": production + flexed - day.stored_value,
+        **{one.name: day.totals[one.name] for one in FIGURES if one.name in day.totals},
+        "profit": sum(profits.values()),
+        "warnings": "\n".join(day.warnings) or None,
         "foresight_cost": None if day.foresight is None else day.foresight.cost + switching,
         "foresight_shed_mwh": None if day.foresight is None else day.foresight.shed_mwh,
         **energy,

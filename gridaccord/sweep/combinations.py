@@ -17,36 +17,22 @@ from dataclasses import dataclass
 from itertools import product
 from math import prod
 from pathlib import Path
-from typing import Annotated, Any
+from typing import Annotated, Any, Protocol
 
 from pydantic import Field, JsonValue, ValidationError
 
 from coordinator.node.setup.errors import ConfigurationError
 from coordinator.node.setup.home import Strict, read_settings
 from coordinator.node.setup.setting_errors import explain
-from gridaccord.scenario.packing import class_path, plain
-from gridaccord.scenario.scenario import STORE_KEYS, Scenario, read_scenario, resolved_paths
+from gridaccord.scenario.packing import class_path, packed, plain
+from gridaccord.scenario.scenario import DEFAULT_WINDOW_PER_MWH, MARKET_KEYS, Scenario, read_scenario, resolved_paths
+from gridaccord.simulation.pricing import PricingRule, pricing_rule, rule_name
 from gridaccord.sweep.exchange import ExchangeKind
 from gridaccord_base.identities import counted_settings
 
 COMBINATIONS_MAX = 100_000
-_STUDY, _CLASS = "study", ".class"
-_MARKET = (
-    "case",
-    "load_profile",
-    "regions",
-    "security",
-    "losses",
-    "commitment",
-    "intervals",
-    *STORE_KEYS,
-    "strategies",
-    "households",
-    "events",
-    "devices.flexible_share",
-    "market.round_limit",
-)
-"""A sweep can vary only the seed and these keys of a scenario. The other keys do not change the market."""
+_STUDY, _CLASS, _PRICING = "study", ".class", "pricing"
+_MARKET = tuple(key for key in MARKET_KEYS if key != "seed")
 _ELSEWHERE = ("name", "cluster")
 """These keys of a scenario cannot affect the results, so `Combination.identity` leaves them out."""
 Values = Annotated[tuple[JsonValue, ...], Field(min_length=1)]
@@ -59,8 +45,8 @@ class Study(Strict):
     """Factor for the ratings of all tie-lines."""
     exchange: ExchangeKind = ExchangeKind.COUPLED
     """Trade between regions. `coupled`: the regions are coupled. `none`: each region clears its own market."""
-    window_per_mwh: Annotated[float, Field(ge=0, le=1e6)] = 3.0
-    """At first, regions publish only the offers whose price per MWh differs from the last LMP by at most this much."""
+    window_per_mwh: Annotated[float, Field(ge=0, le=1e6)] = DEFAULT_WINDOW_PER_MWH
+    """Any value but the default replaces the scenario's `market.window_per_mwh`."""
     foresight: bool = True
     """Also compute `foresight_cost`, the lowest possible cost if all intervals were known in advance.
 
@@ -87,6 +73,8 @@ class Combination:
     parameters: Mapping[str, JsonValue]
     scenario: Scenario
     study: Study
+    rule: PricingRule | None = None
+    """A program's own pricing rule, which replaces that of the scenario."""
 
     @property
     def identity(self) -> dict[str, JsonValue]:
@@ -94,7 +82,12 @@ class Combination:
         scenario = self.scenario.identity
         for key in _ELSEWHERE:
             del scenario[key]
-        return scenario | {_STUDY: counted_settings(self.study)}
+        return scenario | {_STUDY: counted_settings(self.study)} | self.rule_identity
+
+    @property
+    def rule_identity(self) -> dict[str, JsonValue]:
+        code = self.rule and packed({"class": self.rule})["code"]
+        return {_PRICING: hashlib.sha256(code.encode()).hexdigest()} if code else {}
 
 
 @dataclass(frozen=True, slots=True)
@@ -119,9 +112,13 @@ def read_sweep(path: Path) -> Sweep:
     return make_sweep(given.name, scenario, given.parameters, given.seeds, base=path.parent)
 
 
+class _HasScenario(Protocol):
+    scenario: Scenario
+
+
 def make_sweep(
     name: str,
-    scenario: Scenario,
+    scenario: Scenario | _HasScenario,
     parameters: Mapping[str, Iterable[Any]],
     seeds: Iterable[int] | None = None,
     *,
@@ -129,9 +126,10 @@ def make_sweep(
 ) -> Sweep:
     """Return a sweep with every combination of the values and seeds. Paths in values are relative to `base`.
 
-    Values may be NumPy arrays or ranges. The `class` of a strategy or store may be a class or object of the program.
-    Raises ConfigurationError, which names the wrong key.
+    `scenario` may also be a `Study`. Values may be NumPy arrays or ranges. The `class` of a strategy or store may be a
+    class or object of the program, and `pricing` may be any rule. Raises ConfigurationError, which names the wrong key.
     """
+    scenario = scenario if isinstance(scenario, Scenario) else scenario.scenario
     for key in parameters:
         _check_key(key, scenario)
     axes = [_values(*one) for one in (*parameters.items(), ("seeds", (scenario.seed,) if seeds is None else seeds))]
@@ -141,7 +139,7 @@ def make_sweep(
     for *values, seed in product(*axes):
         given = dict(zip(parameters, values, strict=True))
         made.append(_combination(scenario, {**given, "seed": seed}, base))
-    if len({f"{one.scenario!r} {one.study!r}" for one in made}) != len(made):
+    if len({f"{one.scenario!r} {one.study!r} {one.rule_identity}" for one in made}) != len(made):
         raise ConfigurationError(f"sweep {name}: a combination occurs twice; give each value once")
     return Sweep(name, tuple(parameters), tuple(made))
 
@@ -165,6 +163,8 @@ def _labelled(value: Any) -> JsonValue:
 def _check_key(key: str, scenario: Scenario) -> None:
     if key == "seed":
         raise ConfigurationError("sweep: seed: give seeds under the key `seeds`, not under `parameters`")
+    if key == "plan" and scenario.held_case:
+        raise ConfigurationError("sweep: plan: the case in memory has been read already; make a study for each value")
     if key.startswith(f"{_STUDY}."):
         return
     if any(key == known or key.startswith(f"{known}.") for known in _MARKET):
@@ -180,18 +180,21 @@ def _check_key(key: str, scenario: Scenario) -> None:
 
 def _combination(scenario: Scenario, given: Mapping[str, Any], base: Path) -> Combination:
     document = scenario.model_dump(mode="json") | {_STUDY: Study().model_dump(mode="json")}
+    rule = pricing_rule(given[_PRICING]) if callable(given.get(_PRICING)) else None
     for key, value in given.items():
-        _put(document, key, value)
+        _put(document, key, scenario.pricing if rule and key == _PRICING else value)
         if key.endswith(_CLASS) and str(value).startswith("__main__:"):
             _put(document, key.removesuffix(_CLASS) + ".code", None)
     study, point = document.pop(_STUDY), {key: _labelled(value) for key, value in given.items()}
+    point |= {_PRICING: rule_name(rule)} if rule else {}
     try:
         made = Combination(point, Scenario.model_validate(document), Study.model_validate(study))
     except ValidationError as error:
         of_study = error.title == Study.__name__
         problem = f"{_STUDY}.{explain(error, Study, study)}" if of_study else explain(error, Scenario, document)
         raise ConfigurationError(f"sweep: {problem} (with {_shown(point)})") from None
-    return Combination(point, resolved_paths(made.scenario, base, point.keys()), made.study)
+    found = resolved_paths(made.scenario, base, point.keys()).holding(None if "case" in given else scenario)
+    return Combination(point, found, made.study, rule)
 
 
 def _put(document: JsonValue, key: str, value: JsonValue) -> None:

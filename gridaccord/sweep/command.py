@@ -12,9 +12,6 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from gridaccord.study.day_ahead import COMMITTED
-from gridaccord.study.summary import RELAXED_COMMITMENT
-
 if TYPE_CHECKING:
     from gridaccord.sweep.combinations import Sweep
     from gridaccord.sweep.sweeping import Finished
@@ -45,6 +42,7 @@ def sweep(
     """Run the market of a scenario for every combination of parameters and seeds, and write one table of results."""
     if resume and output is None:
         raise typer.BadParameter("--resume needs --output, the folder of the sweep to continue")
+    from gridaccord.study.study import commitment_notes
     from gridaccord.sweep import sweeping
     from gridaccord.sweep.combinations import read_sweep
 
@@ -61,14 +59,13 @@ def sweep(
     except KeyboardInterrupt:
         typer.echo(f"interrupted; continue with: gridaccord sweep {file} --resume -o {folder}", err=True)
         raise typer.Exit(_INTERRUPTED) from None
-    notes = {COMMITTED if one.scenario.commitment else RELAXED_COMMITMENT for one in plan.combinations}
     summary = {
         "sweep": plan.name,
         "combinations": len(plan.combinations),
         "kept": progress.kept,
         "failed": progress.failed,
         "worst_coupled_gap": progress.worst_gap,
-        "commitment": "; ".join(sorted(notes)),
+        "commitment": commitment_notes(one.scenario for one in plan.combinations),
         "seconds": round(time.monotonic() - started, 1),
         "columns": table.column_names,
         "table": str(folder / "results.parquet"),

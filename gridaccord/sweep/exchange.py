@@ -1,18 +1,21 @@
-"""Clears one interval of all regions: coupled, or each region separately without any exchange over tie-lines."""
+"""The trade between regions: over tie-lines with other ratings, or none at all."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from dataclasses import dataclass
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
 from enum import StrEnum
 from typing import Protocol
 
 from coordinator.interval.statements.topics import Interval
-from coordinator.market.alone import clear_alone
 from coordinator.market.clearing import Clearing
+from coordinator.market.direct.alone import clear_alone
 from coordinator.market.offers import StepTable
-from gridaccord.study.market import RegionalMarket
+from gridaccord.scenario.horizon import switches_between_regions
+from gridaccord.simulation.market import RegionalMarket
 from topology.dc import DcNetwork
+from topology.grid import Grid, Ratings
+from topology.varying import varied_grid
 
 
 class ExchangeKind(StrEnum):
@@ -22,6 +25,26 @@ class ExchangeKind(StrEnum):
     """The regions are coupled, which gives the optimum of the whole grid."""
     NONE = "none"
     """No trade: each region clears its own market."""
+
+
+def scaled_ties(grid: Grid, region_of_site: Mapping[str, str], scale: float) -> Grid:
+    """Return the grid with the ratings of tie-lines multiplied by `scale`. Unlimited ratings stay unlimited."""
+
+    def scaled(ratings: Ratings) -> Ratings:
+        return Ratings(*(None if rating is None else rating * scale for rating in ratings))
+
+    branches = (
+        replace(one, ratings=scaled(one.ratings), reverse=one.reverse and scaled(one.reverse))
+        if region_of_site[one.from_bus] != region_of_site[one.to_bus]
+        else one
+        for one in grid.branches
+    )
+    return replace(grid, branches=tuple(branches))
+
+
+def without_ties(grid: Grid, region_of_site: Mapping[str, str]) -> Grid:
+    """Return the grid with all lines and links between regions out of service."""
+    return varied_grid(grid, dict.fromkeys(switches_between_regions(grid, region_of_site), 0.0))
 
 
 @dataclass(frozen=True, slots=True)

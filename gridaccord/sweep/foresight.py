@@ -18,17 +18,16 @@ from dataclasses import dataclass
 import numpy as np
 import scipy.sparse as sp
 
-from actors.fleet.plan import MILLION, PER_MILLE, PlannedStore
-from actors.fleet.production import stored_price
+from actors.fleet.plan import LOAD, MILLION, PER_MILLE, PlannedStore
+from actors.fleet.production import profit, stored_price
 from coordinator.interval.chain.region_records import Resource
-from coordinator.interval.party.dispatch import offered
-from coordinator.market.central import MAXIMUM_ROUNDS, UNSETTLED, NeededRows, angle_program
+from coordinator.interval.statements.schedules import Curve
+from coordinator.market.central import MAXIMUM_ROUNDS, UNSETTLED, NeededRows
 from coordinator.market.clearing import Problem
-from coordinator.market.coupling.session import combined_table
 from coordinator.market.errors import SolverError
 from coordinator.market.flowgate_program import POWER_UNIT_W
 from coordinator.market.linear_program import LinearProgram, ProgramArrays, Solution
-from coordinator.market.offers import MICRO, MarketRules, StepKind
+from coordinator.market.offers import MICRO, MarketRules, StepKind, build_book, tabulate
 from gridaccord.scenario.market import ScenarioMarket
 from topology.arrays import FloatArray
 from topology.regions import RegionCut
@@ -45,8 +44,8 @@ _MW = POWER_UNIT_W / W_PER_MW
 class Foresight:
     """The optimum over all intervals, in money and MWh.
 
-    `cost` = production cost + value of the demand that customers gave up - value of the energy added to stores. It
-    includes no penalty for unserved demand.
+    `cost` = production cost + value of the demand that customers gave up - value of the energy added to stores -
+    value of the energy that units withdrew. It includes no penalty for unserved demand.
     """
 
     cost: float
@@ -88,9 +87,7 @@ def foresight(
             stop = reached.number + length
         else:
             stop = max(stop, 2 * boundaries.pop().number - boundaries[-1].number)
-    last, offering = boundaries[-1], [one for plan in market.plans.values() for one in plan.resources]
-    curves = (pair for one in offering for pair in zip(horizon.weights_h, one.curves, strict=True))
-    fixed = sum(hours * curve.fixed_cost_micro_per_h for hours, curve in curves if curve.fixed_w >= 0) / MICRO
+    last, fixed = boundaries[-1], sum(horizon.fixed_cost.values())
     return Foresight(fixed + last.cost - float((last.stored - first.stored) @ horizon.worth) * _MW, last.shed_mwh)
 
 
@@ -105,11 +102,12 @@ class _Horizon:
         resources: Mapping[str, Resource],
         prices_micro_per_mwh: Mapping[str, Sequence[int]],
     ) -> None:
-        self._market, self._rules, self._resources = market, rules, resources
+        self._market, self._rules = market, rules
+        self.fixed_cost: dict[int, float] = {}
         self.length_h = market.intervals[0].duration_s / SECONDS_PER_HOUR
         self.weights_h = [one.hours for one in market.intervals]
         self._cuts = [cut] * len(self.weights_h) if isinstance(cut, RegionCut) else cut
-        self.stores = stores = [store for plan in market.plans.values() for store in plan.stores]
+        self.stores = stores = [site.store for site in market.parameters.stores]
         position = {bus: place for place, bus in enumerate(self._cuts[0].network.bus_ids)}
         self._buses = [position[resources[store.name].bus] for store in stores]
         self._kept = np.array([store.kept_ppm for store in stores]) / MILLION
@@ -125,7 +123,7 @@ class _Horizon:
         count, total = len(self.stores), len(self.weights_h)
         end = min(total, 2 * stop - first.number if count else stop)
         numbers = range(first.number, end)
-        problems = [_problem(self._market, self._cuts[at], self._rules, self._resources, at) for at in numbers]
+        problems = [*map(self._problem, numbers)]
         blocks, solution = self._solved(first, problems)
         length = len(numbers) if end == total else stop - first.number
         widths = [len(block.cost) for block in blocks]
@@ -146,11 +144,19 @@ class _Horizon:
             shed_mwh += hours * float(accepted_mw[steps.kind == StepKind.SHED].sum())
         return _Boundary(first.number + length, own[-1, 4].copy(), value_per_mwh, cost, shed_mwh)
 
+    def _problem(self, number: int) -> Problem:
+        """Return the problem of an interval without stores, and note its cost if no step is accepted."""
+        offers = self._market.offers(number)
+        lowest = ((Curve.of(one), one.fixed_w) for one in offers if not one.id.startswith(LOAD))
+        self.fixed_cost[number] = -self.weights_h[number] * sum(profit(*one, 0.0) for one in lowest)
+        book = build_book(offers, {}, self._market.case.grid.site_position, self._rules)
+        return Problem(self._cuts[number].network, tabulate(book, self._rules).steps, self._rules)
+
     def _solved(self, first: _Boundary, problems: Sequence[Problem]) -> tuple[list[ProgramArrays], Solution]:
         """Solve until every interval is secure and produces its losses. Return their programs, and the solution."""
         needed = [NeededRows(problem) for problem in problems]
         for _ in range(MAXIMUM_ROUNDS):
-            blocks = [angle_program(one.problem, elastic=True, outages=one.outages) for one in needed]
+            blocks = [one.program(elastic=True) for one in needed]
             program = self._joined(first, blocks, self.worth, first.stored, first.stored)
             solution = LinearProgram(*program, algorithm="ipm").solve()
             parts = np.split(solution.columns, np.cumsum([len(block.cost) for block in blocks]))
@@ -214,17 +220,6 @@ class _Horizon:
             column_lower=np.concatenate([*(block.column_lower for block in blocks), _by_column(least, length), low]),
             column_upper=np.concatenate([*(block.column_upper for block in blocks), _by_column(most, length), high]),
         )
-
-
-def _problem(
-    market: ScenarioMarket, cut: RegionCut, rules: MarketRules, resources: Mapping[str, Resource], place: int
-) -> Problem:
-    """Return the clearing problem of an interval, with all offers except those of stores."""
-    tables = []
-    for region in cut.regions:
-        curves = {one.name: one.curves[place] for one in market.plans[region.name].resources}
-        tables.append(offered(curves, resources, region.network, rules).table.steps)
-    return Problem(cut.network, combined_table(cut, tables), rules)
 
 
 def _fuel_per_mwh(stores: Sequence[PlannedStore]) -> list[float]:

@@ -11,7 +11,7 @@ import re
 import warnings
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
@@ -23,6 +23,7 @@ from ray.exceptions import RayError, RayTaskError
 from actors.cluster.connection import alive_nodes, connected
 from actors.cluster.sources import library_versions
 from actors.fleet.errors import FleetError
+from coordinator.commitment.model import CommitmentError
 from coordinator.market.errors import CertificateError, OfferError, RoundLimitError, SolverError
 from coordinator.node.setup.errors import ConfigurationError, ServiceError
 from gridaccord.runner.locking import locked_folder
@@ -30,7 +31,6 @@ from gridaccord.sweep.columns import row_of, table_of
 from gridaccord.sweep.combinations import Combination, Sweep
 from gridaccord.sweep.market_day import run_day
 from gridaccord.sweep.sweep_folder import SweepFolder
-from topology.case_files import read_case
 from topology.errors import GridError
 from topology.grid import Case
 
@@ -42,6 +42,7 @@ _FAILURES = (
     SolverError,
     CertificateError,
     RoundLimitError,
+    CommitmentError,
 )
 """These errors affect only the combination that raised them. The other combinations continue."""
 _TRIES = 3
@@ -52,7 +53,7 @@ Row = dict[str, JsonValue]
 
 
 class SweepWarning(UserWarning):
-    """Some combinations of a sweep have no results."""
+    """Some combinations of a sweep have no results, or results with a warning."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,7 +70,7 @@ def run_combination(combination: Combination, case: Case) -> Row:
     """Run a combination and return its row of results. Apart from `seconds`, every run gives the same row."""
     given: Row = {**combination.parameters}
     try:
-        return {**given, **row_of(run_day(combination.scenario, combination.study, case))}
+        return {**given, **row_of(run_day(combination.scenario, combination.study, case, combination.rule))}
     except _FAILURES as error:
         return {**given, "error": " ".join(str(error).split())}
 
@@ -100,13 +101,16 @@ def sweep(
     RAY_ADDRESS, or else `local`.
 
     `listener` is called with each finished combination. `notice` is called with a message when a worker crashes,
-    when saved results are out of date, and for each warning about a case.
+    when saved results are out of date, and for each warning of a combination.
 
-    Issues a SweepWarning if any combination fails.
+    Issues a SweepWarning if any combination fails or has warnings.
     Raises FileExistsError, ConfigurationError, ServiceError, GridError, ConnectionError.
     """
     with locked_folder(folder, create=True):
         table = _sweep(plan, SweepFolder(folder), address, resume, listener, notice)
+    for text in dict.fromkeys("\n".join(table.column("warnings").drop_null().to_pylist()).splitlines()):
+        notice(f"warning: {text}")
+        warnings.warn(f"sweep {plan.name}: {text}", SweepWarning, stacklevel=2)
     if errors := table.column("error").drop_null().to_pylist():
         failed = f"{len(errors)} of {len(table)} combinations failed; see the column `error`"
         warnings.warn(f"sweep {plan.name}: {failed}. The first error is: {errors[0]}", SweepWarning, stacklevel=2)
@@ -152,7 +156,7 @@ class _Tasks:
     def __init__(self, combinations: Mapping[int, Combination], notice: Callable[[str], None]) -> None:
         self._combinations = combinations
         self._notice = notice
-        self._cases: dict[Path, Any] = {}
+        self._cases: dict[tuple[Path, bool], Any] = {}
         self._crashes: Counter[int] = Counter()
         self._running = {self._begin(number): number for number in combinations}
 
@@ -172,15 +176,12 @@ class _Tasks:
 
     def _begin(self, number: int) -> Any:
         combination = self._combinations[number]
-        path = combination.scenario.case
-        if path not in self._cases:
-            case = read_case(path)
-            for warning in case.warnings:
-                self._notice(f"warning: {path.name}: {warning}")
-            self._cases[path] = ray.put(case)
+        scenario = combination.scenario
+        if (key := (scenario.case, scenario.plan)) not in self._cases:
+            self._cases[key] = ray.put(scenario.read_case())
         # Turn off Ray's retries. They are silent, and they never end if the worker keeps running out of memory.
         task = ray.remote(run_on_worker).options(num_cpus=1, max_retries=0, name=f"combination {number}")
-        return task.remote(combination, self._cases[path], library_versions())
+        return task.remote(replace(combination, scenario=scenario.holding(None)), self._cases[key], library_versions())
 
     def _row(self, number: int, reference: Any) -> Row | None:
         """Return the row of a task, or None if its worker crashed and the task must start again."""

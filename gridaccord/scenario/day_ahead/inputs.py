@@ -19,9 +19,9 @@ from coordinator.commitment.model import (
     Store,
     Unit,
 )
-from coordinator.market.costs import offer_from_cost
+from coordinator.market.costs import DEFAULT_SEGMENTS, offer_from_cost
 from coordinator.market.offers import MarketRules, Offer
-from gridaccord.scenario.cases import SECONDS_PER_HOUR, MarketInterval
+from gridaccord.scenario.cases import SECONDS_PER_HOUR, MarketInterval, is_committable
 from gridaccord.scenario.price_caps import within_limits
 from gridaccord.scenario.stores import CaseStore
 from topology.grid import ELECTRICITY, MINIMUM, RESERVE, Case, CostRow, Resource, StoreRow, UnitRules
@@ -75,15 +75,17 @@ def region_days(
     region_of_site: Mapping[str, str],
     offers: Sequence[Sequence[Offer]],
     rules: MarketRules,
+    segments: int | None = None,
 ) -> dict[str, RegionDay]:
     """Return each region's inputs for the intervals of one day. Units begin in the state that the case gives.
 
     `offers` has the expected offers of all units and loads in each interval, under the names of their resources. Those
-    of planned units are left out. Regions share the required reserve by their demand.
+    of planned units are left out. Regions share the required reserve by their demand. The quadratic cost of a
+    planned unit gets `segments` equal steps.
 
     Raises CommitmentError, OfferError.
     """
-    units = list(_units(case, intervals, rules))
+    units = list(_units(case, intervals, rules, segments or DEFAULT_SEGMENTS))
     stores = [(_store(row, intervals), row.bus) for row in case.stores]
     site_of = {unit.name: site for unit, site in units} | {store.name: site for store, site in stores}
     regions = list(dict.fromkeys(region_of_site.values()))
@@ -114,15 +116,20 @@ def region_days(
     }
 
 
-def _units(case: Case, intervals: Sequence[MarketInterval], market: MarketRules) -> Iterator[tuple[Unit, str]]:
+def _units(
+    case: Case, intervals: Sequence[MarketInterval], market: MarketRules, segments: int
+) -> Iterator[tuple[Unit, str]]:
     planned, hours = committed_units(case), intervals[0].duration_s / SECONDS_PER_HOUR
     outputs: dict[str, list[Output | None]] = {name: [] for name in planned}
+    ruled = {rules.id for rules in case.commitment.units}
     for interval in intervals:
         now = varied(case, interval.changes)
         cost_of = {cost.resource: cost for cost in now.costs}
         for unit in now.grid.resources:
             if unit.id in planned:
-                outputs[unit.id].append(_output(unit, cost_of.get(unit.id), planned[unit.id], interval, market))
+                may_stop = not planned[unit.id].must_run and (unit.id in ruled or is_committable(unit))
+                offer = _running(unit, cost_of.get(unit.id), interval, segments, may_stop=may_stop)
+                outputs[unit.id].append(None if offer is None else _output(offer, planned[unit.id], market))
     for unit in case.grid.resources:
         if unit.id in planned:
             own, rules = outputs[unit.id], planned[unit.id]
@@ -137,14 +144,20 @@ def _is_forced(unit: str, interval: MarketInterval) -> bool:
     return bool(interval.must_take_mw.get(unit) or interval.changes.get(("committed", unit)))
 
 
-def _output(
-    unit: Resource, cost: CostRow | None, rules: UnitRules, interval: MarketInterval, market: MarketRules
-) -> Output | None:
+def _running(
+    unit: Resource, cost: CostRow | None, interval: MarketInterval, segments: int, *, may_stop: bool
+) -> Offer | None:
+    """Return the offer of a unit while it runs, or None if it cannot run."""
     least_mw = interval.must_take_mw.get(unit.id) or interval.day_ahead.get((MINIMUM, unit.id), unit.min_mw)
     most_mw = min(unit.max_mw, interval.available_mw.get(unit.id, math.inf))
-    if is_off(unit.id, interval.changes) or (most_mw < least_mw and not _is_forced(unit.id, interval)):
+    is_short = most_mw < least_mw and not _is_forced(unit.id, interval)
+    if is_off(unit.id, interval.changes) or (is_short and (may_stop or most_mw <= 0)):
         return None
-    offer = offer_from_cost(replace(unit, min_mw=least_mw), cost, available_mw=most_mw)
+    unit = replace(unit, min_mw=most_mw if is_short else least_mw)
+    return offer_from_cost(unit, cost, segments=segments, available_mw=most_mw)
+
+
+def _output(offer: Offer, rules: UnitRules, market: MarketRules) -> Output:
     output = Output.of(within_limits(offer, market, may_cap=True))
     return replace(output, min_cost_micro_per_h=output.min_cost_micro_per_h + round(rules.standby_cost_per_h * MILLION))
 

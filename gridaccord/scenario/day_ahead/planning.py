@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
 from statistics import fmean
@@ -65,6 +65,10 @@ class PlannedDay:
             for unit, plan in zip(day.assets.units, self.stage.planned[region].plan.units, strict=True):
                 yield region, unit, plan
 
+    def is_cleared(self, results: Results) -> bool:
+        """Return whether the market has cleared all intervals of the day."""
+        return all(one.start_s in results for one in self.intervals)
+
     def accounts(self, results: Results) -> Iterator[Account]:
         """Yield the money of each planned unit, once the market has cleared the whole day."""
         duration_s = self.intervals[0].duration_s
@@ -86,6 +90,47 @@ class PlannedDay:
             yield f"in {day}, the plan misses demand, a limit or the reserve by up to {missing_w / MILLION:,.3f} MW"
         if not planned.is_settled:
             yield f"in {day}, limits or losses still changed after {MOST_REHEARSALS} rehearsals"
+
+
+class DayPlans(Mapping[int, Mapping[str, Offer]]):
+    """The offers that plans set, by the start of the interval. A day is planned when it is first needed."""
+
+    def __init__(self, days: Iterable[PlannedDay]) -> None:
+        self._days = iter(days)
+        self.reached: list[PlannedDay] = []
+        self._place_of: dict[int, tuple[PlannedDay, int]] = {}
+
+    def days(self) -> Iterator[PlannedDay]:
+        """Yield all days."""
+        number = 0
+        while number < len(self.reached) or self._reach():
+            yield self.reached[number]
+            number += 1
+
+    def place(self, start_s: int) -> tuple[PlannedDay, int]:
+        """Return the day of an interval, and its number in that day. Raises KeyError."""
+        while start_s not in self._place_of and self._reach():
+            pass
+        return self._place_of[start_s]
+
+    def _reach(self) -> bool:
+        if (day := next(self._days, None)) is not None:
+            self.reached.append(day)
+            self._place_of |= {one.start_s: (day, number) for number, one in enumerate(day.intervals)}
+        return day is not None
+
+    def __getitem__(self, start_s: int) -> Mapping[str, Offer]:
+        day, number = self.place(start_s)
+        return day.offers(number)
+
+    def __iter__(self) -> Iterator[int]:
+        return (one.start_s for day in self.days() for one in day.intervals)
+
+    def __len__(self) -> int:
+        return sum(1 for _ in self)
+
+    def __bool__(self) -> bool:
+        return any(self.days())
 
 
 def planned_days(

@@ -8,7 +8,7 @@ import pytest
 
 import gridaccord as ga
 from gridaccord.scenario.market import market_of
-from gridaccord.simulation.simulation import Setting
+from gridaccord.simulation.setting import Setting
 from gridaccord.sweep.columns import row_of
 from gridaccord.sweep.combinations import Study
 from gridaccord.sweep.market_day import run_day
@@ -50,7 +50,7 @@ STUDIES = {
 def test_offers_and_forecasts_are_those_of_a_run(name):
     study = STUDIES[name]()
     plans = market_of(study.scenario, study.case, on_chains=False).plans.values()
-    tables = Setting(study.scenario, study.case, ()).tables
+    tables = Setting(study.scenario, study.case, is_steered=True).tables
     assert tables.forecasts == {store: one for plan in plans for store, one in plan.forecast_micro_per_mwh.items()}
     for number in range(len(tables.market.intervals)):
         own = [curves[number] for curves in tables.curves.values()]

@@ -1,4 +1,4 @@
-"""The market of all regions in one process. Sweeps and the commands `clear` and `couple` use it."""
+"""The market of all regions in one process."""
 
 from __future__ import annotations
 
@@ -21,12 +21,11 @@ from coordinator.market.offers import MICRO, MarketRules, StepTable
 from coordinator.market.tree.layout import Tree
 from coordinator.market.tree.session import TreeSession
 from gridaccord.scenario.cases import price_seed
-from gridaccord.study import money
+from gridaccord.scenario.scenario import DEFAULT_WINDOW_PER_MWH
+from gridaccord.simulation import money
 from topology.grid import Grid
 from topology.regions import RegionCut
 from topology.varying import Values, of_network, varied_grid
-
-DEFAULT_WINDOW_PER_MWH = 3.0
 
 
 class RegionalMarket:

@@ -1,0 +1,107 @@
+"""The part of a simulation that never changes: the market of a scenario, its offers, and its resources."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Sequence
+from dataclasses import replace
+
+import numpy as np
+
+from actors.fleet.plan import LOAD, STORES
+from coordinator.market.offers import MICRO
+from coordinator.market.tree.layout import Tree, check_supported
+from coordinator.node.setup.errors import ConfigurationError
+from gridaccord.scenario.cases import MarketInterval
+from gridaccord.scenario.day_ahead.planning import DayPlans, PlannedDay
+from gridaccord.scenario.groups import tree_of
+from gridaccord.scenario.market import Reshape, ScenarioMarket, market_of
+from gridaccord.scenario.scenario import SETTLEMENT_KEYS, Scenario
+from gridaccord.simulation.offers import OfferTables
+from gridaccord.simulation.pricing import PricingRule, Zonal, pricing_rule
+from topology.errors import suggestion
+from topology.grid import Case
+
+
+class Setting:
+    """`resources` has the names that users know: a unit has its id.
+
+    Resources offer in `tables.market`, and `market` decides their dispatch. The two differ only under zonal pricing.
+    """
+
+    def __init__(
+        self,
+        scenario: Scenario,
+        case: Case,
+        strategic: Collection[str] = (),
+        groups: int | Tree | None = None,
+        *,
+        rule: PricingRule | None = None,
+        is_steered: bool = False,
+        intervals: Sequence[MarketInterval] = (),
+        reshapes: Iterable[Reshape] = (),
+    ) -> None:
+        """`strategic` names the units and stores that get a strategy besides those of the scenario.
+
+        `groups`, `rule` and `intervals` replace those of the scenario. A market `is_steered` if agents add mark-ups.
+        `reshapes` change its grid. Raises ConfigurationError, GridError, OfferError, FleetError.
+        """
+        self.scenario, self.groups = scenario, tree_of(scenario) if groups is None else groups
+        self.rule = rule or pricing_rule(scenario.pricing)
+        market = market_of(scenario, case, on_chains=False, with_plans=False, intervals=intervals)
+        market = replace(market, reshapes=tuple(reshapes))
+        if self.groups is not None:
+            check_supported(market.network_of(market.case.grid), commitment=scenario.commitment)
+        grid, stores = market.case.grid, [site.store for site in market.parameters.stores]
+        self.units = {unit.id: grid.resource_names[unit.id] for unit in grid.resources if unit.in_service}
+        self.bidding = self.units | {store.name: store.name for store in stores}
+        for unit in strategic:
+            if unit not in self.bidding:
+                problem = f"there is no unit in service or store {unit}{suggestion(unit, self.bidding)}"
+                raise ConfigurationError(f"strategies: {problem}")
+        planned = (*market.parameters.strategies, *(store.strategy for store in stores if store.strategy))
+        self.strategies = {one.unit: one for one in planned}
+        self._strategic = [*self.strategies, *strategic]
+        # Strategies, forecasts and plans see quadratic costs before any clearing has refined their steps.
+        if self._strategic or stores or is_steered or scenario.commitment:
+            market = market.focused()
+        self.plans = DayPlans(market.planned_days() if scenario.commitment else ())
+        self.market = first = market.with_plans(self.plans) if scenario.commitment else market
+        if isinstance(self.rule, Zonal):
+            first = replace(market, reshapes=(*market.reshapes, self.rule.grid))
+            first = first.with_plans(first.planned_days()) if scenario.commitment else first
+        self.tables = OfferTables(first, self._strategic)
+        self._name_resources(first)
+
+    def _name_resources(self, market: ScenarioMarket) -> None:
+        names, stores = self.tables.names, [site.store for site in market.parameters.stores]
+        taken = set(names)
+        ids = {name: unit for unit, name in self.units.items() if unit not in taken}
+        self.resources = tuple(ids.get(name, name) for name in names)
+        self.site = self.tables.site
+        self.is_unit = np.isin(names, list(self.units.values()))
+        self.is_store, self.is_load = (
+            np.array([one.startswith(kind) for one in names], bool) for kind in (STORES, LOAD)
+        )
+        self.bids_as_store = np.isin(names, [store.name for store in stores])
+        fuel = {store.name: store.fuel_micro_per_mwh or 0 for store in stores}
+        self.fuel_per_mwh = np.array([fuel.get(name, 0) / MICRO for name in names])
+
+    def __deepcopy__(self, memo: object) -> Setting:
+        return self
+
+    @property
+    def days(self) -> list[PlannedDay]:
+        """The day-ahead plans of all days."""
+        return list(self.plans.days())
+
+    @property
+    def warnings(self) -> tuple[str, ...]:
+        """What the simulation leaves out or approximates, and what the plans so far could not achieve."""
+        stepped = self.units if self.scenario.segments else self._strategic
+        keys = [key for key in SETTLEMENT_KEYS if getattr(self.scenario, key)]
+        return (
+            *self.market.notes,
+            *self.market.step_warnings(self.units[one] for one in stepped if one in self.units),
+            *(text for day in self.plans.reached for text in day.warnings),
+            *(f"`{key}` have no effect without chains; use `run`" for key in keys),
+        )

@@ -1,0 +1,237 @@
+"""No way in ignores a key. A new key fails here until it has a kind, and until each way in follows or refuses it."""
+
+import inspect
+from contextlib import nullcontext, suppress
+from dataclasses import replace
+
+import pytest
+
+import gridaccord as ga
+from gridaccord.api.studies import StudyWarning
+from gridaccord.runner.prepare import prepare
+from gridaccord.runner.run_folder import RunFolder
+from gridaccord.scenario import consortium
+from gridaccord.scenario.scenario import MARKET_KEYS, SETTLEMENT_KEYS, Devices, Market, Scenario
+from gridaccord.simulation import simulation
+from gridaccord.study import command, study
+from gridaccord.sweep.sweeping import run_combination
+from tests.gridaccord.simulation.support import Markup
+from tests.gridaccord.simulation.test_study import Boiler
+from tests.gridaccord.support import gridaccord, hour
+from topology.csv_folder import write_csv_folder
+from topology.grid import Branch, Bus, Case, CostRow, Grid, Ratings, Resource, SeriesRow, StoreRow
+from topology.pypsa.writing import write_pypsa
+
+MACHINERY = {
+    *("name", "clock", "interval_s", "organizations", "pace", "hub_pace", "epoch_length", "cluster"),
+    *("devices.meters", "devices.fleets", "devices.gateway_batches", "market.asset", "market.collateral"),
+    *("market.imbalance_spread_per_mwh", "market.step_s", "market.absent_s", "market.fallback", "market.suspects"),
+}
+"""These keys set up chains and meters. They do not change the dispatch and the prices of a run without faults."""
+AT = {"name": "new", "bus": "c"}
+HOMES = [{"name": "elm", "count": 1, "buses": ["c"], "flexible_share": 0.5}]
+EVENT = {"caller": "alpha", "households": "elm", "interval": 1, "premium_per_mwh": 900, "wanted_kw": 1}
+CHANGES = {
+    "case": ("undated", {}),
+    "load_profile": ({"start": hour(0), "factors": [0.5]}, {"case": "undated"}),
+    "ignore_series": (["marginal_cost"], {}),
+    "cap_offers": (True, {"case": "dear"}),
+    "regions": ("2", {}),
+    "seed": (1, {}),
+    "start": (hour(1), {}),
+    "intervals": (1, {}),
+    "convention": ("matpower", {}),
+    "security": ("n-1", {}),
+    "losses": (True, {}),
+    "commitment": (True, {}),
+    "minimums": ("kept", {}),
+    "segments": (3, {"case": "curved"}),
+    "plan": (True, {"case": "stored.nc"}),
+    "idle_stores": (True, {"case": "stored"}),
+    "groups": (2, {}),
+    "pricing": ("pay-as-bid", {}),
+    "batteries": ([AT | {"power_mw": 5, "energy_mwh": 9}], {}),
+    "vehicles": ([AT | {"power_mw": 5, "energy_mwh": 9, "used_mwh": 1, "arrives": 18, "leaves": 6}], {}),
+    "heat_pumps": (
+        [AT | {"power_mw": 5, "heat_capacity_mwh_per_k": 3, "heat_loss_mw_per_k": 0.2, "outside_c": [5]}],
+        {},
+    ),
+    "electrolysers": ([AT | {"power_mw": 5, "tank_mwh": 4, "delivery_mw": [2]}], {}),
+    "water_pumps": ([AT | {"power_mw": 5, "kwh_per_m3": 1, "reservoir_m3": 900, "drawn_m3_per_h": [800]}], {}),
+    "chp_plants": ([AT | {"power_mw": 5, "fuel_per_mwh": 9, "tank_mwh": 4, "drawn_mw": [2]}], {}),
+    "tanks": ([AT | {"capacity": 9, "rate": 5}], {}),
+    "own_stores": ([AT | {"class": Boiler}], {}),
+    "strategies": ([{"units": ["gas"], "class": Markup}], {}),
+    "households": (HOMES, {}),
+    "events": ([EVENT], {"households": HOMES}),
+    "devices.flexible_share": (0.3, {}),
+    "market.round_limit": (7, {}),
+    "market.window_per_mwh": (40, {}),
+}
+"""For each key of the market: a value, and the other keys with which it matters."""
+REFUSED_BY_RUNS = {"plan", "pricing", "market.window_per_mwh"}
+KEY_OF_OPTION = {
+    **{key: key for key in ("case", "regions", "convention", "segments", "seed", "plan", "security", "losses")},
+    **{"commitment": "commitment", "idle_stores": "idle_stores", "relax_minimum": "minimums", "group_size": "groups"},
+    **{"time": "start", "hours": "intervals", "asset": "market.asset"},
+    **{"window": "market.window_per_mwh", "round_limit": "market.round_limit"},
+}
+OF_OUTPUT = {"check", "prices", "dispatch", "flows", "as_json", "quiet", "output"}
+
+
+@pytest.fixture(scope="module")
+def cases(tmp_path_factory):
+    """A triangle of three areas, in which the line from the wind binds."""
+    buses = (Bus("a", area="x"), Bus("b", 10, area="y"), Bus("c", 80, area="z"))
+    lines = [
+        Branch(near + far, near, far, r, 0.1, ratings=Ratings(45))
+        for near, far, r in (("a", "b", 0.03), ("b", "c", 0), ("a", "c", 0))
+    ]
+    units = (Resource("wind", "a", 0, 100), Resource("gas", "c", 35, 100))
+    values = (("demand", "c", (50, 90)), ("marginal_cost", "wind", (10, 12)))
+    series = [SeriesRow(hour(number), element, name, own[number]) for element, name, own in values for number in (0, 1)]
+    wind = CostRow("wind", (0, 5))
+    usual = Case(Grid("three", 100, buses, (*lines,), units), (wind, CostRow("gas", (0, 50))), (*series,))
+    stored = replace(usual, stores=(StoreRow("lake", "c", 9, 5, 5, initial_mwh=4),))
+    folder = tmp_path_factory.mktemp("cases")
+    for name, case in {
+        "usual": usual,
+        "undated": replace(usual, series=()),
+        "dear": replace(usual, costs=(wind, CostRow("gas", (0, 9500)))),
+        "curved": replace(usual, costs=(CostRow("wind", (0, 5, 0.1)), usual.costs[1])),
+        "stored": stored,
+    }.items():
+        write_csv_folder(case, folder / name)
+    return folder, stored
+
+
+def test_each_key_has_one_kind():
+    sections = {"devices": Devices, "market": Market}
+    keys = [f"{name}.{key}" for name, model in sections.items() for key in model.model_fields]
+    keys += [key for key in Scenario.model_fields if key not in sections]
+    assert sorted(keys) == sorted([*MARKET_KEYS, *SETTLEMENT_KEYS, *MACHINERY])
+    assert CHANGES.keys() == set(MARKET_KEYS)
+
+
+def nested(keys):
+    found = {}
+    for key, value in keys.items():
+        section, _, inner = key.partition(".")
+        found[section] = found.get(section, {}) | {inner: value} if inner else value
+    return found
+
+
+def simulated(given, key, _):
+    # A direct clearing has neither regions nor rounds, and no ties between prices.
+    result = given.simulate(coupled=key in ("regions", "seed") or key.startswith("market."))
+    return result.dispatch.round(4).to_dict(), result.payments.round(4).to_dict()
+
+
+def swept(given, key, _):
+    value = given.scenario.model_dump(mode="json")
+    for part in key.split("."):
+        value = value[part]
+    seeds, parameters = ([value], {}) if key == "seed" else (None, {key: [value]})
+    (one,) = ga.make_sweep("keys", given, parameters | {"study.foresight": [False]}, seeds).combinations
+    row = run_combination(one, one.scenario.read_case())
+    assert "error" not in row, row["error"]
+    return {name: value for name, value in row.items() if name not in (key, "seconds")}
+
+
+def prepared(given, _, folder):
+    run = prepare(given.scenario, RunFolder(folder), resume=False)
+    return run.times, [plan.digest for part in run.parts for plan in part.fleets]
+
+
+@pytest.mark.filterwarnings("ignore::gridaccord.api.studies.StudyWarning")
+@pytest.mark.parametrize("way", [simulated, swept, prepared])
+@pytest.mark.parametrize("key", [pytest.param(key, marks=[pytest.mark.slow] * (key == "plan")) for key in CHANGES])
+def test_a_way_in_follows_a_key_or_refuses_it_by_name(key, way, cases, tmp_path, monkeypatch):
+    """A key counts if it changes the result, the coupling of the regions, or what the chains agree on."""
+    (folder, stored), (value, others), seen = cases, CHANGES[key], []
+    if key == "plan" and not (folder / "stored.nc").exists():
+        write_pypsa(stored, folder / "stored.nc")
+
+    def coupling(cut, market=simulation.RegionalMarket, **options):
+        seen.append((cut.interconnection.region_names, options))
+        return market(cut, **options)
+
+    def agreed(given, *_):
+        seen.append(given.model_dump(exclude={"organizations"}))
+
+    monkeypatch.setattr(simulation, "RegionalMarket", coupling)
+    monkeypatch.setattr(consortium, "create_consortium", agreed)
+
+    def outcome(keys, name, *, is_refused):
+        seen.clear()
+        given = nested({"devices.meters": 12} | keys)
+        given = ga.Study(folder / given.pop("case", "usual"), **given)
+        with pytest.raises(ga.GridAccordError, match=key) if is_refused and way is prepared else nullcontext():
+            seen.append(way(given, key, tmp_path / name))
+        return list(seen)
+
+    usual = outcome(others, "usual", is_refused=key == "cap_offers")
+    changed = outcome(others | {key: value}, "changed", is_refused=key in REFUSED_BY_RUNS)
+    assert changed != usual
+    assert key != "intervals" or outcome(others, "again", is_refused=False) == usual
+
+
+@pytest.mark.parametrize(
+    "keys",
+    [
+        {"faults": [{"kind": "silent", "interval": 1, "region": "x"}]},
+        {
+            "contracts": [
+                {
+                    "name": "fee",
+                    "payer": "alpha",
+                    "payee": "bravo",
+                    "resources": ["unit-gas"],
+                    "formula": "1",
+                    "begins": hour(0),
+                    "ends": hour(2),
+                }
+            ]
+        },
+        {"communities": [{"name": "club", "households": ["elm"], "price_per_mwh": 9}], "households": HOMES},
+    ],
+    ids=SETTLEMENT_KEYS,
+)
+def test_a_key_that_needs_chains_gets_a_warning(keys, cases):
+    given, text = ga.Study(cases[0] / "usual", **keys), f"`{next(iter(keys))}` have no effect"
+    for way in (given.simulate, given.environment):
+        with pytest.warns(StudyWarning, match=text):
+            way()
+    assert text in swept(given, "seed", None)["warnings"]
+
+
+class _ReachedError(Exception):
+    pass
+
+
+@pytest.mark.parametrize("name", ["clear", "couple"])
+def test_each_option_of_a_command_is_a_key_and_reaches_the_simulation(name, cases, monkeypatch):
+    options = inspect.signature(getattr(command, name)).parameters.keys() - OF_OUTPUT
+    assert options <= KEY_OF_OPTION.keys()
+    assert set(KEY_OF_OPTION.values()) <= {*MARKET_KEYS, "market.asset"}
+    texts = {"convention": "matpower", "security": "n-1", "time": hour(1), "asset": "USD", "hours": "1"}
+    flags = {"losses": "--losses", "commitment": "--commitment", "relax_minimum": "--keep-minimum"}
+    flags |= {"idle_stores": "--bidding-stores", "plan": "--no-plan"}
+    seen = []
+
+    def read(path, *, plan, reader=command.read_case):
+        seen.append({"plan": plan})
+        return reader(path, plan=plan)
+
+    def setting(scenario, _, intervals):
+        seen[-1] |= scenario.model_dump() | {f"market.{key}": value for key, value in scenario.market} | seen[-1]
+        seen[-1] |= {"start": intervals[0].time, "intervals": len(intervals)}
+        raise _ReachedError
+
+    monkeypatch.setattr(command, "read_case", read)
+    monkeypatch.setattr(study, "Setting", setting)
+    for option in (None, *sorted(options - {"case"})):
+        words = [flags[option]] if option in flags else [f"--{option}".replace("_", "-"), texts.get(option, "2")]
+        with suppress(_ReachedError):
+            gridaccord(name, cases[0] / "usual", *words if option else ())
+        assert option is None or seen[-1][KEY_OF_OPTION[option]] != seen[0][KEY_OF_OPTION[option]], option

@@ -1,0 +1,82 @@
+"""Random markets with random options get one answer from every way in, and it is that of a central program."""
+
+from statistics import fmean
+
+import numpy as np
+import pytest
+
+import gridaccord as ga
+from gridaccord.scenario.market import market_of
+from tests.gridaccord.ways_in import ways
+from tests.gridaccord.ways_in.markets import central, random_market
+from topology.csv_folder import write_csv_folder
+
+QUICK = range(24)
+WATTS = 1e-4
+"""Each way rounds to whole watts. This many MW cover all roundings of a market."""
+
+
+def assert_close(found, wanted, cost, price, energy=WATTS):
+    assert found.cost == pytest.approx(wanted.cost, abs=cost)
+    assert (found.shed_mwh, found.overload_mwh) == pytest.approx((wanted.shed_mwh, wanted.overload_mwh), abs=energy)
+    if found.prices is not None and price is not None:
+        assert np.array(found.prices) == pytest.approx(np.array(wanted.prices), abs=price, rel=1e-5)
+
+
+def checked_answer(market, folder):
+    """Return the answer of a study, once the central program has confirmed it."""
+    write_csv_folder(market.case, folder)
+    found, keys = ways.simulate(market, folder), market.keys
+    wanted = ways.Answer.of([central(market, number) for number in market.hours])
+    if "commitment" in keys:
+        # The regions search in turn, each to within 0.2 %. Prices depend on which units they then run.
+        assert_close(found, wanted, 0.01 * wanted.cost, None, 0.01)
+    elif "losses" in keys:
+        assert_close(found, wanted, 1e-3 * wanted.cost, 0.2, 0.01)
+    else:
+        # The central program cuts a quadratic cost into 600 steps.
+        assert_close(
+            found, wanted, *((5, 0.2, 0.01) if market.is_quadratic and "segments" not in keys else (0.01, 1e-4))
+        )
+    assert any("overloaded" in text for text in found.warnings) == (wanted.overload_mwh > WATTS)
+    return found
+
+
+def without(text, warnings):
+    return {one for one in warnings if text not in one}
+
+
+@pytest.mark.parametrize("seed", [*QUICK, *(pytest.param(one, marks=pytest.mark.slow) for one in range(24, 120))])
+def test_all_ways_in_memory_agree(seed, tmp_path):
+    market, folder = random_market(seed), tmp_path / "case"
+    wanted = checked_answer(market, folder)
+    # The rows for losses begin where the interval before has left them.
+    cost, price, energy = (1e-4 * wanted.cost, 0.2, 0.01) if "losses" in market.keys else (0.01, 1e-3, WATTS)
+    region_of = market_of(
+        (study := ga.Study(folder, **market.keys)).scenario, study.case, with_plans=False
+    ).region_of_site
+    by_region = [[name == region for name in region_of.values()] for region in set(region_of.values())]
+    for way in (ways.clear, ways.sweep, *[ways.couple] * bool(market.case.series)):
+        found = way(market, folder)
+        assert_close(found, wanted, cost, price, energy)
+        if way is ways.clear and len(market.hours) > 1:
+            assert {one[:30] for one in found.warnings} == {one[:30] for one in wanted.warnings}
+        else:
+            assert found.warnings == wanted.warnings
+        if way is ways.sweep:
+            mean = fmean(np.array(wanted.prices)[:, buses].mean() for buses in by_region)
+            assert found.mean_price == pytest.approx(mean, abs=price, rel=1e-5)
+
+
+@pytest.mark.parametrize("seed", [0, *(pytest.param(one, marks=pytest.mark.slow) for one in range(1, 8))])
+def test_a_run_agrees(seed, tmp_path):
+    market, folder = random_market(seed), tmp_path / "case"
+    wanted, found = checked_answer(market, folder), ways.run(market, folder)
+    if "security" in market.keys:
+        found.overload_mwh = wanted.overload_mwh
+    assert_close(found, wanted, *((1e-4 * wanted.cost, 0.2, 0.01) if "losses" in market.keys else (0.01, 1e-3)))
+    # A run names overloads in its verdict. Only chains limit the number of steps.
+    is_limited = market.is_quadratic and "segments" not in market.keys
+    assert (without("steps", found.warnings) if is_limited else found.warnings) == without(
+        "overloaded", wanted.warnings
+    )
