@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Mapping
 from contextlib import contextmanager
 
+from coordinator.economy.supply.books import SupplyBooks
 from coordinator.interval.chain.region import RegionIntervals, check_meter_name
 from coordinator.interval.chain.region.ceilings import MarketMeters
 from coordinator.interval.chain.region_records import Parameters, Resource
@@ -45,6 +46,11 @@ class RegionLedger:
         """Return the region's resources by name."""
         with open_view(self._path) as view:
             return RegionIntervals.of(view).resources()
+
+    def metered_by(self, operator: str) -> list[str]:
+        """Return the connections of suppliers' customers whose readings this participant delivers."""
+        with open_view(self._path) as view:
+            return [meter for meter, supply in SupplyBooks.of(view).supplies() if supply.operator == operator]
 
     def devices(self, names: Collection[str]) -> dict[str, Device]:
         """Look up devices by name, and return the ones that are registered."""

@@ -144,7 +144,8 @@ def import_file(
         warn(warning)
 
     async def work(own: OwnMeters) -> Imported:
-        series = by_device(found.series, naming, own.ledger.resources(), own.ledger.devices_of(own.organization), warn)
+        resources = {*own.ledger.resources(), *own.ledger.metered_by(own.organization)}
+        series = by_device(found.series, naming, resources, own.ledger.devices_of(own.organization), warn)
         if new_keys:
             await own.replace_lost_keys(series)
         choices = Choices(replace, with_estimates)

@@ -117,8 +117,8 @@ class Utility:
         schedule = Schedule(0, rows, tuple(Scheduled(name, 0, price) for name in self.books.unoffered(interval)))
         assert not self.block(self.chain.statement(Topic(interval, Step.SCHEDULE, ALONE), schedule.encode())).code
 
-    def state_bill(self, interval, version, rows):
-        message = Bill(self.chain.state.header.height, rows).encode()
+    def state_bill(self, interval, version, rows, flows=b""):
+        message = Bill(self.chain.state.header.height, rows, flows).encode()
         assert not self.block(self.chain.statement(Topic(interval, Step.METERED, 0, version), message)).code
 
     def settle(self, billing=None):
@@ -126,7 +126,7 @@ class Utility:
         made = 0
         for _ in range(self.step + 1):
             while due := (billing or self.billing).due(self.chain.state.view, int(time.time() * 1000)):
-                self.state_bill(due.interval, due.version, due.rows)
+                self.state_bill(due.interval, due.version, due.rows, due.flows)
                 made += 1
         return made
 
