@@ -16,6 +16,7 @@ from typing import Any
 from unittest.mock import patch
 
 import ray
+from ray._raylet import Config  # type: ignore[attr-defined]
 
 from actors.cluster.sources import source_archive
 from coordinator.node.setup.errors import ServiceError
@@ -77,8 +78,7 @@ def connect(address: str | None, own_cpus: int | None = None) -> None:
 def _demand_token() -> None:
     """Keep other users of this machine out of a new cluster. Only Ray 2.60 and later do so by default."""
     os.environ.setdefault("RAY_AUTH_MODE", "token")
-    # Ray has read the environment at its import.
-    ray._raylet.Config.initialize("")  # type: ignore[attr-defined]
+    Config.initialize("")  # Ray has read the environment at its import, and has no public way to read it again.
     with suppress(OSError):  # Ray leaves the token in this folder readable by all.
         (folder := Path.home() / ".ray").mkdir(exist_ok=True)
         folder.chmod(0o700)

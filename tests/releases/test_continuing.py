@@ -53,7 +53,7 @@ def test_a_sweep_computes_the_same_prices(each_release):
     combination = read_sweep(Path("inputs/sweep.yaml")).combinations[1]
     row = row_of(run_day(combination.scenario, combination.study, read_case(combination.scenario.case)))
     prices = {name: value for name, value in stored.items() if name.startswith("lmp_")}
-    assert len(prices) == (6 if "lmp_weighted" in prices else 3)
+    assert len(prices) == (6 if "lmp_mean" in prices and "lmp_weighted" in prices else 3)
     assert {name: row[name] for name in prices} == pytest.approx(prices)
 
 
