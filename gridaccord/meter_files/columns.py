@@ -12,6 +12,7 @@ from typing import NamedTuple
 import numpy as np
 
 from gridaccord.meter_files.series import Direction, Kind, MeterFormat
+from gridaccord.meter_files.units import without_unit
 from gridaccord.meter_files.words import (
     BESIDE_DIRECTION,
     BESIDE_QUALITY,
@@ -24,6 +25,7 @@ from gridaccord.meter_files.words import (
     NO_ENERGY,
     OBIS,
     QUALITY,
+    RATE_COLUMN,
     START,
     TIME,
     UNIT,
@@ -81,7 +83,7 @@ def with_preamble(table: Table) -> Table:
     stated = {
         name: cell
         for name, cell in zip(*rows[-2:], strict=False)
-        if cell and (METER.fullmatch(keyword(name)) or keyword(name) in UNIT or _is_direction(cell))
+        if cell and (METER.fullmatch(keyword(name)) or keyword(name) in UNIT | CHANNEL)
     }
     codes = np.tile(len(table.texts) + np.arange(len(stated), dtype=np.int32), (len(table), 1))
     texts = [*table.texts, *stated.values()]
@@ -154,7 +156,8 @@ def columns_of(table: Table, form: MeterFormat) -> Columns:
         quality = next(iter(qualities or marking), None)
     free = [place for place in free if place not in (unit, quality)]
     labelled = [place for place in called(CHANNEL) if table.keys[place] != "register" or is_text(place)]
-    labelled += [place for place in free if says(place, _is_direction) or says(place, _is_rate)]
+    labelled += [place for place in free if says(place, _is_direction)]
+    labelled += [place for place in called(RATE_COLUMN) if all(map(_is_rate, table.labels(place).texts))]
     channels = tuple(sorted(set(labelled)))
     others = [place for place in free if place not in channels]
     others = [place for place in others if not is_notes(table.names[place]) and not words[place] & NO_ENERGY]
@@ -203,8 +206,9 @@ def is_time_of_day(name: str) -> bool:
 
 def is_quantity(name: str) -> bool:
     """Return whether a column's name says what was measured, as opposed to which meter measured it."""
-    total = without_rate(name)
-    return words_of(total) <= VALUE or bool(OBIS.search(name)) or _is_rate(name)
+    # T1 may as well be the meter of a transformer.
+    total = name if re.fullmatch(r"(?i)t\d", without_unit(name)) else without_rate(name)
+    return words_of(total) <= VALUE or bool(OBIS.search(name)) or (not total and bool(name))
 
 
 def kind_in(name: str) -> Kind | None:

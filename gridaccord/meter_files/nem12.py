@@ -27,6 +27,7 @@ _DIRECTIONS: dict[str, Direction] = {"E": "withdrawn", "B": "injected"}
 _VISITED_DIRECTIONS: dict[str, Direction] = {"E": "withdrawn", "I": "injected"}
 _ACTUAL, _ESTIMATE, _NULL, _VARIABLE = "A", "E", "N", "V"
 _QUALITY = re.compile(r"[AEFNSV]\d*")
+_OTHER_UNIT = re.compile(r"[km]?(varh?|vah?|w|v|a)|pf")
 _SECONDS_PER_DAY = 86_400
 _VISIT_S, _RECENT_VISITS = 900, 500
 _ASK = "ask the sender for a complete file"
@@ -131,8 +132,8 @@ def _day(cells: Sequence[str], details: Sequence[str], line: int) -> _Day:
         raise CellError("a value is not a finite number", _ASK)
     start_s = int(datetime.fromisoformat(f"{cells[1]}T00+10").timestamp())
     qualities = np.array([quality[0] if cell else _NULL for cell in given])
-    bounds_s, energy_wh = start_s + 60 * minutes * np.arange(count + 1), values * WH_PER_UNIT.get(unit, np.nan)
-    direction = _DIRECTIONS.get(details[4][:1].upper())
+    bounds_s, direction = start_s + 60 * minutes * np.arange(count + 1), _DIRECTIONS.get(details[4][:1].upper())
+    energy_wh = values * (_wh_per(unit) if direction else WH_PER_UNIT.get(unit, np.nan))
     return _Day(line, bounds_s, energy_wh, qualities, _version(updated), direction, _suffixes(details[2]))
 
 
@@ -143,7 +144,7 @@ def _visit(cells: Sequence[str], line: int, visits_s: list[int]) -> _Day:
     if direction is None or not np.isfinite(quantity) or bounds_s[0] >= bounds_s[1]:
         raise CellError("the record needs a direction E or I, a quantity, and two times in their order", _ASK)
     # Some senders give injected energy a minus sign. The quantity is measured only if both registers were read.
-    energy_wh = (abs(quantity) if direction == "injected" else quantity) * WH_PER_UNIT.get(cells[19].lower(), np.nan)
+    energy_wh = (abs(quantity) if direction == "injected" else quantity) * _wh_per(cells[19].lower())
     qualities = np.array([_ACTUAL if cells[10][:1] == cells[15][:1] == _ACTUAL else _ESTIMATE])
     updated = _version("".join(cells[21:22]))
     return _Day(line, bounds_s, np.array([energy_wh]), qualities, updated, direction, _suffixes(cells[2]))
@@ -154,6 +155,13 @@ def _visit_s(text: str, visits_s: list[int]) -> int:
     read_s = int(datetime.fromisoformat(f"{text[:8]}T{text[8:] or '00'}+10").timestamp())
     visits_s.append(next((at_s for at_s in visits_s[-_RECENT_VISITS:] if abs(at_s - read_s) <= _VISIT_S), read_s))
     return visits_s[-1]
+
+
+def _wh_per(unit: str) -> float:
+    """Return the Wh of a unit, or NaN for AEMO's other units. An unknown unit might hide a part of the energy."""
+    if unit not in WH_PER_UNIT and not _OTHER_UNIT.fullmatch(unit):
+        raise CellError(f"{unit[:20]!r} is not a unit", _ASK)
+    return WH_PER_UNIT.get(unit, np.nan)
 
 
 def _version(updated: str) -> int:

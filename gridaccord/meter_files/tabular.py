@@ -39,7 +39,16 @@ from gridaccord.meter_files.series import (
     series_of,
 )
 from gridaccord.meter_files.units import unit_in, without_unit
-from gridaccord.meter_files.words import MEASURED, MEASURED_IN, MISSING, NO_USE, NOT_EXCHANGED, without_rate, words_of
+from gridaccord.meter_files.words import (
+    DIRECTION_CODES,
+    MEASURED,
+    MEASURED_IN,
+    MISSING,
+    NO_USE,
+    NOT_EXCHANGED,
+    without_rate,
+    words_of,
+)
 from topology.arrays import FloatArray
 from topology.errors import GridError
 from topology.series import SECONDS_PER_HOUR
@@ -136,7 +145,7 @@ class _Reader:
 
     def _direction(self, label: str, name: str) -> Direction | None:
         """Return the direction of a channel. If the rows have several labels, the column's name does not tell it."""
-        return direction_in(label if self._has_several_channels else name)
+        return DIRECTION_CODES.get(keyword(label)) or direction_in(label if self._has_several_channels else name)
 
     @cached_property
     def _has_several_channels(self) -> bool:
@@ -161,11 +170,10 @@ class _Reader:
         """Return the columns to read, and whether each of them is a meter."""
         table, others = self._table, self._columns.others
         places = [place for place in others if self._has_values(place)]
-        if any(direction_in(table.names[place]) for place in places):
-            unused = [place for place in places if words_of(table.names[place]) & NOT_EXCHANGED]
-            others, places = (tuple(one for one in others if one not in unused), sorted({*places} - {*unused}))
-            if unused:
-                self.warnings.append(counted("ignored columns", [table.names[place] for place in unused]))
+        unused = [place for place in places if words_of(table.names[place]) & NOT_EXCHANGED]
+        if unused and any(direction_in(table.names[place]) for place in places if place not in unused):
+            others, places = tuple(one for one in others if one not in unused), sorted({*places} - {*unused})
+            self.warnings.append(counted("ignored columns", [table.names[place] for place in unused]))
         chosen = [table.position(self._form.column)] if self._form.column else []
         names = [table.names[place] for place in (*chosen, *places)]
         is_wide = self._columns.meter is None and len(chosen) + len(others) > 1 and not any(map(is_quantity, names))

@@ -23,7 +23,8 @@ METER = re.compile(
     r"|(meter|device)_?serial_?(no|nr|number)|(entity|sensor)_?id|nmi|mpan|mprn|esiid|cups|zählpunkt|messlokation"
     r"|(code_)?ean(_code)?|(identifiant_)?prm|compteur"
 )
-CHANNEL = _set("direction channel register obis obis_code type richtung registre")
+CHANNEL = _set("direction channel register obis obis_code type richtung registre grandeur_métier grandeur_metier")
+RATE_COLUMN = _set("tariff rate tarif tarief tarifa period periodo band time_of_use tou")
 UNIT = _set("unit units uom einheit eenheid unité unite unidad enhet")
 
 QUALITY = _set("quality status estimated qualität kvalitet validatiestatus statut obtencion obtención estimado nature")
@@ -38,18 +39,21 @@ MEASURED_IN = {"nature": _set("r b"), "obtencion": _set("r"), "obtención": _set
 MISSING = frozenset({"", "-", "n/a", "na", "nan", "null", "unavailable", "unknown"})
 
 NO_ENERGY = _set("cost price duration voltage current temperature kvarh kvar kvah kva vraisemblance complémentaire")
-NOT_EXCHANGED = _set("generada autoconsumida max")
+NOT_EXCHANGED = _set("generada energiagenerada autoconsumida energiaautoconsumida max")
 """Columns that portals put beside the energy that was exchanged with the grid."""
 KINDS: dict[Kind, frozenset[str]] = {
     "register": _set("register total reading cumulative counter stand zählerstand zaehlerstand meterstand"),
-    "interval": _set("usage consumption interval delta verbrauch verbruik consommation consumo"),
+    "interval": _set("usage consumption interval delta verbrauch verbruik consommation consumo")
+    | _set("vertida energiavertida"),
 }
 DIRECTIONS: dict[Direction, frozenset[str]] = {
     "withdrawn": _set("withdrawn import imported usage consumption bezug verbrauch offtake afname verbruik")
-    | _set("prélèvement consommation cons consumo"),
+    | _set("prélèvement consommation consumo"),
     "injected": _set("injected export exported generation einspeisung injection injectie teruglevering")
-    | _set("production prod vertida"),
+    | _set("vertida energiavertida"),
 }
+DIRECTION_CODES: dict[str, Direction] = {"cons": "withdrawn", "prod": "injected", "production": "injected"}
+"""These count only as a whole cell of a `CHANNEL` column, because a factory's production withdraws energy."""
 BESIDE_DIRECTION = _set("surplus electric electricity grid")
 RATES = _set("day night peak offpeak shoulder low high normal t1 t2 t3 t4 ht nt tag nacht dag dal piek laag hoog")
 RATES |= _set("normaal jour nuit pleines creuses")

@@ -8,7 +8,7 @@ import pytest
 
 from coordinator.escrow.ledger.handlers import ESCROW_REGION
 from coordinator.escrow.protocol.types import NEUTRAL
-from coordinator.interval.chain.region import INTERVAL_REGION, OFFERS, Paid, RegionIntervals, recovery
+from coordinator.interval.chain.region import INTERVAL_REGION, OFFERS, Paid, RegionIntervals, bills, recovery
 from coordinator.interval.chain.region.recovery import RECOVERED_EVENT, RECOVERY
 from coordinator.interval.statements.schedules import (
     Bill,
@@ -24,6 +24,8 @@ from coordinator.ledger.machine.accounts import balance
 from coordinator.ledger.machine.handlers import CORE
 from coordinator.ledger.machine.invariants import check_books
 from gridaccord.cli.accounts.bills import _rows
+from gridaccord.results.checks.money import MoneyChecks
+from gridaccord.results.region_history import RegionHistory
 from protos.gridaccord.v1 import ledger_pb2 as pb
 from tests.coordinator.interval.interval_chain import CREDIT, IntervalChain
 from tests.coordinator.interval.test_interval_region import FIRST, PRICE, SECOND, UNIT, offer, region, state
@@ -211,3 +213,17 @@ def test_a_large_correction_is_returned_over_several_bills(monkeypatch: pytest.M
     assert town.balances()["neutral"] == 2 * MWH_EUR
     town.bill(3, 1, 0, 1)
     assert town.balances() == {"alice": 5 * MWH_EUR, "bob": -3 * MWH_EUR, "carol": -3 * MWH_EUR, "neutral": MWH_EUR}
+
+
+@pytest.mark.parametrize("fault", ["", "stale shares", "missing line"])
+def test_the_verification_follows_the_shares(monkeypatch: pytest.MonkeyPatch, fault: str) -> None:
+    if fault == "stale shares":
+        monkeypatch.setattr(bills, "follow_withdrawals", lambda *arguments: None)
+    town = Town(1, 0, surplus=900)
+    town.bill(0, 2, 0, 5)
+    town.bill(0, 2, 2, 5)
+    (hour,), view, checks = town.hours, town.chain.state.view, MoneyChecks(None)
+    deficits = {hour: MWH_EUR + 900 + (fault == "missing line")}
+    moved = {"deficits_micro": deficits, "loss_refunds_micro": {hour: 900}, "schedules": {hour: None}}
+    checks._shares(RegionHistory("A", view, RegionIntervals.of(view).parameters, {}, **moved))
+    assert checks.paid.passed == (not fault)

@@ -86,7 +86,7 @@ PORTALS = {
     "datadis": (
         "cups;fecha;hora;consumo_kWh;metodoObtencion;energiaVertida_kWh;energiaGenerada_kWh;energiaAutoconsumida_kWh\n"
         "ES01;2026/11/10;23:00;0,210;Real;0,050;0,150;0,100\nES01;2026/11/10;24:00;0,190;Estimada;0;0;0",
-        {"kind": "interval"},
+        {},
         {"withdrawn": (210, 190), "injected": (50, 0)},
     ),
     "two-headers": (ENEDIS, {"unit": "W", "stamp": "end"}, {"withdrawn": (600, 0)}),
@@ -154,6 +154,13 @@ def test_hours_that_end_at_24_when_the_clocks_change(read, day, hours):
 
 def test_the_connection_names_the_meter(read):
     assert {one.meter for one in read(FLUVIUS, time_zone="Europe/Brussels").series} == {"541400000000000007"}
+
+
+def test_names_of_sites_are_no_rates_or_directions(read):
+    assert [one.meter for one in read(hourly("time,T1 kWh,T2 kWh", "1,2"), kind="register").series] == ["T1", "T2"]
+    assert read(hourly("time,stage,production register kWh", "prod,1")).series[0].direction is None
+    with pytest.raises(GridError, match="differ in 'site'"):
+        read(hourly("time,site,register kWh", "T1,1") + hourly("", "T2,1"))
 
 
 def test_a_column_with_the_time_of_day_is_asked_for(read):

@@ -181,6 +181,7 @@ REFUSED = {
     "has no values": "time,total\n",
     "without the record 900": NEM12.replace("900", ""),
     "line 3: 48 values of 15 minutes": NEM12.replace("KWH,30", "KWH,15"),
+    "'kwhs' is not a unit": NEM12.replace("KWH", "KWHS"),
     "records 400": NEM12.replace(",A,", ",V,"),
     "a record '250' cannot stand here": NEM12.replace("900", "250,QX00000001\n900"),
     "not a valid Green Button file": GREEN_BUTTON[:-9],

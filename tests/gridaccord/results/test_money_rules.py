@@ -197,3 +197,12 @@ def test_the_estimates_of_an_inner_and_an_outer_feeder_add_up(outer_wh: int, sil
         Suspicion(Suspects((Suspect("house", 333),)), rules, frozenset()),
     )
     assert found == [Metered("load", -billed, substituted=True, estimated_wh=billed - 300)]
+
+
+@pytest.mark.parametrize(("power_w", "billed_wh"), [(-1000, -30 - 7), (0, -30 - 7), (1000, 500 - 30 - 7)])
+def test_a_point_without_its_injection_keeps_its_withdrawal(power_w: int, billed_wh: int) -> None:
+    points = [(Register("a.injected", 1), Register("a.withdrawn", -1)), (Register("b.withdrawn", -1),)]
+    shown_wh, positions = {"a.withdrawn": 30, "b.withdrawn": 7}, {"r": Position(power_w, 0, "bob")}
+    (row,) = metered(shown_wh, {"r": points}, Interval(0, 3600), positions, keeps_imports=True)
+    assert row.substituted
+    assert row.energy_wh == energy_wh([None, -7], power_w, 3600, withdrawals_wh=[30]) == billed_wh
