@@ -13,9 +13,10 @@ import typer
 
 from gridaccord.api import running
 from gridaccord.api.files import new_results_folder
-from gridaccord.scenario.scenario import read_scenario
+from gridaccord.runner.run_folder import RunFolder
+from gridaccord.scenario.scenario import Scenario, read_scenario
 from gridaccord.study.day_ahead import COMMITTED
-from gridaccord.study.summary import RELAXED_COMMITMENT
+from gridaccord.study.summary import commitment_note
 
 if TYPE_CHECKING:
     from gridaccord.runner.driver import Run
@@ -53,9 +54,14 @@ def run(
         again = shlex.join(["gridaccord", "run", str(scenario), "--resume", "-o", str(folder)])
         typer.echo(f"interrupted; continue with: {again}", err=True)
         raise typer.Exit(_INTERRUPTED) from None
-    _show(result, as_json, COMMITTED if given.commitment else RELAXED_COMMITMENT)
+    _show(result, as_json, _commitment_note(given, RunFolder(result.folder)))
     if not result.verified:
         raise typer.Exit(1)
+
+
+def _commitment_note(scenario: Scenario, folder: RunFolder) -> str:
+    """Return the text that tells users which units run. Earlier releases relaxed the minimums of every run."""
+    return COMMITTED if scenario.commitment else commitment_note(bool(folder.manifest().get("relaxed_minimum", True)))
 
 
 def _show(result: running.RunResult, as_json: bool, commitment: str) -> None:
@@ -99,7 +105,7 @@ class _Progress(running.RunListener):
         )
         for warning in prepared.warnings:
             self.say(f"warning: {warning}")
-        self.say(COMMITTED if prepared.plans else RELAXED_COMMITMENT)
+        self.say(_commitment_note(prepared.scenario, prepared.folder))
         self.say(f"flows follow the convention {prepared.folder.manifest().get('convention', 'pglib')}")
         columns = "".join(f"{_area(region):>{_price_width(region)}}" for region in regions)
         self._columns = f"{'':<26}{'demand MW':>10}{'traded MW':>11}{columns}  {asset}/MWh"

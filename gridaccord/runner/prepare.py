@@ -66,7 +66,8 @@ def prepare(
     plans = {region: replace(plan, ties=ties[region]) for region, plan in market.plans.items()}
     keys = {region: dict(device_keys(plan)) for region, plan in plans.items()}
     if not has_begun:
-        folder.write_manifest(scenario, RUNNING, places=market.places, convention=market.case.grid.convention)
+        convention, relaxed = market.case.grid.convention, market.parameters.relax_minimum
+        folder.write_manifest(scenario, RUNNING, places=market.places, convention=convention, relaxed_minimum=relaxed)
         store_market(folder, market)
         meters = {name: list(key_of.items()) for name, key_of in keys.items()}
         folder.write_stores(planned_stores)
