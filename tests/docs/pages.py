@@ -59,6 +59,7 @@ LONG_WALKS = [
     ],
     ["guides/gateway"],
     ["guides/web"],
+    ["guides/invoices"],
     ["guides/day-ahead"],
     ["guides/groups"],
 ]
