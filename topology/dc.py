@@ -104,6 +104,25 @@ class Security:
 
 
 @dataclass(frozen=True)
+class FlowSum:
+    """A public limit on a weighted sum of flows. Weights are in 2**-40, and results show it as `kind` and `name`.
+
+    It names its branches by id, so every part of a network can keep it. A branch that a network lacks carries nothing.
+    """
+
+    kind: str
+    name: str
+    branches: tuple[str, ...]
+    weights: tuple[int, ...]
+    min_w: int
+    max_w: int
+
+    @property
+    def label(self) -> str:
+        return f"{self.kind} {self.name}"
+
+
+@dataclass(frozen=True)
 class DcNetwork:
     """A network as integer arrays, with one entry per bus, in-service branch, or in-service controllable link.
 
@@ -139,6 +158,7 @@ class DcNetwork:
     """None if the market ignores outages."""
     resistance: IntArray | None = None
     """The resistance of each branch in 2**-64 per W, or None if the market ignores losses."""
+    sums: tuple[FlowSum, ...] = ()
 
     def __post_init__(self) -> None:
         if not self.carriers:
@@ -224,6 +244,7 @@ class DcNetwork:
             angle_scales=tuple(self.angle_scales[i] for i in buses) if self.angle_scales else (),
             security=None if self.security is None else self.security[branches],
             resistance=None if self.resistance is None else self.resistance[branches],
+            sums=self.sums,
         )
 
     def without_branches(self, branches: IntArray) -> DcNetwork:

@@ -25,12 +25,13 @@ from topology.dc import (
     UNLIMITED_W,
     Conversions,
     DcNetwork,
+    FlowSum,
     Security,
 )
 from topology.errors import GridError
 from topology.grid import ELECTRICITY, HIGHEST_EFFICIENCY, Measure
 from topology.regions import Interconnection, LinkEnd, RegionGrid
-from topology.units import RATIO_BITS
+from topology.units import LARGEST_WEIGHT, RATIO_BITS, WEIGHT_BITS
 
 VERSION = 1
 INTERCONNECTION_FORMAT = "gridaccord interconnection"
@@ -96,6 +97,7 @@ def encode_interconnection(public: Interconnection) -> bytes:
         "link_min_w": public.link_min_w.tolist(),
         "link_max_w": public.link_max_w.tolist(),
         **_optional_columns("tie_", public.tie_security, public.tie_resistance),
+        **_sum_columns(public.sums),
     }
     return _encoded(INTERCONNECTION_FORMAT, columns)
 
@@ -107,6 +109,40 @@ def _optional_columns(prefix: str, security: Security | None, resistance: IntArr
         limits = {"emergency_min_w": security.flow_min_w, "emergency_max_w": security.flow_max_w}
         columns |= {"can_fail": security.can_fail.astype(np.int64), **limits}
     return {prefix + key: column.tolist() for key, column in columns.items()}
+
+
+def _sum_columns(sums: Sequence[FlowSum]) -> dict[str, object]:
+    """Return the columns for limits on sums of flows. A grid without such limits has none."""
+    columns: dict[str, object] = {
+        "sums": [one.name for one in sums],
+        "sum_kinds": [one.kind for one in sums],
+        "sum_min_w": [one.min_w for one in sums],
+        "sum_max_w": [one.max_w for one in sums],
+        "term_sum": [place for place, one in enumerate(sums) for _ in one.branches],
+        "term_branch": [branch for one in sums for branch in one.branches],
+        "term_weight": [weight for one in sums for weight in one.weights],
+    }
+    return columns if sums else {}
+
+
+def _sums(fields: _Fields) -> tuple[FlowSum, ...]:
+    if not fields.has("sums"):
+        return ()
+    names, branches, most = fields.texts("sums"), fields.texts("term_branch"), LARGEST_WEIGHT << WEIGHT_BITS
+    kinds, low, high = (
+        fields.texts("sum_kinds", len(names)),
+        *(fields.powers(f"sum_{end}_w", len(names)) for end in ("min", "max")),
+    )
+    fields.expect_range("sum_max_w", low, high)
+    places = fields.positions("term_sum", len(branches), len(names)).tolist()
+    terms: list[dict[str, int]] = [{} for _ in names]
+    for place, branch, weight in zip(
+        places, branches, fields.integers("term_weight", len(branches), -most, most).tolist(), strict=True
+    ):
+        fields.expect(branch not in terms[place], "term_branch", "a sum holds a branch twice")
+        terms[place][branch] = weight
+    rows = zip(kinds, names, terms, low.tolist(), high.tolist(), strict=True)
+    return tuple(FlowSum(kind, name, (*own,), (*own.values(),), *limits_w) for kind, name, own, *limits_w in rows)
 
 
 def _security(fields: _Fields, prefix: str, lines: int) -> Security | None:
@@ -150,6 +186,7 @@ def decode_interconnection(document: bytes, source: str) -> Interconnection:
         link_max_w=fields.powers("link_max_w", len(links)),
         tie_security=_security(fields, "tie_", len(ties)),
         tie_resistance=_resistance(fields, "tie_resistance", len(ties)),
+        sums=_sums(fields),
     )
     fields.end()
     owner = public.boundary_region
@@ -182,6 +219,7 @@ def encode_region(region: RegionGrid) -> bytes:
         "end_bus": [end.bus for end in region.link_ends],
         "end_sign": [end.sign for end in region.link_ends],
         **_optional_columns("", network.security, network.resistance),
+        **_sum_columns(network.sums),
     }
     conversions = network.conversions
     if set(network.carriers) != {ELECTRICITY}:
@@ -263,6 +301,7 @@ def _network(fields: _Fields) -> DcNetwork:
         angle_scales=_angle_scales(fields, len(buses)),
         security=_security(fields, "", lines),
         resistance=_resistance(fields, "resistance", lines),
+        sums=_sums(fields),
     )
     fields.expect_range("flow_max_w", network.flow_min_w, network.flow_max_w)
     return network
@@ -308,6 +347,8 @@ def check_same_cut(region: RegionGrid, public: Interconnection, source: str) -> 
     own = region.network
     if (own.security is None, own.resistance is None) != (public.tie_security is None, public.tie_resistance is None):
         raise GridError(source, "", "it differs from the interconnection about outages or losses", remedy)
+    if own.sums != public.sums:
+        raise GridError(source, "sums", "its limits on sums of flows differ from the interconnection's", remedy)
     sides = zip(public.link_from_region.tolist(), public.link_to_region.tolist(), strict=True)
     wanted = sorted((link, sign) for link, pair in enumerate(sides) for sign in _signs_at(pair, region.index))
     if sorted((end.link, end.sign) for end in region.link_ends) != wanted:

@@ -20,7 +20,7 @@ from scipy.sparse.csgraph import connected_components
 
 from topology.arrays import BoolArray, IntArray
 from topology.composites import BACK
-from topology.dc import DcNetwork, Security
+from topology.dc import DcNetwork, FlowSum, Security
 from topology.errors import GridError
 from topology.grid import Grid, resource_name
 from topology.tables.table import Table, header_with, read_table
@@ -69,6 +69,7 @@ class Interconnection:
     """None if the market ignores outages."""
     tie_resistance: IntArray | None = None
     """In 2**-64 per W, or None if the market ignores losses."""
+    sums: tuple[FlowSum, ...] = ()
 
     @property
     def region_count(self) -> int:
@@ -266,6 +267,7 @@ def _interconnection(
         link_max_w=network.link_max_w,
         tie_security=None if network.security is None else network.security[ties],
         tie_resistance=None if network.resistance is None else network.resistance[ties],
+        sums=network.sums,
     )
 
 

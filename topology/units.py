@@ -8,6 +8,8 @@ from __future__ import annotations
 W_PER_MW = 1_000_000
 RATIO_BITS = 24
 """A converter's ratios of output to input, such as a boiler's efficiency, are whole multiples of 2**-24."""
+WEIGHT_BITS, LARGEST_WEIGHT = 40, 10
+"""The weights in a sum of flows are multiples of 2**-40. With larger ones, a violation could overflow a price."""
 
 
 def watts(power_mw: float) -> int:

@@ -157,7 +157,7 @@ def certify_region(
     """
     network, steps, rules = problem.network, problem.steps, problem.rules
     _check_range(problem, clearing)
-    flow_exact = _flow_exact(problem, clearing)
+    flow_exact = clearing.flow_exact(network)
     flow_w = flow_exact.rounded() + network.shift_flow_w
     residual = _bus_residual(problem, clearing, ties, injection_w, flow_exact)
     overload = _check_limits(problem, clearing, flow_w)
@@ -209,12 +209,6 @@ def highest_price_micro_per_mwh(
 def largest(*arrays: IntArray) -> int:
     """Return the largest magnitude in these arrays."""
     return max(max(int(values.max(initial=0)), -int(values.min(initial=0))) for values in arrays)
-
-
-def _flow_exact(problem: Problem, clearing: Clearing) -> WideArray:
-    """Return the flows without phase shifts, in 2**-40 W."""
-    network = problem.network
-    return multiply(network.susceptance_w_per_rad, clearing.angle[network.from_bus] - clearing.angle[network.to_bus])
 
 
 def _check_shapes(problem: Problem, clearing: Clearing) -> None:
@@ -430,7 +424,7 @@ def _line_terms(problem: Problem, clearing: Clearing, flow_w: IntArray) -> WideA
         raise CertificateError(
             "gap", label, f"shadow price {_money(mu[excessive[0]])} exceeds the line violation price"
         )
-    terms = complementarity(mu, flow_w, limit, _flow_exact(problem, clearing) if problem.rules.is_exact else None)
+    terms = complementarity(mu, flow_w, limit, clearing.flow_exact(network) if problem.rules.is_exact else None)
     if clearing.violation_w.any():
         terms = terms + multiply(np.full_like(mu, price), clearing.violation_w)
     return terms
@@ -466,7 +460,7 @@ def _unserved(problem: Problem, clearing: Clearing) -> tuple[dict[str, int], dic
 def _raise_largest_term(problem: Problem, clearing: Clearing, gap: int, tolerance: int) -> None:
     """Raise the error for a gap that is too large. The message names the largest term."""
     network = problem.network
-    flow_w = _flow_exact(problem, clearing).rounded() + network.shift_flow_w
+    flow_w = clearing.flow_exact(network).rounded() + network.shift_flow_w
     step_terms, line_terms = _step_terms(problem, clearing), _line_terms(problem, clearing, flow_w)
     worst_step = int(step_terms.high.argmax()) if problem.steps.count else -1
     worst_line = int(line_terms.high.argmax()) if network.branch_count else -1

@@ -8,8 +8,8 @@ from dataclasses import dataclass
 import numpy as np
 
 from coordinator.market.errors import RoundingError
-from coordinator.market.fixed_point import multiply
-from coordinator.market.limits import LimitResult, Limits, limit_results
+from coordinator.market.fixed_point import FINE_BITS, WideArray, multiply
+from coordinator.market.limits import FlowSums, LimitResult, Limits, limit_results
 from coordinator.market.losses import Losses
 from coordinator.market.offers import MarketRules, StepTable
 from coordinator.market.outages import NO_OUTAGE_LIMITS, OutageLimits
@@ -17,7 +17,7 @@ from coordinator.market.sites import injection_at_buses
 from topology.arrays import FloatArray, IntArray
 from topology.dc import DcNetwork
 
-KINDS: list[type[Limits]] = [OutageLimits, Losses]
+KINDS: list[type[Limits]] = [OutageLimits, FlowSums, Losses]
 """Every kind of limit, in the order in which a clearing looks for missing rows."""
 
 
@@ -98,8 +98,15 @@ class Clearing:
 
     def flow_w(self, network: DcNetwork) -> IntArray:
         """Return the flow on each branch."""
-        drop = self.angle[network.from_bus] - self.angle[network.to_bus]
-        return multiply(network.susceptance_w_per_rad, drop).rounded() + network.shift_flow_w
+        return self.flow_exact(network).rounded() + network.shift_flow_w
+
+    def flow_fine(self, network: DcNetwork) -> IntArray:
+        """Return the flow on each branch in 2**-10 W."""
+        return self.flow_exact(network).floor(FINE_BITS) + (network.shift_flow_w << FINE_BITS)
+
+    def flow_exact(self, network: DcNetwork) -> WideArray:
+        """Return the flows without phase shifts, in 2**-40 W."""
+        return multiply(network.susceptance_w_per_rad, self.angle[network.from_bus] - self.angle[network.to_bus])
 
     def injection_w(self, problem: Problem) -> IntArray:
         """Return the net injection per bus, including links, converters and losses."""

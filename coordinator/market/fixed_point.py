@@ -21,6 +21,8 @@ from topology.units import RATIO_BITS
 ANGLE_BITS = 40
 FACTOR_BITS = 40
 PRICE_BITS = 20
+FINE_BITS = 10
+"""A name that ends in `_fine` holds its value multiplied by 2**10."""
 
 PRICE_LIMIT = 1 << 61
 """Prices must stay below this limit, in 2**-20 micro-units per MWh. Computations with them then cannot overflow."""
@@ -59,6 +61,10 @@ class WideArray:
     def rounded(self) -> IntArray:
         """Return value / 2**40, rounded to the nearest integer. Halves are rounded up."""
         return self.high + (self.low >> (_LIMB_BITS - 1))
+
+    def floor(self, bits: int) -> IntArray:
+        """Return value / 2**40 with so many binary places, rounded down."""
+        return (self.high << bits) + (self.low >> (_LIMB_BITS - bits))
 
     def absolute(self) -> WideArray:
         """Return the magnitude of each element."""

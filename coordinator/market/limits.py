@@ -8,8 +8,8 @@ subclasses. CONTRIBUTING.md shows how to add one.
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections.abc import Callable
-from dataclasses import replace
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, replace
 from typing import Any, ClassVar, NamedTuple, Self
 
 import numpy as np
@@ -18,6 +18,7 @@ import scipy.sparse as sp
 from coordinator.market.errors import CertificateError
 from coordinator.market.fixed_point import (
     FACTOR_BITS,
+    FINE_BITS,
     PRICE_BITS,
     dot,
     exact_sum,
@@ -27,7 +28,8 @@ from coordinator.market.fixed_point import (
 )
 from coordinator.market.offers import MICRO, MarketRules
 from topology.arrays import BoolArray, FloatArray, IntArray
-from topology.dc import UNLIMITED_W, DcNetwork
+from topology.dc import UNLIMITED_W, DcNetwork, FlowSum
+from topology.units import LARGEST_WEIGHT
 
 Bounds = tuple[IntArray, IntArray]
 """The lower and the upper limit of each row, in W."""
@@ -161,6 +163,67 @@ class Limits(ABC):
         """Return the rows that bind or are exceeded."""
         outcome = self.values(flow_w), self.bounds_w(network), self.shadow_price, self.violation_w
         return limit_results(lambda row: self.name(row, network), *outcome)
+
+
+@dataclass(frozen=True)
+class FlowSums(Limits):
+    """The rows that a network states itself, in `DcNetwork.sums`. They are public, and are there from the beginning.
+
+    `entries` has the terms on some lines: those of the whole network, those of a region, or the tie-lines. In a
+    coupling, each party states the `values` of its own lines, and the hub checks their total.
+    """
+
+    sums: tuple[FlowSum, ...]
+    entries: Terms
+    shadow_price: IntArray
+    violation_w: IntArray
+
+    @staticmethod
+    def of(sums: tuple[FlowSum, ...], line_ids: Sequence[str]) -> FlowSums:
+        """Return the sums with their terms on these lines, without prices."""
+        place = {line: place for place, line in enumerate(line_ids)} if sums else {}
+        found = [
+            (row, place[line], weight)
+            for row, one in enumerate(sums)
+            for line, weight in zip(one.branches, one.weights, strict=True)
+            if line in place
+        ]
+        return FlowSums(sums, Terms(*np.array(found, np.int64).reshape(-1, 3).T), *np.zeros((2, len(sums)), np.int64))
+
+    @classmethod
+    def first(cls, network: DcNetwork) -> FlowSums | None:
+        return cls.of(network.sums, network.branch_ids) if network.sums else None
+
+    @property
+    def terms(self) -> Terms:
+        return self.entries
+
+    def bounds_w(self, _network: DcNetwork | None = None) -> Bounds:
+        low_w, high_w = np.array([(one.min_w, one.max_w) for one in self.sums], dtype=np.int64).reshape(-1, 2).T
+        return low_w, high_w
+
+    def name(self, row: int, _network: DcNetwork) -> tuple[str, str]:
+        return self.sums[row].kind, self._label(row)
+
+    def _label(self, row: int) -> str:
+        return self.sums[row].label
+
+    def verified_gap(self, network: DcNetwork, flow_w: IntArray, _price: IntArray, rules: MarketRules) -> int:
+        true = self.of(network.sums, network.branch_ids)
+        if self.sums != true.sums or not all(map(np.array_equal, self.entries, true.entries)):
+            raise CertificateError("shape", "sums", "the limits on sums of flows are not those of the problem")
+        return self.gap_of_rows(flow_w, self.bounds_w(), self._label, rules)
+
+    def gap_of_totals(self, total_fine: IntArray, rules: MarketRules) -> int:
+        """Check the rows, given the sum of all parties' values. Return their part of the gap. Raises CertificateError.
+
+        On each line, rounding can cost a unit of the flow times its weight, and a unit of the price times 1 TW.
+        """
+        mu, (total_w, rest_fine) = self.shadow_price, np.divmod(total_fine, 1 << FINE_BITS)
+        gap = self.check_rows(total_w, self.bounds_w(), self._label, rules) + dot(mu, total_w)
+        lines = np.array([len(one.branches) for one in self.sums], dtype=np.int64) * (mu != 0)
+        in_fine = dot(mu, rest_fine) + dot(np.abs(mu), lines * (LARGEST_WEIGHT + 1))
+        return gap + (in_fine >> FINE_BITS) + (exact_sum(lines) << 40)
 
 
 def refuse_first(check: str, is_wrong: BoolArray, label: Callable[[int], str], problem: str) -> None:

@@ -202,4 +202,6 @@ def _last_resorts(run: Path) -> list[str]:
     if (file := run / FOLDER / "outages.parquet").is_file():
         after = pq.read_table(file, columns=["flow_mw", "limit_mw"])
         found["overloads after an outage"] = abs(after["flow_mw"].to_numpy()) - after["limit_mw"].to_numpy()
+    if (file := run / FOLDER / "limits.parquet").is_file():
+        found["exceeded limits on sums of flows"] = pq.read_table(file)["overload_mw"].to_numpy()
     return [name for name, power_mw in found.items() if (power_mw > RULES.tolerance_w / W_PER_MW).any()]

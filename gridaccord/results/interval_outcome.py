@@ -21,10 +21,11 @@ from coordinator.interval.statements.schedules import Curve
 from coordinator.interval.statements.topics import Interval
 from coordinator.market.coupling.agreement import PublicOutcome
 from coordinator.market.coupling.rows.own_losses import first_losses, joined_losses
-from coordinator.market.coupling.session import outage_limits
+from coordinator.market.coupling.session import other_limits, outage_limits
 from coordinator.market.coupling.wire import integers
 from coordinator.market.direct.alone import ClearedAlone, clear_alone
 from coordinator.market.fixed_point import PRICE_BITS
+from coordinator.market.limits import FlowSums
 from coordinator.market.losses import LineEnds, Losses
 from coordinator.market.offers import MICRO, MarketRules
 from coordinator.market.outages import NO_OUTAGE_LIMITS, OutageLimits
@@ -71,6 +72,8 @@ class IntervalOutcome:
     """The losses of the other regions, each on its own network."""
     loss_price: FloatArray | None = None
     """The part of each price that pays for marginal losses."""
+    sum_price: Mapping[int | None, FloatArray] = field(default_factory=dict)
+    """The signed shadow prices of the public sums of flows: of each region alone, and under None of the coupling."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -132,9 +135,12 @@ class GridStudy:
         shadow, price, energy = np.zeros(network.branch_count), np.zeros(network.bus_count), np.zeros(network.bus_count)
         public = None if ended.agreement is None else ended.agreement.outcome
         (losses, losses_alone), outages = self._stated_losses(known, ended.ties_out), NO_OUTAGE_LIMITS
+        sum_price: dict[int | None, FloatArray] = {}
         if public is not None:
             shadow, outages = self._agreed_shadow_prices(public), outage_limits(network, public)
             added = outages.line_price(len(shadow)) + (0 if losses is None else losses.line_price(len(shadow)))
+            added += sum(one.line_price(len(shadow)) for one in other_limits(network, public))
+            sum_price[None] = public.sum_price / _FIXED
             price = self._agreed_prices(public, shadow + added / _FIXED, switched)
             _, first = np.unique(switched.network.components, return_index=True)
             energy = price[first][switched.network.components]
@@ -148,6 +154,8 @@ class GridStudy:
         for number, delivered in alone.items():
             cleared = self.cleared_alone(number, regions[number], interval, delivered)
             self._put_alone(number, cleared, (price, energy, shadow))
+            for sums in (one for one in cleared.clearing.others if isinstance(one, FlowSums)):
+                sum_price[number] = sums.shadow_price / _FIXED
             own, branches = cleared.clearing.outages, self.grid.regions[number].branches
             outages += replace(own, line=branches[own.line], outage=branches[own.outage])
         derived = price.copy()
@@ -167,6 +175,7 @@ class GridStudy:
             losses=losses,
             losses_alone=losses_alone,
             loss_price=loss_price,
+            sum_price=sum_price,
         )
 
     def _stated_losses(

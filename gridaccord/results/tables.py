@@ -575,7 +575,20 @@ OUTAGES = Table(
         ),
     ),
 )
-PROOFS = (CHAINS, CHECKS, FAILURES, OUTAGES)
+LIMITS = Table(
+    "limits",
+    "interval and limit on a sum of flows that binds",
+    (
+        _INTERVAL,
+        Column("kind", _TEXT, "", "kind of the limit, such as `interface`"),
+        Column("name", _TEXT, "", "id of the limit"),
+        Column("flow_mw", _REAL, "MW", "the weighted sum of flows"),
+        Column("limit_mw", _REAL, "MW", "the limit that binds, with its sign"),
+        Column("shadow_price_eur_per_mwh", _REAL, "EUR/MWh", "saving per hour if this limit were 1 MW wider"),
+        Column("overload_mw", _REAL, "MW", "how far the flow exceeds the limit"),
+    ),
+)
+PROOFS = (CHAINS, CHECKS, FAILURES, OUTAGES, LIMITS)
 """The tables of the verification."""
 AC_TABLES = (
     Table(
@@ -683,7 +696,8 @@ def read_tables(folder: Path) -> dict[str, pa.Table]:
     """Return every table of a run by its name. Raises OSError if one is missing."""
     ac = AC_TABLES if all((folder / f"{table.name}.parquet").is_file() for table in AC_TABLES) else ()
     planned = DAY_AHEAD_TABLES if (folder / "commitment.parquet").is_file() else ()
-    # Earlier releases knew no outages, and wrote no such table.
-    empty = {} if (folder / "outages.parquet").is_file() else {OUTAGES.name: OUTAGES.schema.empty_table()}
+    # Earlier releases did not write these tables.
+    lacking = (one for one in (OUTAGES, LIMITS) if not (folder / f"{one.name}.parquet").is_file())
+    empty = {one.name: one.schema.empty_table() for one in lacking}
     stored = (one.name for one in (*TABLES, *PROOFS, *ac, *planned) if one.name not in empty)
     return {name: pq.read_table(folder / f"{name}.parquet") for name in stored} | empty

@@ -81,6 +81,7 @@ def join(public: Interconnection, regions: Sequence[RegionGrid]) -> WholeGrid:
         resistance=None
         if public.tie_resistance is None
         else _numbers(branches, regions, "resistance", ties, public.tie_resistance),
+        sums=public.sums,
     )
     return WholeGrid(network, region_of_bus, region_of_branch, tuple(regions), public, ties)
 

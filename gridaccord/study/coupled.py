@@ -93,6 +93,17 @@ class OutageFlow:
 
 
 @dataclass(frozen=True, slots=True)
+class LimitFlow:
+    """A limit of a further kind that binds, such as an interface. `shadow_price` is as in `BranchFlow`."""
+
+    kind: str
+    name: str
+    flow_mw: float
+    limit_mw: float
+    shadow_price: float
+
+
+@dataclass(frozen=True, slots=True)
 class LinkFlow:
     """The flow on a controllable link, positive if it leaves `from_bus`.
 
@@ -187,6 +198,7 @@ class IntervalResult:
     outages: tuple[OutageFlow, ...] = ()
     loss_surplus: float = 0.0
     """What prices collect per hour for marginal losses, beyond the cost of the losses."""
+    limits: tuple[LimitFlow, ...] = ()
 
     @property
     def loss_mw(self) -> float:

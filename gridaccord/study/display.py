@@ -12,7 +12,7 @@ from dataclasses import asdict, dataclass
 from rich.console import Console
 from rich.table import Table
 
-from gridaccord.study.coupled import BranchFlow, CentralReference, IntervalResult, NamedPower
+from gridaccord.study.coupled import BranchFlow, CentralReference, IntervalResult, LimitFlow, NamedPower, OutageFlow
 from gridaccord.study.day_ahead import COMMITTED, DayAheadReport, PlanRow
 from gridaccord.study.output import records
 from gridaccord.study.study import Settings
@@ -146,6 +146,7 @@ def _constraints_json(result: IntervalResult) -> Json:
             for branch in _by_shadow_price(result.congested)
         ],
         "outages": [asdict(limit) for limit in result.outages],
+        "limits": [asdict(limit) for limit in result.limits],
         "loss_mw": result.loss_mw,
         "loss_surplus": result.loss_surplus,
         "shed": [asdict(power) for power in result.shed],
@@ -265,14 +266,15 @@ def _show_regions(console: Console, result: IntervalResult, asset: str) -> None:
 
 
 def _show_congested(console: Console, result: IntervalResult, asset: str) -> None:
-    if not (result.congested or result.outages):
+    if not (result.congested or result.outages or result.limits):
         _line(console, "\ncongested: none")
         return
     table = _table("congested", "flow MW", "limit MW", f"shadow price {asset}/MWh")
     for branch in _by_shadow_price(result.congested):
         limit = "none" if branch.limit_mw is None else f"{branch.limit_mw:.1f}"
         table.add_row(branch.name, f"{branch.flow_mw:.1f}", limit, f"{branch.shadow_price:.4f}")
-    for one in result.outages:
+    others: tuple[OutageFlow | LimitFlow, ...] = (*result.outages, *result.limits)
+    for one in others:
         table.add_row(one.name, f"{one.flow_mw:.1f}", f"{one.limit_mw:.1f}", f"{one.shadow_price:.4f}")
     console.print()
     console.print(table)
@@ -356,6 +358,8 @@ def show_summary(name: str, summary: RunSummary, asset: str, warnings: Sequence[
 
 def _outage_and_loss_pairs(summary: RunSummary, asset: str) -> dict[str, str]:
     pairs = {"outages bind": _energies(summary.outage_hours, "h")} if summary.outage_hours else {}
+    if summary.limit_hours:
+        pairs["limits bind"] = _energies(summary.limit_hours, "h")
     if summary.loss_mwh:
         pairs["losses"] = (
             f"{summary.loss_mwh:,.1f} MWh; their prices leave a surplus of {summary.loss_surplus:,.2f} {asset}"

@@ -124,12 +124,14 @@ def _interval_row(result: IntervalResult) -> Sequence[_Cell]:
 
 
 def _flow_rows(result: IntervalResult) -> Iterator[Sequence[_Cell]]:
-    """Return a row for every branch in service, every link, and every output of a converter."""
+    """Return a row for every branch in service, link and output of a converter, and each other limit that binds."""
     for flow in result.flows:
         ends = (flow.id, flow.from_bus, flow.to_bus)
         yield ("tie-line" if flow.tie else "branch", *ends, flow.flow_mw, flow.limit_mw, flow.shadow_price)
     for link in result.links:
         yield (link.kind, link.id, link.from_bus, link.to_bus, link.flow_mw, None, None)
+    for one in result.limits:
+        yield (one.kind, one.name.removeprefix(f"{one.kind} "), None, None, one.flow_mw, one.limit_mw, one.shadow_price)
 
 
 def _event_rows(result: IntervalResult) -> Iterator[Sequence[_Cell]]:

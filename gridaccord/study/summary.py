@@ -78,6 +78,8 @@ class RunSummary:
     """How long each limit after an outage was binding."""
     loss_mwh: float = 0.0
     loss_surplus: float = 0.0
+    limit_hours: dict[str, float] = field(default_factory=dict)
+    """How long each limit of a further kind, such as an interface, was binding."""
 
     def with_day_ahead(self, report: DayAheadReport) -> RunSummary:
         """Return the totals with the costs of starts and stops. Units then have their own rules for ramps."""
@@ -121,7 +123,9 @@ def summarize(
 ) -> RunSummary:
     """Return the totals of the results, which must be in order of time. There must be at least one result."""
     figures: list[_IntervalFigures] = []
-    tie_hours, outage_hours, curtailed, shed, violations = (defaultdict[str, float](float) for _ in range(5))
+    tie_hours, outage_hours, limit_hours, curtailed, shed, violations = (
+        defaultdict[str, float](float) for _ in range(6)
+    )
     loss_mwh = loss_surplus = 0.0
     unit_of = {unit.id: unit for unit in units}
     previous: IntervalResult | None = None
@@ -134,6 +138,8 @@ def summarize(
             tie_hours[tie.name] += hours
         for limit in result.outages:
             outage_hours[limit.name] += hours
+        for other in result.limits:
+            limit_hours[other.name] += hours
         loss_mwh, loss_surplus = loss_mwh + result.loss_mw * hours, loss_surplus + result.loss_surplus * hours
         for energy, powers in ((curtailed, result.curtailed), (shed, result.shed), (violations, result.violations)):
             _add_energy(energy, powers, hours)
@@ -161,6 +167,7 @@ def summarize(
         tie_bound_hours=sum(one.hours for one in figures if one.tie_bound),
         tie_hours=dict(tie_hours),
         outage_hours=dict(outage_hours),
+        limit_hours=dict(limit_hours),
         loss_mwh=loss_mwh,
         loss_surplus=loss_surplus,
         curtailed_mwh=dict(curtailed),

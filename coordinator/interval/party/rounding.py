@@ -31,6 +31,8 @@ GAP_UNITS = 10**7 << PRICE_BITS
 
 A relative tolerance would not work here, because the gap consists entirely of rounding errors.
 """
+FLOW_UNITS = 1 << 13
+"""Tolerance for a sum of flows, in 2**-10 W. The last digit of an angle moves up to 4 W over a bus coupler."""
 _FACTOR_UNITS = 1 << 12
 """Tolerance for the factor of an outage, in 2**-40. It is far below the tolerance of the later checks."""
 _SUSCEPTANCE_UNITS = 1 << 6
@@ -102,10 +104,10 @@ def _vote(message: bytes) -> Split:
     certificate = [[whole_number(text)] if text else [] for text in (interval.objective_exact, interval.gap_exact)]
     if any(gap < 0 for gap in certificate[1]):
         raise ValueError("the gap is negative; the hub would exclude the region for it")
-    prices = [*interval.link_end_price]
-    for name in ("objective_exact", "gap_exact", "link_end_price"):
+    prices, computed = [*interval.link_end_price], [(FLOW_UNITS, [*interval.sum_flow_fine])]
+    for name in ("objective_exact", "gap_exact", "link_end_price", "sum_flow_fine"):
         interval.ClearField(name)
-    computed = [(_FACTOR_UNITS, [limit.factor for limit in interval.outage_limits])]
+    computed += [(_FACTOR_UNITS, [limit.factor for limit in interval.outage_limits])]
     computed += [(UNITS, [*row.row_fine]) for row in interval.loss_rows]
     computed += [(_SUSCEPTANCE_UNITS, [gate.outage_susceptance_fine for gate in interval.flowgates])]
     for gate in interval.flowgates:

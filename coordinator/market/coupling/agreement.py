@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 import numpy as np
 
@@ -17,15 +17,15 @@ from coordinator.market.certificate import gap_micro_per_h, highest_price_micro_
 from coordinator.market.coupling.announcement import Announcement
 from coordinator.market.coupling.boundary_state import BoundaryState
 from coordinator.market.coupling.price_rule import check_price_rule
-from coordinator.market.coupling.public import TIE, ActiveFlowgate, PublicNetwork
+from coordinator.market.coupling.public import SHARED, TIE, ActiveFlowgate, PublicNetwork
 from coordinator.market.coupling.round_problem import RoundProblem
-from coordinator.market.coupling.wire import expect
+from coordinator.market.coupling.wire import expect, from_fine, integers
 from coordinator.market.errors import CertificateError
-from coordinator.market.fixed_point import dot
+from coordinator.market.fixed_point import dot, exact_sum
 from coordinator.market.offers import MarketRules, Objective
 from coordinator.market.outages import NO_OUTAGE_LIMITS, OutageLimits
 from protos.gridaccord.v1 import coupling_pb2 as pb
-from topology.arrays import IntArray
+from topology.arrays import FloatArray, IntArray
 
 _DECIMAL = re.compile(r"-?[0-9]{1,60}")
 
@@ -40,6 +40,7 @@ class PublicOutcome:
     * link_end_price                     LMP at each end of each controllable link
     * flowgates, shadow_price            the active flowgates and the shadow prices of their own limits
     * outages                            the active limits after outages, between positions in `flowgates`
+    * sum_price, sum_violation_w         per public sum of flows
     """
 
     boundary_angle: IntArray
@@ -51,6 +52,8 @@ class PublicOutcome:
     flowgates: tuple[ActiveFlowgate, ...]
     shadow_price: IntArray
     outages: OutageLimits = NO_OUTAGE_LIMITS
+    sum_price: IntArray = field(default_factory=lambda: integers(()))
+    sum_violation_w: IntArray = field(default_factory=lambda: integers(()))
 
     @property
     def gate_price(self) -> IntArray:
@@ -104,6 +107,12 @@ def check_vote(public: PublicNetwork, region: int, vote: pb.IntervalVote, certif
         expect(abs(claimed) <= most, region, f"its objective exceeds {most} micro-units per hour")
 
 
+def check_sum_flows(region: int, stated_fine: IntArray, due_w: FloatArray, rules: MarketRules) -> None:
+    """Raise ProtocolError unless a region certifies the parts in the public sums that follow from its submission."""
+    is_due = len(stated_fine) == len(due_w) and (np.abs(from_fine(stated_fine) - due_w) <= rules.tolerance_w).all()
+    expect(bool(is_due), region, "its part in a public sum of flows differs from its submission")
+
+
 def public_outcome(
     public: PublicNetwork,
     gates: Sequence[ActiveFlowgate],
@@ -114,6 +123,7 @@ def public_outcome(
 ) -> PublicOutcome:
     """Return the public outcome of a round, which takes effect only if all regions accept the round."""
     ties, count = len(public.interconnection.tie_ids), len(gates)
+    sums = np.flatnonzero([gate.owner == SHARED for gate in gates])
     return PublicOutcome(
         boundary_angle=boundary.angle,
         boundary_price=announced.energy_price[public.impedance.component] + boundary.price_difference,
@@ -124,6 +134,8 @@ def public_outcome(
         flowgates=tuple(gates),
         shadow_price=announced.shadow_price[:count],
         outages=outages,
+        sum_price=announced.shadow_price[sums],
+        sum_violation_w=announced.violation_w[sums],
     )
 
 
@@ -146,7 +158,7 @@ class PublicCertificate:
     announced: Announcement
     outcome: PublicOutcome
     outage_gap: int = 0
-    """The part of the gap that belongs to the limits after outages."""
+    """The part of the gap that belongs to the limits after outages, and to the public sums of flows."""
 
     def agreement(self, votes: Sequence[pb.IntervalVote]) -> Agreement:
         """Check the round with all votes and return the agreement. Raises CertificateError, which names what fails."""
@@ -155,7 +167,9 @@ class PublicCertificate:
         public_gap = self.public.tie_gap(outcome.boundary_angle, *ties, rules) + self._link_gap() + self.outage_gap
         gaps = [int(vote.gap_exact) for vote in votes]
         exact = sum(int(vote.objective_exact) for vote in votes)
-        violation_w = int(outcome.tie_violation_w.sum()) + int(outcome.outages.violation_w.sum())
+        violation_w = sum(
+            map(exact_sum, (outcome.tie_violation_w, outcome.outages.violation_w, outcome.sum_violation_w))
+        )
         objective = Objective(exact + violation_w * rules.line_violation_micro_per_mwh)
         check_price_rule(self.problem.displaced, self.announced.message)
         bound = gap_micro_per_h(public_gap + sum(gaps))

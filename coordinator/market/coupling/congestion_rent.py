@@ -27,9 +27,9 @@ A phase shifter adds a fixed flow, shift_flow, to its line. Let lambda_from and 
 ends, and mu its shadow price. The added flow is then worth -shift_flow * (lambda_from - lambda_to - mu). This value
 belongs to the interface fund if the shifter is in a tie-line, and otherwise to the shifter's region.
 
-Limits after outages and rows for losses put further shadow prices on lines, which count like mu. A region's row for
-losses is one of its flowgates. The rent that this row earns on a tie-line is not shared, because each region bears the
-losses of its own end.
+Other kinds of limits put further shadow prices on lines, which count like mu. A region's row for losses, and its part
+in a public sum of flows, are among its flowgates. The rent that a row for losses earns on a tie-line is not shared,
+because each region bears the losses of its own end.
 
 Every amount is rounded once to micro-units, half to even. The rounding account receives the remainder.
 """
@@ -162,6 +162,8 @@ def _loop_flow_exact(public: PublicNetwork, outcome: PublicOutcome) -> list[int]
         for gate, shadow in zip(outcome.flowgates, gate_price, strict=True):
             if gate.owner == region and shadow:
                 beta = beta - multiply(gate.published_row_fine, np.full(size, shadow, dtype=np.int64))
+        for row, shadow in zip(public.sum_rows_fine[:, block], outcome.sum_price, strict=True):
+            beta = beta - multiply(row, np.full(size, shadow, dtype=np.int64))
         values.append(sum(beta.at(bus) * int(angle[bus]) for bus in range(size)))
     return values
 
@@ -170,7 +172,8 @@ def _tie_value_exact(public: PublicNetwork, outcome: PublicOutcome) -> list[int]
     """Return the rent of each tie-line, including the value of its phase shifter."""
     interconnection = public.interconnection
     flow, shift = public.tie_flow_w(outcome.boundary_angle), interconnection.tie_shift_flow_w
-    mu = outcome.tie_shadow_price + outcome.tie_outage_price()
+    sums = public.sums.solved(outcome.sum_price, outcome.sum_violation_w)
+    mu = outcome.tie_shadow_price + outcome.tie_outage_price() + sums.line_price(len(flow))
     drop = outcome.boundary_price[interconnection.tie_from] - outcome.boundary_price[interconnection.tie_to]
     value = -multiply(mu, flow) - multiply(shift, drop - mu)
     return [value.at(tie) for tie in range(len(flow))]

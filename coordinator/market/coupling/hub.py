@@ -26,13 +26,21 @@ from coordinator.market.coupling.agreement import (
     PublicCertificate,
     PublicOutcome,
     adds_constraints,
+    check_sum_flows,
     check_vote,
     public_outcome,
 )
 from coordinator.market.coupling.announcement import Announcement, announce, read_announcement
 from coordinator.market.coupling.boundary_state import BoundaryState, ComputedBoundary, computed_boundary
 from coordinator.market.coupling.price_rule import DisplacedProblem, check_price_rule
-from coordinator.market.coupling.public import TIE, WATCH_MARGIN, ActiveFlowgate, PublicNetwork, objection_margin
+from coordinator.market.coupling.public import (
+    SHARED,
+    TIE,
+    WATCH_MARGIN,
+    ActiveFlowgate,
+    PublicNetwork,
+    objection_margin,
+)
 from coordinator.market.coupling.published import POWER_LIMIT_W, FactorCache, Published
 from coordinator.market.coupling.round_problem import PublishedMarket, RoundProblem
 from coordinator.market.coupling.rows.table import ActiveRows, proposed_rows
@@ -265,9 +273,11 @@ class Hub:
             expect(len(part) == sizes[region], region, f"{len(part)} boundary injections for {sizes[region]} buses")
             in_range = largest(part) < POWER_LIMIT_W << FINE_BITS
             expect(in_range, region, "a boundary injection is out of range")
+        inner_w = []
         for region, part in enumerate(parts):
             self._check_sums(region, part)
-            self._check_loadings(region, from_fine(part))
+            inner_w.append(self._check_loadings(region, from_fine(part)))
+        self._inner_w = inner_w
         return from_fine(np.concatenate(parts))
 
     def _check_sums(self, region: int, injection_fine: IntArray) -> None:
@@ -289,16 +299,16 @@ class Hub:
             reason = f"its boundary injection differs from its scheduled net export by {miss >> FINE_BITS} W"
             expect(miss <= self._rules.tolerance_w << FINE_BITS, region, reason)
 
-    def _check_loadings(self, region: int, injection_w: FloatArray) -> None:
+    def _check_loadings(self, region: int, injection_w: FloatArray) -> FloatArray:
         """Check the flow that a region's boundary injection causes on the flowgates of others.
 
         The hub can also compute this flow from the region's submission and its accepted offer steps. Both values must
-        match.
+        match. For the public sums of flows, return their difference: the part that does not pass the region's boundary.
         """
         gates = self._rows.gates
         foreign = [i for i, gate in enumerate(gates) if gate.owner != region]
         if not foreign:
-            return
+            return np.zeros(0)
         block, columns = self._public.interconnection.boundary_of(region), self._problem.steps_of(region)
         rows = np.array([gates[i].row[block] for i in foreign])
         factors = from_fixed(self._problem.displaced.factors[foreign, columns], FACTOR_BITS)
@@ -310,11 +320,13 @@ class Hub:
             if end.region == region and carried:
                 factor = self._cache[region].at(region, len(self.gates), end.bus)[foreign]
                 expected = expected + end.sign * float(carried) * from_fixed(factor, FACTOR_BITS)
-        miss = np.abs(rows @ injection_w - expected)
+        inner_w, is_shared = expected - rows @ injection_w, np.array([gates[i].owner == SHARED for i in foreign])
+        miss = np.abs(inner_w) * ~is_shared
         worst = int(miss.argmax())
         name = self.gates[foreign[worst]].name
         reason = f"its boundary injection and its submission disagree by {miss[worst]:.0f} W about the flow on {name}"
         expect(bool(miss[worst] <= self._rules.tolerance_w), region, reason)
+        return np.asarray(inner_w[is_shared])
 
     def tally(self, votes: Sequence[bytes]) -> Decision:
         """Count the regions' votes, decide whether another round is needed, and activate new flowgates.
@@ -344,9 +356,8 @@ class Hub:
         public, announced = self._public, self._announced
         outages = self._rows.priced_outages(announced.shadow_price, announced.violation_w)
         outcome = public_outcome(public, self.gates, announced, self._current_boundary, prices, outages)
-        certificate = PublicCertificate(
-            public, self._rules, self._problem, announced, outcome, self._outage_gap(outages)
-        )
+        gap = self._outage_gap(outages) + self._sum_gap(parsed, outcome)
+        certificate = PublicCertificate(public, self._rules, self._problem, announced, outcome, gap)
         agreement = replace(certificate.agreement(parsed), published_steps=sum(kept.count for kept in self._published))
         opening = self._activate(parsed, self._ties_beyond(WATCH_MARGIN))
         self._outcome = outcome
@@ -361,6 +372,20 @@ class Hub:
         ties = [place for place, gate in enumerate(rows.gates) if gate.owner == TIE]
         flow_w[ties] = tie_w[[rows.gates[place].line for place in ties]]
         return outages.certified_gap(flow_w, rows.security, [f"branch {one.branch}" for one in rows.gates], self._rules)
+
+    def _sum_gap(self, votes: Sequence[pb.IntervalVote], outcome: PublicOutcome) -> int:
+        """Check the public sums of flows. A silent region adds only the flows that pass through it."""
+        public, angle = self._public, outcome.boundary_angle
+        if not public.sums:
+            return 0
+        total_fine = public.sums.values(public.tie_flow_fine(angle))
+        for region, vote in enumerate(votes):
+            part_fine = public.passing_fine(region, angle[public.interconnection.boundary_of(region)])
+            if region not in self._silent:
+                due_w, part_fine = from_fine(part_fine) + self._inner_w[region], integers(vote.sum_flow_fine, region)
+                check_sum_flows(region, part_fine, due_w, self._rules)
+            total_fine += part_fine
+        return public.sums.solved(outcome.sum_price, outcome.sum_violation_w).gap_of_totals(total_fine, self._rules)
 
     @property
     def _current_boundary(self) -> BoundaryState:

@@ -30,8 +30,9 @@ from coordinator.market.coupling.wire import (
     topology_without,
 )
 from coordinator.market.errors import CertificateError, ProtocolError
-from coordinator.market.fixed_point import FACTOR_BITS, PRICE_BITS, WideArray, from_fixed, multiply
+from coordinator.market.fixed_point import FACTOR_BITS, PRICE_BITS, WideArray, from_fixed, multiply, row_dots
 from coordinator.market.flowgate_program import LOSS_ROW
+from coordinator.market.limits import FlowSums
 from coordinator.market.offers import MarketRules
 from protos.gridaccord.v1 import coupling_pb2 as pb
 from topology.arrays import BoolArray, FloatArray, IntArray
@@ -50,6 +51,8 @@ LAPLACIAN_LIMIT_FINE = 1 << 56
 _SLOPE_LIMIT, _LOSS_LIMIT_W = 1 << (FACTOR_BITS + 10), 1 << 48
 TIE = -1
 """The value of `ActiveFlowgate.owner` for a tie-line, which belongs to no single region."""
+SHARED = -2
+"""The owner of a public sum of flows, whose lines can be anywhere."""
 
 
 @dataclass(frozen=True)
@@ -65,7 +68,8 @@ class ActiveFlowgate:
 
     The emergency limits and `outage_susceptance_fine` are as in the message `Flowgate`. The latter is 0 if the line's
     outage is not considered. A zone's row for losses is a flowgate too, with the `range_w` and the `tie_slope` of the
-    message `LossRow`. Here, `tie_slope` has an entry for every tie-line.
+    message `LossRow`. Here, `tie_slope` has an entry for every tie-line. A public sum of flows has one too. Its
+    `line` is the number of the sum, and its `published_row_fine` covers the boundary buses of all regions.
     """
 
     owner: int
@@ -89,7 +93,7 @@ class ActiveFlowgate:
     @property
     def is_line(self) -> bool:
         """False for a weighted sum of lines."""
-        return not self.is_for_losses
+        return not self.is_for_losses and self.owner != SHARED
 
     @property
     def name(self) -> str:
@@ -143,6 +147,10 @@ class PublicNetwork:
         self.impedance = BoundaryImpedance(interconnection, laplacians, internal)
         self.link_ends = _link_ends(interconnection, self.impedance, parsed)
         self.loss_zones = _loss_zones(interconnection, self.impedance, parsed, groups)
+        self.sums = FlowSums.of(interconnection.sums, interconnection.tie_ids)
+        """The public sums of flows, with their terms on the tie-lines."""
+        self.sum_rows_fine = np.hstack([_sum_rows_fine(k, one, len(self.sums)) for k, one in enumerate(parsed)])
+        """How the part of each sum on the regions' own lines changes with each boundary angle."""
         parts = zip(interconnection.offsets, (np.unique(one, return_inverse=True)[1] for one in internal), strict=False)
         self.part_of_boundary: IntArray = np.concatenate([first + part for first, part in parts])
         """For each boundary bus, a number that it shares with those that its region's own lines connect it to."""
@@ -212,6 +220,27 @@ class PublicNetwork:
         return tuple(self.loss_flowgate(pb.LossRow(zone=zone)) for zone in range(len(self.loss_zones)))
 
     @cached_property
+    def sum_flowgates(self) -> tuple[ActiveFlowgate, ...]:
+        """The public sums of flows as flowgates. They are always active."""
+        weights, (rows, ties, weight) = (
+            np.zeros((len(self.sums), len(self.interconnection.tie_ids)), np.int64),
+            self.sums.terms,
+        )
+        weights[rows, ties], gates = weight, []
+        for row, one in enumerate(self.sums.sums):
+            gate = ActiveFlowgate(SHARED, one.label, row, np.zeros(0), one.min_w, one.max_w, 0, self.sum_rows_fine[row])
+            gates.append(self._with_row(replace(gate, tie_slope=weights[row])))
+        return tuple(gates)
+
+    def passing_fine(self, region: int, angle: IntArray) -> IntArray:
+        """Return what flows through a region adds to each public sum, given the angles at its own boundary buses."""
+        return row_dots(self.sum_rows_fine[:, self.interconnection.boundary_of(region)], angle)
+
+    def tie_flow_fine(self, angle: IntArray) -> IntArray:
+        """Return tie-line flows in 2**-10 W."""
+        return self.tie_flow_exact(angle).floor(FINE_BITS) + (self.interconnection.tie_shift_flow_w << FINE_BITS)
+
+    @cached_property
     def _tie_security(self) -> Security | None:
         public, part = self.interconnection, self.part_of_boundary
         if public.tie_security is None:
@@ -229,7 +258,9 @@ class PublicNetwork:
             pull = from_fixed(gate.tie_slope, FACTOR_BITS) * public.tie_susceptance_w_per_rad
             np.add.at(row, public.tie_from, pull)
             np.subtract.at(row, public.tie_to, pull)
-        row[public.boundary_of(gate.owner)] += from_fine(gate.published_row_fine)
+        row[slice(None) if gate.owner == SHARED else public.boundary_of(gate.owner)] += from_fine(
+            gate.published_row_fine
+        )
         return row
 
     def _with_row(self, gate: ActiveFlowgate) -> ActiveFlowgate:
@@ -412,6 +443,13 @@ def _loss_zones(
             LossZone(region, bus, int(component[at])) for bus, at in zip(message.loss_bus, components, strict=True)
         ]
     return tuple(zones)
+
+
+def _sum_rows_fine(region: int, message: pb.BoundaryEquivalent, sums: int) -> IntArray:
+    rows, buses = integers(message.sum_row_fine), len(message.boundary_bus)
+    expect(len(rows) == sums * buses, region, "it needs a row for each public sum of flows")
+    expect(largest(rows) < LAPLACIAN_LIMIT_FINE, region, "its row for a public sum of flows is out of range")
+    return rows.reshape(sums, buses)
 
 
 def _laplacian_fine(message: pb.BoundaryEquivalent) -> IntArray:

@@ -38,6 +38,7 @@ from coordinator.market.coupling.public import (
 from coordinator.market.coupling.rows.lines import CommittedLines
 from coordinator.market.coupling.rows.own_factors import OwnFactors
 from coordinator.market.coupling.rows.own_losses import OwnLosses
+from coordinator.market.coupling.rows.own_rows import own_sums
 from coordinator.market.coupling.rows.screening import Screen
 from coordinator.market.coupling.rows.table import ActiveRows
 from coordinator.market.coupling.wire import (
@@ -107,6 +108,7 @@ class OfferingRegion:
         self._last_price: FloatArray | None = None
         self._state: IntervalState | None = None
         self._lines = CommittedLines(region, self._reduction, self._derive(b"lines"))
+        self._sums = own_sums(region, self._reduction, zones)
 
     def _derive(self, *parts: bytes) -> bytes:
         return hashlib.sha256(b"\0".join((self._secret, self.name.encode(), *parts))).digest()
@@ -114,7 +116,7 @@ class OfferingRegion:
     def boundary_equivalent(self) -> bytes:
         """Return the message that the region publishes once per topology."""
         network, boundary = self._region.network, self._region.boundary
-        laplacian = self._reduction.laplacian
+        laplacian, sums = self._reduction.laplacian, self._sums
         return pb.BoundaryEquivalent(
             scope=self._scope,
             boundary_bus=[network.bus_ids[i] for i in boundary],
@@ -123,6 +125,7 @@ class OfferingRegion:
             topology_root=self._lines.tree.root,
             topology_size=self._lines.tree.size,
             loss_bus=self._loss_bus.tolist(),
+            sum_row_fine=[] if sums is None else sums.boundary_rows_fine(sums.limits).ravel().tolist(),
             link_end=[
                 pb.LinkEnd(
                     link=end.link,
@@ -133,6 +136,12 @@ class OfferingRegion:
                 for end in self._region.link_ends
             ],
         ).SerializeToString(deterministic=True)
+
+    def _sum_flow_fine(self, clearing: Clearing) -> IntArray:
+        """Return the part of each public sum of flows that is on the region's own lines."""
+        return (
+            integers(()) if self._sums is None else self._sums.limits.values(clearing.flow_fine(self._region.network))
+        )
 
     def use_rules(self, rules: MarketRules) -> None:
         """Vote by these rules from now on. A chain can change `is_exact` between intervals."""
@@ -288,11 +297,12 @@ class RegionAgent(OfferingRegion):
             self._screen = Screen(region, self._reduction, public, self._lines, self._rules.tolerance_w)
         if region.network.resistance is not None:
             self._losses = OwnLosses(region, self._reduction, public)
+        self._sums = own_sums(region, self._reduction, len(public.loss_zones))
         self._forget_rows()
 
     def _forget_rows(self) -> None:
         self._openings: tuple[bytes, ...] = ()
-        self._factors = OwnFactors(self._region, self._reduction, self._public, self._losses)
+        self._factors = OwnFactors(self._region, self._reduction, self._public, self._losses, self._sums)
 
     @property
     def _rows(self) -> ActiveRows:
@@ -534,6 +544,7 @@ class RegionAgent(OfferingRegion):
             vote.objective_exact = str(self.certificate.objective.exact)
             vote.gap_exact = str(max(0, self.certificate.gap_exact))
             vote.link_end_price.extend(int(self.clearing.price[end.bus]) for end in self._region.link_ends)
+            vote.sum_flow_fine.extend(self._sum_flow_fine(self.clearing).tolist())
         if misplaced.any():
             self._widen(state, price, misplaced)
         self._price = price
@@ -602,7 +613,8 @@ class RegionAgent(OfferingRegion):
             gap += self._screen.certified_gap(rows, clearing.flow_w(network), boundary.gate_flow_w, added_price)
         if clearing.losses is not None:
             flow_w = np.append(clearing.flow_w(network), public.tie_flow_w(boundary.angle))
-            added_price += clearing.losses.line_price(len(flow_w))[: network.branch_count]
             gap += clearing.losses.certified_gap(flow_w, clearing.price, self._rules)
+        for one in self._factors.own_rows:
+            added_price += one.line_price(result.shadow_price)[: network.branch_count]
         found = certify_region(Problem(network, steps, self._rules), clearing, ties, result.injection_w, added_price)
         return replace(found, gap_exact=found.gap_exact + gap)

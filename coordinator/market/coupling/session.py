@@ -34,6 +34,7 @@ from coordinator.market.coupling.public import PublicNetwork
 from coordinator.market.coupling.region import RegionAgent
 from coordinator.market.coupling.rows.own_losses import joined_losses
 from coordinator.market.errors import RoundLimitError
+from coordinator.market.limits import FlowSums, Limits
 from coordinator.market.losses import Losses
 from coordinator.market.offers import MarketRules, OfferBook, StepTable, tabulate
 from coordinator.market.outages import OutageLimits
@@ -277,10 +278,14 @@ def combined_clearing(cut: RegionCut, outcome: Outcome, steps: Sequence[StepTabl
     public = outcome.public
     shadow[cut.tie_branches], violation[cut.tie_branches] = public.tie_shadow_price, public.tie_violation_w
     accepted = np.concatenate([clearing.accepted_w for clearing in outcome.clearings])
-    outages, whole = outage_limits(network, public), combined_losses(cut, outcome)
-    return combined_table(cut, steps), Clearing(
-        accepted, angle, price, shadow, public.link_w, violation, outages, whole
-    )
+    limits = outage_limits(network, public), combined_losses(cut, outcome), other_limits(network, public)
+    return combined_table(cut, steps), Clearing(accepted, angle, price, shadow, public.link_w, violation, *limits)
+
+
+def other_limits(network: DcNetwork, public: PublicOutcome) -> tuple[Limits, ...]:
+    """Return the agreed rows of the kinds of limits besides outages and losses, for the whole network."""
+    sums = FlowSums.first(network)
+    return () if sums is None else (sums.solved(public.sum_price, public.sum_violation_w),)
 
 
 def combined_losses(cut: RegionCut, outcome: Outcome) -> Losses | None:

@@ -11,12 +11,11 @@ import numpy as np
 from google.protobuf.message import DecodeError, Message
 
 from coordinator.market.errors import ProtocolError
+from coordinator.market.fixed_point import FINE_BITS as FINE_BITS
 from topology.arrays import BoolArray, FloatArray, IntArray
 
 HUB = -1
 """The sender number that stands for the hub in errors."""
-FINE_BITS = 10
-"""A message field whose name ends in `_fine` holds its value multiplied by 2**10."""
 _OUTAGES = b"gridaccord/v1/topology/outages\x00"
 
 

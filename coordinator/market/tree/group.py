@@ -27,7 +27,7 @@ class MemberGroup(GroupHub):
         super().__init__(network, rules, asset)
         self.outline, self._scope = network.outline, pb.Scope(carrier="electricity", asset=asset, region=place)
         to_boundary = network.reduction.bus_factors(np.eye(len(network.boundary)))
-        self._by_injection = np.vstack([to_boundary, np.zeros((self._sums, network.size))])
+        self._by_injection = np.vstack([to_boundary, np.zeros((self._standing, network.size))])
         """The effect of 1 W at each of the members' boundary buses on each row of the group's submission."""
 
     def boundary_equivalent(self) -> bytes:
@@ -71,9 +71,9 @@ class MemberGroup(GroupHub):
         """Return the pool as seen from the group's boundary. Steps with equal prices and factors become one step."""
         pool, size, buses = self._pooled, self.network.size, len(self.network.boundary)
         flowgates = self._new_flowgates()
-        if self._sums:
-            ends = sp.csc_matrix(self._angle_rows[: self._sums])
-            self._by_injection[buses : buses + self._sums] = self.network.reduction.rows_by_injection(ends)
+        if self._standing:
+            ends = sp.csc_matrix(self._angle_rows[: self._standing])
+            self._by_injection[buses : buses + self._standing] = self.network.reduction.rows_by_injection(ends)
         pooled = np.c_[pool.factors.toarray(), pool.fixed_w]
         effect = self._by_injection @ pooled[:size]
         effect[buses:] += pooled[size:]

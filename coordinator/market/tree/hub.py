@@ -9,6 +9,7 @@ import numpy as np
 import scipy.sparse as sp
 
 from coordinator.market.certificate import largest
+from coordinator.market.coupling.agreement import check_sum_flows
 from coordinator.market.coupling.public import (
     LAPLACIAN_LIMIT_FINE,
     TIE,
@@ -18,7 +19,7 @@ from coordinator.market.coupling.public import (
 )
 from coordinator.market.coupling.published import Published
 from coordinator.market.coupling.rows.table import tie_loss_price
-from coordinator.market.coupling.wire import HUB, expect, expect_scope, integers, only, parse
+from coordinator.market.coupling.wire import HUB, expect, expect_scope, from_fine, integers, only, parse
 from coordinator.market.errors import ProtocolError
 from coordinator.market.fixed_point import ANGLE_BITS, FACTOR_BITS, PRICE_BITS, from_fixed
 from coordinator.market.flowgate_program import ROOM_W
@@ -54,7 +55,8 @@ class Pool(NamedTuple):
 class GroupHub:
     """The hub of a group. Its first flowgates are the rows for losses, which each submission replaces.
 
-    The flowgates of its members and its own inner tie-lines follow, in order of arrival.
+    The public sums of flows follow, to which all members add. Then come the lines of its members and its own inner
+    tie-lines, in order of arrival.
 
     After a round, `shared` and `shadow_price` have the group's part of the result.
     """
@@ -68,11 +70,12 @@ class GroupHub:
         self._scopes = [pb.Scope(carrier="electricity", asset=asset, topology_id=topology_id, region=k) for k in places]
         zones = range(len(network.public.loss_zones))
         self._no_losses = [network.public.stated_losses(pb.LossRow(zone=zone)) for zone in zones]
-        self.gates: list[ActiveFlowgate] = [*self._no_losses]
-        self._sums = len(self.gates)
+        self.gates: list[ActiveFlowgate] = [*self._no_losses, *network.public.sum_flowgates]
+        self._standing = len(self.gates)
         """The number of flowgates that are weighted sums of lines."""
+        self._shared_gates = list(range(len(zones), self._standing))
         self._branches: set[str] = set()
-        self._gates_of: list[list[int]] = [own.tolist() for own in network.member_zones]
+        self._gates_of: list[list[int]] = [[*own.tolist(), *self._shared_gates] for own in network.member_zones]
         self._tie_gates: dict[int, int] = {}
         self._angle_rows = network.angle_rows(self.gates)
         """How the flow on each flowgate changes with the angle at each of the members' boundary buses."""
@@ -143,20 +146,32 @@ class GroupHub:
         return self._balanced
 
     def check_exports(self, certificates: Sequence[bytes]) -> None:
-        """Raise ProtocolError if a member certifies another export than its submission and its result give."""
+        """Raise ProtocolError if a member certifies other flows than its submission and its result give."""
         network, first = self.network, 0
         for member, data in enumerate(certificates):
             kept, components = self._submissions[member].published, network.member_components[member]
             ends, miss_w = network.member_link_ends[member], np.zeros(network.public.component_count, dtype=np.int64)
-            stated_w = Certified.read(data, member, len(components), len(ends)).export_w
-            np.add.at(miss_w, components, stated_w - kept.base_w)
-            np.subtract.at(miss_w, components[kept.components], self._accepted_w[first : first + kept.count])
+            stated = Certified.read(data, member, len(components), len(ends))
+            accepted_w = self._accepted_w[first : first + kept.count]
+            np.add.at(miss_w, components, stated.export_w - kept.base_w)
+            np.subtract.at(miss_w, components[kept.components], accepted_w)
             for end, link_w in zip(
                 (network.public.link_ends[end] for end in ends), self.shared.link_w[ends], strict=True
             ):
                 miss_w[end.component] -= end.sign * link_w
             expect(not miss_w.any(), member, "the export in its certificate differs from its result")
+            if self._shared_gates:
+                check_sum_flows(member, stated.sum_flow_fine, self._sum_flows_w(member, accepted_w), self.rules)
             first += kept.count
+
+    def _sum_flows_w(self, member: int, accepted_w: IntArray) -> FloatArray:
+        """Return a member's part in each public sum, as its submission gives it for the last result."""
+        network, one, ends = self.network, self._submissions[member], self.network.member_link_ends[member]
+        buses, link_w = network.buses_of(member), self.shared.link_w[ends]
+        link_w = link_w * integers(network.public.link_ends[end].sign for end in ends)
+        rows_w = one.fixed_w + one.factors[:, one.step_site] @ accepted_w + one.factors[:, one.link_site] @ link_w
+        inner_w = rows_w[buses.stop - buses.start + len(network.member_zones[member]) :][: len(self._shared_gates)]
+        return np.asarray(inner_w + from_fine(network.public.passing_fine(member, self.shared.angle[buses])))
 
     def count_votes(self, votes: Sequence[bytes]) -> bool:
         """Return True if all members accept the last result and no inner tie-line is overloaded.
@@ -237,7 +252,7 @@ class GroupHub:
                 sp.vstack([network.angle_rows(losses), kept_rows, network.angle_rows(new)])
             )
         fixed_w = np.append(network.shift_injection_w, np.zeros(len(self.gates)))
-        for place, gate in enumerate(self.gates[: self._sums], network.size):
+        for place, gate in enumerate(self.gates[: self._standing], network.size):
             slope = from_fixed(network.inner_part(gate).tie_slope, FACTOR_BITS)
             fixed_w[place] = slope @ public.interconnection.tie_shift_flow_w
         ties, gates = integers(self._tie_gates), integers(self._tie_gates.values())
@@ -288,7 +303,9 @@ class GroupHub:
         for gate, mu in zip(self.gates, result.shadow_price[: len(self._no_losses)].tolist(), strict=False):
             by_tie[np.where(starts_in == gate.owner, 2, 3), np.arange(len(starts_in))] += tie_loss_price(gate, mu)
         by_tie[:, network.outer_ties] = result.by_tie
-        self.shared = Shared(angle, price, by_tie[0], by_tie[1], result.link_w, by_tie[2], by_tie[3])
+        self.shared = Shared(
+            angle, price, by_tie[0], by_tie[1], result.link_w, *by_tie[2:], *by_gate[:, self._shared_gates]
+        )
         counts = np.cumsum([self._submissions[member].published.count for member in range(len(network.members))])
         self._results = []
         for member, accepted_w in enumerate(np.split(result.accepted_w, counts[:-1])):
@@ -303,5 +320,6 @@ class GroupHub:
 
     def own_gates(self) -> list[tuple[ActiveFlowgate, int]]:
         """Return the flowgates of the last round that belong to tie-lines or to regions, with their shadow prices."""
-        pairs, members = zip(self.gates, self.shadow_price.tolist(), strict=False), self.network.members
-        return [(gate, price) for gate, price in pairs if gate.owner == TIE or not members[gate.owner].is_group]
+        pairs = zip(self.gates, self.shadow_price.tolist(), strict=False)
+        owners = {TIE, *(place for place, member in enumerate(self.network.members) if not member.is_group)}
+        return [(gate, price) for gate, price in pairs if gate.owner in owners]

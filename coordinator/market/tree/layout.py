@@ -165,6 +165,7 @@ class GroupNetwork:
             boundary_bus=far,
             internal_component=range(len(far)),
             laplacian_fine=[0] * (len(far) * (len(far) + 1) // 2),
+            sum_row_fine=[0] * (len(far) * len(whole.sums)),
         )
         groups = {len(members), *(place for place, member in enumerate(members) if member.is_group)}
         self.public = PublicNetwork(lines, [*equivalents, outside.SerializeToString(deterministic=True)], groups)
@@ -271,6 +272,7 @@ class GroupNetwork:
     def equivalent(self, scope: pb.Scope) -> bytes:
         """Return the group's boundary equivalent. Its topology root is a hash of the members' equivalents."""
         ids, ends = self.public.interconnection.boundary_ids, self.public.link_ends
+        sum_rows = self.reduction.rows_by_boundary_angle(sp.csc_matrix(self.angle_rows(self.public.sum_flowgates)))
         return pb.BoundaryEquivalent(
             scope=scope,
             boundary_bus=[ids[bus] for bus in self.boundary],
@@ -278,6 +280,7 @@ class GroupNetwork:
             laplacian_fine=to_fine(self.reduction.laplacian[np.triu_indices(len(self.boundary))]).tolist(),
             topology_root=self.public.topology_id,
             loss_bus=[0] * len(self.public.loss_zones),
+            sum_row_fine=to_fine(sum_rows).ravel().tolist(),
             link_end=[
                 pb.LinkEnd(link=end.link, bus=site, internal_component=end.component, delivers=end.sign > 0)
                 for site, end in enumerate(ends)

@@ -158,6 +158,7 @@ class Certified(NamedTuple):
     export_w: IntArray
     link_end_price: IntArray
     members_root: bytes = b""
+    sum_flow_fine: IntArray = _NONE
 
     @staticmethod
     def read(data: bytes, member: int, components: int, link_ends: int) -> Certified:
@@ -171,8 +172,10 @@ class Certified(NamedTuple):
         expect(is_whole, member, "its certificate does not cover every component and link")
         in_range = largest(export_w) < POWER_LIMIT_W and largest(price) < PRICE_LIMIT
         expect(in_range, member, "an export or a price in its certificate is out of range")
+        sum_flow_fine = integers(message.sum_flow_fine)
+        expect(largest(sum_flow_fine) < POWER_LIMIT_W, member, "its part in a public sum of flows is out of range")
         sums = int(message.objective_exact), int(message.gap_exact), message.highest_price_micro_per_mwh
-        return Certified(message.result_digest, *sums, export_w, price, message.members_root)
+        return Certified(message.result_digest, *sums, export_w, price, message.members_root, sum_flow_fine)
 
     def encode(self) -> bytes:
         return tree_pb2.MemberCertificate(
@@ -183,6 +186,7 @@ class Certified(NamedTuple):
             export_w=self.export_w.tolist(),
             link_end_price=self.link_end_price.tolist(),
             members_root=self.members_root,
+            sum_flow_fine=self.sum_flow_fine.tolist(),
         ).SerializeToString(deterministic=True)
 
 

@@ -33,5 +33,6 @@ def whole_outcome(whole: Interconnection, hubs: Sequence[GroupHub], link_end_pri
                 slope[network.ties[: len(gate.tie_slope)]] = gate.tie_slope
                 gates.append(replace(gate, owner=int(network.members[gate.owner].regions[0]), tie_slope=slope))
             gate_prices.append(gate_price)
-    link_w = by_link_w(hubs[-1].network, hubs[-1].shared.link_w)
-    return PublicOutcome(angle, price, shadow, violation_w, link_w, link_end_price, (*gates,), integers(gate_prices))
+    top, link_w = hubs[-1].shared, by_link_w(hubs[-1].network, hubs[-1].shared.link_w)
+    outcome = PublicOutcome(angle, price, shadow, violation_w, link_w, link_end_price, (*gates,), integers(gate_prices))
+    return replace(outcome, sum_price=top.sum_price, sum_violation_w=top.sum_violation_w)

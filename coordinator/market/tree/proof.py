@@ -38,7 +38,7 @@ class Exchange(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Shared:
-    """The numbers that members share: for each bus, tie-line and link end of their group's network."""
+    """The numbers that members share: for each bus, tie-line, link end and public sum of their group's network."""
 
     angle: IntArray
     price: IntArray
@@ -47,6 +47,8 @@ class Shared:
     link_w: IntArray
     from_loss_price: IntArray = field(default_factory=lambda: integers(()))
     to_loss_price: IntArray = field(default_factory=lambda: integers(()))
+    sum_price: IntArray = field(default_factory=lambda: integers(()))
+    sum_violation_w: IntArray = field(default_factory=lambda: integers(()))
 
 
 def composed(network: GroupNetwork, result: bytes | None, members: Sequence[Exchange], rules: MarketRules) -> Certified:
@@ -61,17 +63,19 @@ def _composed(
     network: GroupNetwork, result: bytes | None, members: Sequence[Exchange], rules: MarketRules
 ) -> tuple[Certified, Shared]:
     shared, parts = shared_numbers(network, result, [one.result for one in members], rules), []
-    export_w = np.zeros(network.public.component_count, dtype=np.int64)
+    export_w, sums = np.zeros(network.public.component_count, dtype=np.int64), network.public.sums
     for member, one in enumerate(members):
         components = network.member_components[member]
         part = Certified.read(one.certificate, member, len(components), len(network.member_link_ends[member]))
         expect(part.result_digest == digest(one.result), member, "its certificate is for another result")
         most = _OBJECTIVE_MAX_MICRO_PER_H * len(network.members[member].regions)
         expect(abs(Objective(part.objective_exact).micro_per_h) <= most, member, "its objective is out of range")
+        expect(len(part.sum_flow_fine) == len(sums), member, "its certificate does not cover every public sum")
         np.add.at(export_w, components, part.export_w)
         parts.append(part)
     shadow, violation_w = shared.tie_shadow_price.copy(), shared.tie_violation_w.copy()
-    shadow[network.outer_ties] = violation_w[network.outer_ties] = 0
+    flow_fine = network.public.tie_flow_fine(shared.angle)
+    shadow[network.outer_ties] = violation_w[network.outer_ties] = flow_fine[network.outer_ties] = 0
     certified = Certified(
         b"" if result is None else digest(result),
         sum(part.objective_exact for part in parts) + exact_sum(violation_w) * rules.line_violation_micro_per_mwh,
@@ -80,6 +84,7 @@ def _composed(
         export_w,
         np.concatenate([part.link_end_price for part in parts]),
         MerkleTree([leaf_hash(one.certificate) for one in members]).root,
+        sum((part.sum_flow_fine for part in parts), sums.values(flow_fine)),
     )
     return certified, shared
 
@@ -94,9 +99,16 @@ def shared_numbers(network: GroupNetwork, own: bytes | None, members: Sequence[b
         for data, buses, ties, ends in views
     ]
     buses, ties, ends = (np.concatenate(places) for places in list(zip(*views, strict=True))[1:])
-    found = {}
-    for name, places in zip(Shared.__slots__, (buses, buses, ties, ties, ends, ties, ties), strict=True):
-        stated = np.concatenate([getattr(result, name) for result in results])
+    count, found = len(network.public.sums), {}
+    zones = [*map(len, network.member_zones), len(network.public.loss_zones)]
+    of_sums = {
+        name: [getattr(result, array)[first : first + count] for result, first in zip(results, zones, strict=False)]
+        for name, array in (("sum_price", "shadow_price"), ("sum_violation_w", "violation_w"))
+    }
+    expect(all(len(one) == count for own in of_sums.values() for one in own), HUB, "a result lacks a public sum")
+    sums = np.tile(np.arange(count), len(results))
+    for name, places in zip(Shared.__slots__, (buses, buses, ties, ties, ends, ties, ties, sums, sums), strict=True):
+        stated = np.concatenate(of_sums.get(name) or [getattr(result, name) for result in results])
         found[name] = stated[np.unique(places, return_index=True)[1]]
         if not np.array_equal(found[name][places], stated):
             raise CertificateError("tree", network.outline.name, f"the results of its members differ in `{name}`")
@@ -122,7 +134,7 @@ def checked_link_w(top: GroupNetwork, at_ends_w: IntArray) -> IntArray:
 
 
 def agreement(top: GroupNetwork, members: Sequence[Exchange], rules: MarketRules) -> Agreement:
-    """Check the balances, the links and the gap of the whole grid. Raises ProtocolError and CertificateError."""
+    """Check the balances, links, public sums and gap of the whole grid. Raises ProtocolError and CertificateError."""
     (whole, shared), lines, ends = (
         _composed(top, None, members, rules),
         top.public.interconnection,
@@ -137,13 +149,19 @@ def agreement(top: GroupNetwork, members: Sequence[Exchange], rules: MarketRules
     link, sign = integers(end.link for end in ends), integers(end.sign for end in ends)
     link_w, value = checked_link_w(top, shared.link_w), np.zeros(len(lines.link_ids), dtype=np.int64)
     np.add.at(value, link, sign * whole.link_end_price)
-    link_gap = dot(value, np.where(value > 0, lines.link_max_w, lines.link_min_w) - link_w)
-    objective, gap = Objective(whole.objective_exact), gap_micro_per_h(whole.gap_exact + link_gap)
+    top_gap = dot(value, np.where(value > 0, lines.link_max_w, lines.link_min_w) - link_w)
+    top_gap += top.public.sums.solved(shared.sum_price, shared.sum_violation_w).gap_of_totals(
+        whole.sum_flow_fine, rules
+    )
+    objective = Objective(
+        whole.objective_exact + exact_sum(shared.sum_violation_w) * rules.line_violation_micro_per_mwh
+    )
+    gap = gap_micro_per_h(whole.gap_exact + top_gap)
     allowed = rules.gap_tolerance_micro_per_h(objective.micro_per_h, whole.highest_price_micro_per_mwh)
     if gap > allowed:
         problem = f"the sum of gaps is {gap} micro-units per hour, but only {allowed} are allowed"
         gaps = [int(tree_pb2.MemberCertificate.FromString(one.certificate).gap_exact) for one in members]
-        is_of_members = gap_micro_per_h(whole.gap_exact + link_gap - sum(gaps)) <= allowed
+        is_of_members = gap_micro_per_h(whole.gap_exact + top_gap - sum(gaps)) <= allowed
         raise CertificateError("gap", top.outline.name, problem, gaps.index(max(gaps)) if is_of_members else -1)
     return Agreement(objective, gap, 0)
 

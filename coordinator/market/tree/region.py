@@ -25,6 +25,7 @@ from coordinator.market.fixed_point import (
     to_fixed,
     widened,
 )
+from coordinator.market.limits import FlowSums
 from coordinator.market.losses import Losses
 from coordinator.market.offers import MarketRules, StepTable
 from coordinator.market.tree.layout import Interior, Outline
@@ -66,9 +67,10 @@ class MemberRegion(OfferingRegion):
         self._tie_sign, self._tie_end = np.where(starts_here, 1, -1), np.where(starts_here, start, end)
         zones, in_grid = np.arange(len(self._loss_bus)), replace(region, index=int(outline.regions[0]))
         self._losses = ZoneLosses(in_grid, self._reduction, whole, zones) if zones.size else None
-        self._sums: list[OwnRows[Any]] = [] if self._losses is None else [self._losses]
+        self._own_rows: list[OwnRows[Any]] = [one for one in (self._losses, self._sums) if one is not None]
         """The weighted sums of lines. They are the first flowgates, and the lines of `_gates` follow."""
-        self._first_line = sum(len(one.gates) for one in self._sums)
+        self._on_ties = FlowSums.of(network.sums, [whole.tie_ids[tie] for tie in outline.ties])
+        self._first_line = sum(len(one.gates) for one in self._own_rows)
 
     def join(self, topology_id: bytes) -> None:
         """Join the group whose members have this topology."""
@@ -107,10 +109,12 @@ class MemberRegion(OfferingRegion):
         self._assumed_w = np.where(self._inframarginal(state), state.steps.width_w, 0)
         base = state.steps.injection_w(self._assumed_w)
         buses, base_w = len(self._region.boundary), self._by_component(base)
-        rows = np.vstack([self._factors[:buses], *(one.private_rows() for one in self._sums), self._factors[buses:]])
+        rows = np.vstack(
+            [self._factors[:buses], *(one.private_rows() for one in self._own_rows), self._factors[buses:]]
+        )
         fixed_w = rows @ (base + network.shift_injection_w)
         fixed_w[buses:] += np.concatenate(
-            [*(one.shift_flow_w() for one in self._sums), network.shift_flow_w[self._gates]]
+            [*(one.shift_flow_w() for one in self._own_rows), network.shift_flow_w[self._gates]]
         )
         sites = np.unique(np.append(state.steps.bus[chosen], self._link_bus))
         factors, names, loss_rows = to_fixed(rows[:, sites], FACTOR_BITS), self._pseudonym[sites], []
@@ -198,7 +202,7 @@ class MemberRegion(OfferingRegion):
         lines, losses = slice(self._first_line, None), self._settled_losses(result)
         shadow[self._gates], violation_w[self._gates] = result.shadow_price[lines], result.violation_w[lines]
         self._injection_w -= 0 if losses is None else losses.bus_w
-        self._added_price = sum(one.line_price(result.shadow_price)[: len(shadow)] for one in self._sums)
+        self._added_price = sum(one.line_price(result.shadow_price)[: len(shadow)] for one in self._own_rows)
         pull = network.susceptance_w_per_rad * from_fixed(shadow + self._added_price, PRICE_BITS)
         source = np.bincount(network.from_bus, pull, network.bus_count)
         source = source - np.bincount(network.to_bus, pull, network.bus_count)
@@ -249,6 +253,7 @@ class MemberRegion(OfferingRegion):
             highest_price_micro_per_mwh(steps.price_micro_per_mwh, steps.width_w, clearing.accepted_w, *prices),
             self._by_component(self._injection_w),
             clearing.price[self._link_bus],
+            sum_flow_fine=self._sum_flow_fine(clearing),
         ).encode()
 
     def _tie_flow_exact(self) -> WideArray:
@@ -261,6 +266,9 @@ class MemberRegion(OfferingRegion):
     def _tie_terms(self) -> TieTerms:
         result, sign, near, far = self._result, self._tie_sign, self._tie_end, slice(len(self._region.boundary), None)
         mu = result.tie_shadow_price + result.from_loss_price + result.to_loss_price
+        if self._sums is not None:
+            by_sum = result.shadow_price[self._sums.gates], result.violation_w[self._sums.gates]
+            mu = mu + self._on_ties.solved(*by_sum).line_price(len(mu))
         slack = sign * (result.price[near] - result.price[far]) - mu
         susceptance = self._whole.tie_susceptance_w_per_rad[self.outline.ties]
         return TieTerms(self._region.boundary[near], sign, susceptance, self._tie_flow_exact(), slack)

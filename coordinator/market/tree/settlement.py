@@ -8,7 +8,7 @@ what it pays or receives, and each region gets the same transfer as without grou
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 import numpy as np
 
@@ -62,4 +62,5 @@ def settle_group(hub: GroupHub, link_end_price: IntArray, duration_s: int) -> In
     link_w = by_link_w(hub.network, shared.link_w)
     gates, ties = tuple(hub.gates[gate] for gate in priced), (shared.tie_shadow_price, shared.tie_violation_w)
     outcome = PublicOutcome(shared.angle, shared.price, *ties, link_w, link_end_price, gates, hub.shadow_price[priced])
+    outcome = replace(outcome, sum_price=shared.sum_price, sum_violation_w=shared.sum_violation_w)
     return settle(hub.network.public, outcome, duration_s)

@@ -11,6 +11,7 @@ from dataclasses import dataclass
 import numpy as np
 
 from coordinator.ledger.formats.merkle import MerkleTree
+from coordinator.market.coupling.wire import integers
 from coordinator.market.tree.layout import GroupNetwork
 from coordinator.market.tree.messages import FACTOR_TYPE, Certified, digest
 from protos.gridaccord.v1 import coupling_pb2 as pb
@@ -39,7 +40,7 @@ class StandIn:
         """Return the submission without steps and injections."""
         network, member = self.network, self.member
         none, rows = [0] * len(network.member_components[member]), len(network.members[member].boundary)
-        rows += len(network.member_zones[member])
+        rows += len(network.member_zones[member]) + len(network.public.sums)
         sites = {network.public.link_ends[end].bus for end in network.member_link_ends[member]}
         steps = pb.IntervalSubmission(
             interval=interval,
@@ -56,4 +57,8 @@ class StandIn:
         """Return the certificate without cost and gap. An idle link earns nothing, so its prices do not matter."""
         sizes = self.network.member_components[self.member], self.network.member_link_ends[self.member]
         export_w, link_end_price = (np.zeros(len(one), dtype=np.int64) for one in sizes)
-        return Certified(digest(result), 0, 0, 0, export_w, link_end_price).encode()
+        angle = integers(tree_pb2.MemberResult.FromString(result).angle)[
+            : len(self.network.members[self.member].boundary)
+        ]
+        passing_fine = self.network.public.passing_fine(self.member, angle)
+        return Certified(digest(result), 0, 0, 0, export_w, link_end_price, sum_flow_fine=passing_fine).encode()

@@ -115,7 +115,7 @@ class TopGroup(GroupHub):
         The solver begins with the steps nearest to the last prices, and with the limits that were binding then.
         """
         pool, buses, steps = self._pooled, len(self._free), len(self._pooled.width_w)
-        likely, margin = np.arange(buses + len(self.gates)) < buses + self._sums, self._margin()
+        likely, margin = np.arange(buses + len(self.gates)) < buses + self._standing, self._margin()
         if self._last is not None:
             likely[np.flatnonzero(self._last.shadow_price)] = True
         nearest = np.argsort(np.abs(margin), kind="stable")[: max(FEW_STEPS, _STEPS_PER_ROW * int(likely.sum()))]

@@ -13,6 +13,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, replace
+from typing import NamedTuple
 
 import numpy as np
 
@@ -33,9 +34,10 @@ from gridaccord.results.events import silenced
 from gridaccord.results.hub_history import EndedInterval
 from gridaccord.results.interval_outcome import RULES, IntervalOutcome
 from gridaccord.results.region_history import RegionHistory
+from gridaccord.results.tables import Row
 from topology.arrays import BoolArray, FloatArray, IntArray
-from topology.dc import UNLIMITED_W, DcNetwork, PowerTransferFactors, Security
-from topology.units import W_PER_MW
+from topology.dc import UNLIMITED_W, DcNetwork, FlowSum, PowerTransferFactors, Security
+from topology.units import W_PER_MW, WEIGHT_BITS
 
 _RELATIVE = 1e-6
 _LEAST_COST_EUR_PER_H = 1.0
@@ -68,6 +70,8 @@ class Part:
     outages: OutageLimits = NO_OUTAGE_LIMITS
     losses: Losses | None = None
     """`injection_w` includes the losses."""
+    sum_price: FloatArray | None = None
+    """The shadow price of each public sum of flows: positive at its lower limit, and negative at its upper one."""
 
 
 class MarketChecks:
@@ -85,6 +89,8 @@ class MarketChecks:
         self.prices = Check("prices", _PRICE_EUR_PER_MWH, "EUR/MWh")
         self.acceptance = Check("acceptance", RULES.gap_floor_micro_per_h / MICRO, "EUR/h")
         self.lines = LineChecks()
+        self.limit_rows: list[Row] = []
+        """The rows of the table `limits`."""
 
     @property
     def checks(self) -> tuple[Check, ...]:
@@ -134,6 +140,7 @@ class MarketChecks:
         self.cost.add_deviation(abs(cost - optimum) / least, outcome.interval, "", part.name)
         self._balance(part, outcome)
         self._limits(part, outcome)
+        self._sums(part, outcome.interval)
         self._prices(part, outcome)
         self._acceptance(part, outcome, optimum)
         if part.network.security is not None:
@@ -161,6 +168,7 @@ class MarketChecks:
         exact = sum(cost_exact(curve, row.power_w) for _, curve, row in _rows(part, outcome))
         beyond = _excess_w(part)[outcome.shadow_price[part.branches] >= _UNKEPT_EUR_PER_MWH]
         beyond_w = float(beyond.sum()) + (unkept_w(part.network, part.outages, _flow_w(part)) if part.outages else 0)
+        beyond_w += sum(one.beyond_w for one in _sums(part) if one.shadow_price >= _UNKEPT_EUR_PER_MWH)
         return exact / MICRO**2 + beyond_w / W_PER_MW * _VIOLATION_EUR_PER_MWH
 
     def _balance(self, part: Part, outcome: IntervalOutcome) -> None:
@@ -185,6 +193,23 @@ class MarketChecks:
             if priced >= _PRICE_EUR_PER_MWH:
                 self.binding.add_deviation(abs(beyond), outcome.interval, region, name)
 
+    def _sums(self, part: Part, interval: Interval) -> None:
+        """Check the public sums of flows like the lines, and add a row for each one that binds."""
+        for one in _sums(part):
+            if one.shadow_price < _UNKEPT_EUR_PER_MWH:
+                excess_w = max(one.flow_w - one.limit.max_w, one.limit.min_w - one.flow_w, 0.0)
+                self.limits.add_deviation(excess_w, interval, "", one.limit.label)
+            if one.shadow_price >= _PRICE_EUR_PER_MWH:
+                slack_w = abs(one.beyond_w) if one.shadow_price < _UNKEPT_EUR_PER_MWH else max(-one.beyond_w, 0.0)
+                self.binding.add_deviation(slack_w, interval, "", one.limit.label)
+                numbers = (
+                    one.flow_w / W_PER_MW,
+                    one.limit_w / W_PER_MW,
+                    one.shadow_price,
+                    max(one.beyond_w, 0) / W_PER_MW,
+                )
+                self.limit_rows.append((interval.start_s * 1000, one.limit.kind, one.limit.name, *numbers))
+
     def _owner(self, branch: int) -> str:
         study = self._record.study
         return "" if study.is_tie(branch) else self._record.regions[int(study.grid.region_of_branch[branch])].name
@@ -205,6 +230,28 @@ class MarketChecks:
             self.acceptance.add_deviation(
                 regret_eur_per_h(curve, row.power_w, price), outcome.interval, region.name, row.resource, allowed
             )
+
+
+class _Sum(NamedTuple):
+    """A public sum of flows. `limit_w` is the limit that has the shadow price, and the flow is `beyond_w` past it."""
+
+    limit: FlowSum
+    flow_w: float
+    limit_w: int
+    beyond_w: float
+    shadow_price: float
+
+
+def _sums(part: Part) -> Iterator[_Sum]:
+    if not part.network.sums:
+        return
+    flow_of = dict(zip(part.network.branch_ids, _flow_w(part).tolist(), strict=True))
+    prices = np.zeros(len(part.network.sums)) if part.sum_price is None else part.sum_price
+    for one, price in zip(part.network.sums, prices.tolist(), strict=True):
+        terms = zip(one.branches, one.weights, strict=True)
+        flow_w = sum(flow_of.get(branch, 0.0) * weight for branch, weight in terms) / (1 << WEIGHT_BITS)
+        limit_w, beyond_w = (one.min_w, one.min_w - flow_w) if price > 0 else (one.max_w, flow_w - one.max_w)
+        yield _Sum(one, flow_w, limit_w, beyond_w, abs(price))
 
 
 def _rows(part: Part, outcome: IntervalOutcome) -> Iterator[tuple[RegionHistory, Curve, Scheduled]]:
@@ -276,6 +323,7 @@ def _parts_alone(record: RunRecord, _ended: EndedInterval, outcome: IntervalOutc
             agreed_micro_per_h=None,
             outages=outcome.outages.on_lines(own.branches),
             losses=losses,
+            sum_price=outcome.sum_price.get(number),
         )
 
 
@@ -324,6 +372,7 @@ def _coupled(record: RunRecord, ended: EndedInterval, outcome: IntervalOutcome, 
         agreed_micro_per_h=None if agreement is None else agreement.agreed.objective_micro_per_h,
         outages=outcome.outages[~foreign[outcome.outages.line]].on_lines(closed),
         losses=None if outcome.losses is None else outcome.losses.on_lines(closed),
+        sum_price=outcome.sum_price.get(None),
     )
 
 

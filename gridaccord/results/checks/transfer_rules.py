@@ -59,7 +59,7 @@ def transfers_micro(
     exported: Counter[str] = Counter()
     regions: Counter[str] = Counter()
     owners: Counter[str] = Counter()
-    ties, after_outages = list(ties_in_service(public, outcome, ties_out)), _prices_after_outages(outcome)
+    ties, after_outages = list(ties_in_service(public, outcome, ties_out)), _further_prices(public, outcome)
     for gate, shadow_price in zip(outcome.flowgates, outcome.shadow_price.tolist(), strict=True):
         if gate.is_for_losses:
             slopes = zip(ties, gate.tie_slope.tolist(), strict=True)
@@ -85,12 +85,22 @@ def transfers_micro(
 
 def rounding_micro(public: PublicNetwork, outcome: PublicOutcome, ties_out: Collection[str], duration_s: int) -> int:
     """Return what one watt on every tie-line is worth. Rounded flows leave a smaller remainder in the transfers."""
-    price, after_outages = outcome.boundary_price.tolist(), _prices_after_outages(outcome)
+    price, after_outages = outcome.boundary_price.tolist(), _further_prices(public, outcome)
     worth = sum(
         abs(price[tie.near] - price[tie.far]) + abs(tie.shadow_price + after_outages[TIE, tie.name])
         for tie in ties_in_service(public, outcome, ties_out)
     )
     return _micro(worth, duration_s)
+
+
+def _further_prices(public: PublicNetwork, outcome: PublicOutcome) -> Counter[tuple[int, str]]:
+    """Return `_prices_after_outages`, plus the shadow price that the public sums of flows put on each tie-line."""
+    found, ties = _prices_after_outages(outcome), set(public.interconnection.tie_ids)
+    for one, shadow_price in zip(public.interconnection.sums, outcome.sum_price.tolist(), strict=True):
+        for branch, weight in zip(one.branches, one.weights, strict=True):
+            if branch in ties:
+                found[TIE, tie_name(branch)] += _times(weight, shadow_price)
+    return found
 
 
 def _prices_after_outages(outcome: PublicOutcome) -> Counter[tuple[int, str]]:
@@ -115,7 +125,8 @@ def _loop_flow(public: PublicNetwork, outcome: PublicOutcome, region: int) -> Fr
     payment = sum(LMP * inflow) - sum(shadow price * flow)
 
     The first sum is over the region's boundary buses. The inflow is the power that enters the boundary equivalent
-    there. The second sum is over the region's flowgates. All flows are computed from the boundary angles alone.
+    there. The second sum is over the region's flowgates, and its parts in the public sums of flows. All flows are
+    computed from the boundary angles alone.
     """
     buses = public.interconnection.boundary_of(region)
     price, angle = outcome.boundary_price[buses].tolist(), outcome.boundary_angle[buses].tolist()
@@ -127,6 +138,8 @@ def _loop_flow(public: PublicNetwork, outcome: PublicOutcome, region: int) -> Fr
             worth -= (shadow_price + after_outages[region, gate.branch]) * _product(
                 gate.published_row_fine.tolist(), angle
             )
+    for row, shadow_price in zip(public.sum_rows_fine[:, buses].tolist(), outcome.sum_price.tolist(), strict=True):
+        worth -= shadow_price * _product(row, angle)
     return Fraction(worth, _LAPLACIANS_PER_W * _ANGLES_PER_RAD)
 
 

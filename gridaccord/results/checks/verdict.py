@@ -91,6 +91,7 @@ class Verification:
     """The things that could not be checked, such as a ledger that is missing. They are no failures."""
     outages: tuple[Row, ...] = ()
     """The rows of the table `outages`, which take the same central programs as the checks."""
+    limits: tuple[Row, ...] = ()
 
     @property
     def failures(self) -> Iterator[Failure]:

@@ -35,11 +35,13 @@ def verify_record(record: RunRecord, auditors: Auditors | None = None) -> Verifi
     planned.run()
     checks = (*market.checks, *money.checks, *planned.checks, *ledgers.checks, whole.check)
     unchecked = (*whole.unchecked, *planned.unchecked, *ledgers.unchecked)
-    return Verification(checks, tuple(ledgers.proofs), unchecked, tuple(market.lines.outage_rows))
+    return Verification(
+        checks, tuple(ledgers.proofs), unchecked, tuple(market.lines.outage_rows), tuple(market.limit_rows)
+    )
 
 
 def write_verification(run: Path, verification: Verification) -> dict[str, int]:
-    """Write the tables `chains`, `checks`, `failures` and `outages`.
+    """Write the tables `chains`, `checks`, `failures`, `outages` and `limits`.
 
     Add their row counts to the manifest, and return the counts.
     """
@@ -64,6 +66,7 @@ def write_verification(run: Path, verification: Verification) -> dict[str, int]:
             for failure in verification.failures
         ],
         "outages": list(verification.outages),
+        "limits": list(verification.limits),
     }  # fmt: skip
     counts = write_tables(run / FOLDER, PROOFS, rows)
     complete_manifest(run, counts)

@@ -41,7 +41,7 @@ class Scope(_message.Message):
     def __init__(self, carrier: _Optional[str] = ..., asset: _Optional[str] = ..., topology_id: _Optional[bytes] = ..., region: _Optional[int] = ...) -> None: ...
 
 class BoundaryEquivalent(_message.Message):
-    __slots__ = ("scope", "boundary_bus", "internal_component", "laplacian_fine", "topology_root", "topology_size", "link_end", "loss_bus")
+    __slots__ = ("scope", "boundary_bus", "internal_component", "laplacian_fine", "topology_root", "topology_size", "link_end", "loss_bus", "sum_row_fine")
     SCOPE_FIELD_NUMBER: _ClassVar[int]
     BOUNDARY_BUS_FIELD_NUMBER: _ClassVar[int]
     INTERNAL_COMPONENT_FIELD_NUMBER: _ClassVar[int]
@@ -50,6 +50,7 @@ class BoundaryEquivalent(_message.Message):
     TOPOLOGY_SIZE_FIELD_NUMBER: _ClassVar[int]
     LINK_END_FIELD_NUMBER: _ClassVar[int]
     LOSS_BUS_FIELD_NUMBER: _ClassVar[int]
+    SUM_ROW_FINE_FIELD_NUMBER: _ClassVar[int]
     scope: Scope
     boundary_bus: _containers.RepeatedScalarFieldContainer[str]
     internal_component: _containers.RepeatedScalarFieldContainer[int]
@@ -58,7 +59,8 @@ class BoundaryEquivalent(_message.Message):
     topology_size: int
     link_end: _containers.RepeatedCompositeFieldContainer[LinkEnd]
     loss_bus: _containers.RepeatedScalarFieldContainer[int]
-    def __init__(self, scope: _Optional[_Union[Scope, _Mapping]] = ..., boundary_bus: _Optional[_Iterable[str]] = ..., internal_component: _Optional[_Iterable[int]] = ..., laplacian_fine: _Optional[_Iterable[int]] = ..., topology_root: _Optional[bytes] = ..., topology_size: _Optional[int] = ..., link_end: _Optional[_Iterable[_Union[LinkEnd, _Mapping]]] = ..., loss_bus: _Optional[_Iterable[int]] = ...) -> None: ...
+    sum_row_fine: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, scope: _Optional[_Union[Scope, _Mapping]] = ..., boundary_bus: _Optional[_Iterable[str]] = ..., internal_component: _Optional[_Iterable[int]] = ..., laplacian_fine: _Optional[_Iterable[int]] = ..., topology_root: _Optional[bytes] = ..., topology_size: _Optional[int] = ..., link_end: _Optional[_Iterable[_Union[LinkEnd, _Mapping]]] = ..., loss_bus: _Optional[_Iterable[int]] = ..., sum_row_fine: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class LinkEnd(_message.Message):
     __slots__ = ("link", "bus", "internal_component", "delivers")
@@ -303,7 +305,7 @@ class Vote(_message.Message):
     def __init__(self, scope: _Optional[_Union[Scope, _Mapping]] = ..., intervals: _Optional[_Iterable[_Union[IntervalVote, _Mapping]]] = ...) -> None: ...
 
 class IntervalVote(_message.Message):
-    __slots__ = ("interval", "accept", "flowgates", "misplaced_steps", "objective_exact", "gap_exact", "link_end_price", "outage_limits", "outage_reach_w", "loss_rows")
+    __slots__ = ("interval", "accept", "flowgates", "misplaced_steps", "objective_exact", "gap_exact", "link_end_price", "outage_limits", "outage_reach_w", "loss_rows", "sum_flow_fine")
     INTERVAL_FIELD_NUMBER: _ClassVar[int]
     ACCEPT_FIELD_NUMBER: _ClassVar[int]
     FLOWGATES_FIELD_NUMBER: _ClassVar[int]
@@ -314,6 +316,7 @@ class IntervalVote(_message.Message):
     OUTAGE_LIMITS_FIELD_NUMBER: _ClassVar[int]
     OUTAGE_REACH_W_FIELD_NUMBER: _ClassVar[int]
     LOSS_ROWS_FIELD_NUMBER: _ClassVar[int]
+    SUM_FLOW_FINE_FIELD_NUMBER: _ClassVar[int]
     interval: Interval
     accept: bool
     flowgates: _containers.RepeatedCompositeFieldContainer[Flowgate]
@@ -324,7 +327,8 @@ class IntervalVote(_message.Message):
     outage_limits: _containers.RepeatedCompositeFieldContainer[OutageLimit]
     outage_reach_w: _containers.RepeatedScalarFieldContainer[int]
     loss_rows: _containers.RepeatedCompositeFieldContainer[LossRow]
-    def __init__(self, interval: _Optional[_Union[Interval, _Mapping]] = ..., accept: _Optional[bool] = ..., flowgates: _Optional[_Iterable[_Union[Flowgate, _Mapping]]] = ..., misplaced_steps: _Optional[int] = ..., objective_exact: _Optional[str] = ..., gap_exact: _Optional[str] = ..., link_end_price: _Optional[_Iterable[int]] = ..., outage_limits: _Optional[_Iterable[_Union[OutageLimit, _Mapping]]] = ..., outage_reach_w: _Optional[_Iterable[int]] = ..., loss_rows: _Optional[_Iterable[_Union[LossRow, _Mapping]]] = ...) -> None: ...
+    sum_flow_fine: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, interval: _Optional[_Union[Interval, _Mapping]] = ..., accept: _Optional[bool] = ..., flowgates: _Optional[_Iterable[_Union[Flowgate, _Mapping]]] = ..., misplaced_steps: _Optional[int] = ..., objective_exact: _Optional[str] = ..., gap_exact: _Optional[str] = ..., link_end_price: _Optional[_Iterable[int]] = ..., outage_limits: _Optional[_Iterable[_Union[OutageLimit, _Mapping]]] = ..., outage_reach_w: _Optional[_Iterable[int]] = ..., loss_rows: _Optional[_Iterable[_Union[LossRow, _Mapping]]] = ..., sum_flow_fine: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class RoundOpening(_message.Message):
     __slots__ = ("scope", "intervals")

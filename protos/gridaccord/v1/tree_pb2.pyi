@@ -54,7 +54,7 @@ class MemberResult(_message.Message):
     def __init__(self, scope: _Optional[_Union[_coupling_pb2.Scope, _Mapping]] = ..., interval: _Optional[_Union[_coupling_pb2.Interval, _Mapping]] = ..., round: _Optional[int] = ..., balanced: _Optional[bool] = ..., angle: _Optional[_Iterable[int]] = ..., price: _Optional[_Iterable[int]] = ..., tie_shadow_price: _Optional[_Iterable[int]] = ..., tie_violation_w: _Optional[_Iterable[int]] = ..., accepted_w: _Optional[_Iterable[int]] = ..., shadow_price: _Optional[_Iterable[int]] = ..., violation_w: _Optional[_Iterable[int]] = ..., link_w: _Optional[_Iterable[int]] = ..., from_loss_price: _Optional[_Iterable[int]] = ..., to_loss_price: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class MemberCertificate(_message.Message):
-    __slots__ = ("result_digest", "objective_exact", "gap_exact", "highest_price_micro_per_mwh", "export_w", "link_end_price", "members_root")
+    __slots__ = ("result_digest", "objective_exact", "gap_exact", "highest_price_micro_per_mwh", "export_w", "link_end_price", "members_root", "sum_flow_fine")
     RESULT_DIGEST_FIELD_NUMBER: _ClassVar[int]
     OBJECTIVE_EXACT_FIELD_NUMBER: _ClassVar[int]
     GAP_EXACT_FIELD_NUMBER: _ClassVar[int]
@@ -62,6 +62,7 @@ class MemberCertificate(_message.Message):
     EXPORT_W_FIELD_NUMBER: _ClassVar[int]
     LINK_END_PRICE_FIELD_NUMBER: _ClassVar[int]
     MEMBERS_ROOT_FIELD_NUMBER: _ClassVar[int]
+    SUM_FLOW_FINE_FIELD_NUMBER: _ClassVar[int]
     result_digest: bytes
     objective_exact: str
     gap_exact: str
@@ -69,4 +70,5 @@ class MemberCertificate(_message.Message):
     export_w: _containers.RepeatedScalarFieldContainer[int]
     link_end_price: _containers.RepeatedScalarFieldContainer[int]
     members_root: bytes
-    def __init__(self, result_digest: _Optional[bytes] = ..., objective_exact: _Optional[str] = ..., gap_exact: _Optional[str] = ..., highest_price_micro_per_mwh: _Optional[int] = ..., export_w: _Optional[_Iterable[int]] = ..., link_end_price: _Optional[_Iterable[int]] = ..., members_root: _Optional[bytes] = ...) -> None: ...
+    sum_flow_fine: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, result_digest: _Optional[bytes] = ..., objective_exact: _Optional[str] = ..., gap_exact: _Optional[str] = ..., highest_price_micro_per_mwh: _Optional[int] = ..., export_w: _Optional[_Iterable[int]] = ..., link_end_price: _Optional[_Iterable[int]] = ..., members_root: _Optional[bytes] = ..., sum_flow_fine: _Optional[_Iterable[int]] = ...) -> None: ...

@@ -30,15 +30,23 @@ from topology.regions import cut_network
 
 
 def reference(market):
-    """Return the optimal cost in micro-units per hour, the flows, and the worth of one watt on every binding row."""
+    """Return the optimal cost in micro-units per hour, the flows and their sums, and the price of a watt per row."""
     problem = market.problem()
     network, steps = problem.network, problem.steps
     unit_w, incidence = max(steps.withdrawal_w.sum(), 1) / 1e3, network.incidence.toarray()
     weighted = network.susceptance_w_per_rad[:, None] * incidence
     factors, at_bus = weighted @ np.linalg.pinv(incidence.T @ weighted), np.eye(network.bus_count)
     moved = np.c_[at_bus[:, steps.bus], at_bus[:, network.link_to] - at_bus[:, network.link_from]]
-    fixed_w, caused = -factors @ steps.withdrawal_w, factors @ moved
-    limit_w = np.r_[network.flow_max_w - fixed_w, fixed_w - network.flow_min_w]
+    shift_w = network.shift_flow_w - factors @ (incidence.T @ network.shift_flow_w)
+    weights = [dict(zip(one.branches, one.weights, strict=True)) for one in network.sums]
+    sums = np.reshape(
+        [[own.get(line, 0) / 2**40 for line in network.branch_ids] for own in weights], (-1, len(shift_w))
+    )
+    rows = np.r_[np.eye(len(shift_w)), sums]
+    fixed_w, caused = rows @ (shift_w - factors @ steps.withdrawal_w), rows @ factors @ moved
+    max_w = np.r_[network.flow_max_w, [one.max_w for one in network.sums]]
+    min_w = np.r_[network.flow_min_w, [one.min_w for one in network.sums]]
+    limit_w = np.r_[max_w - fixed_w, fixed_w - min_w]
     rated = limit_w < UNLIMITED_W / 2
     island = np.unique(network.components)[:, None] == network.components
     overload = np.eye(rated.sum())
@@ -151,8 +159,8 @@ def direct(market):
 WAYS = (flat, tree, alone)
 
 
-def check_market(seed):
-    market = random_market(seed)
+def check_market(seed, market=None):
+    market = market or random_market(seed)
     cost, _, watts = reference(market)
     found, directly = direct(market)
     assert found == pytest.approx(cost, abs=1 + watts), (seed, "direct")

@@ -15,7 +15,7 @@ from coordinator.interval.statements.decisions import Agreed, Transfer
 from coordinator.market.coupling.agreement import PublicOutcome
 from coordinator.market.coupling.congestion_rent import settle
 from coordinator.market.coupling.wire import HUB, expect, integers
-from coordinator.market.fixed_point import ANGLE_BITS, PRICE_BITS
+from coordinator.market.fixed_point import ANGLE_BITS, PRICE_BITS, from_fixed
 from coordinator.market.tree.hub import GroupHub
 from coordinator.market.tree.outcome import whole_outcome
 from coordinator.market.tree.proof import Exchange, verify_tree
@@ -80,10 +80,12 @@ def joined(tree: PublicTree, of_hubs: Mapping[str, HubAgreement], duration_s: in
     outcome = whole_outcome(whole, hubs, _link_end_prices(tree, proof))
     inside = [group for member in left_out for group in reversed([*tree.within(member)])]
     for network in (tree.networks[group] for group in inside):
-        for values, bits in ((outcome.boundary_angle, ANGLE_BITS), (outcome.boundary_price, PRICE_BITS)):
-            values[network.buses] = network.interior.values(
-                values[network.outline.boundary], np.zeros(network.size), bits
-            )
+        pull = network.angle_rows(network.public.sum_flowgates).T @ from_fixed(outcome.sum_price, PRICE_BITS)
+        for values, source, bits in (
+            (outcome.boundary_angle, np.zeros(network.size), ANGLE_BITS),
+            (outcome.boundary_price, np.asarray(pull), PRICE_BITS),
+        ):
+            values[network.buses] = network.interior.values(values[network.outline.boundary], source, bits)
     amounts = {one.region: one.total for one in settle(tree.public, outcome, duration_s).transfers} | amounts
     return WholeAgreement(
         replace(of_hubs[tree.top].agreed, regions=tuple(Transfer(name, amounts[name]) for name in whole.region_names)),

@@ -6,7 +6,16 @@ from dataclasses import replace
 
 import numpy as np
 
-from coordinator.interval.party.rounding import GAP_UNITS, UNITS, Split, are_alike, encoded, is_same, whole_number
+from coordinator.interval.party.rounding import (
+    FLOW_UNITS,
+    GAP_UNITS,
+    UNITS,
+    Split,
+    are_alike,
+    encoded,
+    is_same,
+    whole_number,
+)
 from coordinator.interval.statements.decisions import Computed, decode_hub_message
 from coordinator.interval.statements.groups import Results, Submitted, decode_member_message
 from coordinator.interval.statements.topics import Step
@@ -50,7 +59,8 @@ def _certificate(message: bytes) -> Split:
     if gap < 0:
         raise ValueError("the gap is negative; the hub would exclude the member for it")
     numbers = [(GAP_UNITS, [gap]), (UNITS, prices), (UNITS, [parsed.highest_price_micro_per_mwh])]
-    for name in ("gap_exact", "link_end_price", "highest_price_micro_per_mwh"):
+    numbers.append((FLOW_UNITS, [*parsed.sum_flow_fine]))
+    for name in ("gap_exact", "link_end_price", "highest_price_micro_per_mwh", "sum_flow_fine"):
         parsed.ClearField(name)
     return encoded(parsed), numbers
 

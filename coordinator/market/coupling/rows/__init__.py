@@ -1,4 +1,4 @@
-"""The constraints of a coupling besides its balances: flowgates, limits after outages, and rows for losses.
+"""The constraints of a coupling besides its balances: lines, limits after outages, and weighted sums of flows.
 
 lines        a region's commitment to the lines that can become flowgates
 table        the constraints that are active, which everybody knows

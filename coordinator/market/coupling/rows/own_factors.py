@@ -1,19 +1,23 @@
 """A region's factors on the active flowgates: the flow on each one if a site of the region injects 1 W.
 
-An injection affects every flowgate through the region's boundary buses. It also affects the region's own lines and its
-own rows for losses directly. `KronReduction.private_rows` gives this direct part.
+An injection affects every flowgate through the region's boundary buses. It also affects the region's own lines and the
+weighted sums of them directly. `KronReduction.private_rows` gives this direct part.
 """
 
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import replace
+from typing import Any
 
 import numpy as np
 
 from coordinator.market.coupling.public import ActiveFlowgate, PublicNetwork
 from coordinator.market.coupling.rows.own_losses import OwnLosses
+from coordinator.market.coupling.rows.own_rows import OwnRows
 from coordinator.market.coupling.rows.table import ActiveRows
 from coordinator.market.fixed_point import FACTOR_BITS, to_fixed
+from coordinator.market.limits import FlowSums
 from coordinator.market.sites import values_at_sites
 from protos.gridaccord.v1 import coupling_pb2 as pb
 from topology.arrays import BoolArray, FloatArray, IntArray
@@ -25,16 +29,26 @@ class OwnFactors:
     """The factors of one topology, and which of them the hub has. `values` has the shape (flowgates, sites)."""
 
     def __init__(
-        self, region: RegionGrid, reduction: KronReduction, public: PublicNetwork, losses: OwnLosses | None
+        self,
+        region: RegionGrid,
+        reduction: KronReduction,
+        public: PublicNetwork,
+        losses: OwnLosses | None,
+        sums: OwnRows[FlowSums] | None = None,
     ) -> None:
         self._region, self._reduction, self._losses = region, reduction, losses
         self._block, network = public.interconnection.boundary_of(region.index), region.network
         self._line_position = {branch: place for place, branch in enumerate(network.branch_ids)}
-        self.rows = ActiveRows.none(public)
-        zones = len(self.rows.gates)
+        self.own_rows: list[OwnRows[Any]] = [one for one in (losses, sums) if one is not None]
+        """The region's part in each kind of weighted sum."""
+        first, zones = ActiveRows.none(public), len(public.loss_zones)
+        self.rows = replace(first, gates=first.gates[:zones])
         self.values: FloatArray = np.zeros((zones, len(network.site_ids)))
         self._sent: BoolArray = np.zeros(self.values.shape, dtype=np.bool_)
         self._line: IntArray = np.full(zones, -1, dtype=np.int64)
+        self.use(first)
+        if sums is not None:
+            self.values[sums.gates] += values_at_sites(network, sums.private_rows())
 
     def use(self, rows: ActiveRows) -> None:
         """Switch to a table with more flowgates, or with other rows for losses."""
@@ -64,8 +78,8 @@ class OwnFactors:
         network, own = self._region.network, self._line >= 0
         loading_w = self.values[:, : network.bus_count] @ (injection_w + network.shift_injection_w)
         loading_w[own] += network.shift_flow_w[self._line[own]]
-        if self._losses is not None:
-            loading_w[self._losses.gates] += self._losses.shift_flow_w()
+        for one in self.own_rows:
+            loading_w[one.gates] += one.shift_flow_w()
         return np.asarray(loading_w)
 
     def of_own_lines(self, by_row: IntArray) -> IntArray:

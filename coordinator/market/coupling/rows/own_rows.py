@@ -7,7 +7,7 @@ from typing import Generic, TypeVar
 import numpy as np
 
 from coordinator.market.coupling.wire import to_fine
-from coordinator.market.limits import Limits
+from coordinator.market.limits import FlowSums, Limits
 from topology.arrays import FloatArray, IntArray
 from topology.kron import KronReduction
 from topology.regions import RegionGrid
@@ -46,3 +46,9 @@ class OwnRows(Generic[_L]):
         """Return the shadow price that the rows put on each line, given the shadow prices of all flowgates."""
         own = shadow_price[self.gates]
         return self.limits.solved(own, np.zeros_like(own)).line_price(self._lines)
+
+
+def own_sums(region: RegionGrid, reduction: KronReduction, first_gate: int = 0) -> OwnRows[FlowSums] | None:
+    """Return the region's part in the public sums of flows, if any. They are the flowgates from `first_gate`."""
+    sums = FlowSums.first(region.network)
+    return None if sums is None else OwnRows(region, reduction, sums, first_gate + np.arange(len(sums)))

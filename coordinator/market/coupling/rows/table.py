@@ -1,7 +1,8 @@
 """The table of the constraints that the hub enforces. The hub and each region derive it from the hub's openings.
 
-The flowgates come first: one for each zone with losses, and then the published lines. Regions state their factors and
-their loading for these. The limits after outages follow. Each combines two flowgates, so it needs no more data.
+The flowgates come first: one for each zone with losses, one for each public sum of flows, and then the published lines.
+Regions state their factors and their loading for these. The limits after outages follow. Each combines two flowgates,
+so it needs no more data.
 """
 
 from __future__ import annotations
@@ -47,7 +48,7 @@ class ActiveRows:
     def none(public: PublicNetwork) -> ActiveRows:
         """Return the table of a new topology."""
         nothing = np.zeros(len(public.interconnection.boundary_ids), dtype=np.int64)
-        return ActiveRows(public, (), NO_OUTAGE_LIMITS, nothing).without_losses()
+        return ActiveRows(public, public.empty_loss_flowgates + public.sum_flowgates, NO_OUTAGE_LIMITS, nothing)
 
     def without_losses(self) -> ActiveRows:
         """Return the table for the first round of an interval, which has no losses."""
@@ -102,10 +103,10 @@ class ActiveRows:
         return shadow_price[:count] + self.priced_outages(shadow_price, shadow_price).line_price(count)
 
     def tie_price(self, gate_price: IntArray) -> IntArray:
-        """Return the whole shadow price on each tie-line's flow, including that of the rows for losses."""
+        """Return the whole shadow price on each tie-line's flow, including that of weighted sums."""
         found = np.zeros(len(self.public.interconnection.tie_ids), dtype=np.int64)
         for gate, price in zip(self.gates, gate_price.tolist(), strict=True):
-            if gate.is_for_losses:
+            if not gate.is_line:
                 found += tie_loss_price(gate, price)
             elif gate.owner == TIE:
                 found[gate.line] += price
@@ -164,7 +165,7 @@ class ActiveRows:
 
 
 def tie_loss_price(gate: ActiveFlowgate, shadow_price: int) -> IntArray:
-    """Return the shadow price that a row for losses puts on the flow of each tie-line."""
+    """Return the shadow price that a row for losses, or another weighted sum, puts on the flow of each tie-line."""
     return multiply(gate.tie_slope, np.full_like(gate.tie_slope, shadow_price)).rounded()
 
 
