@@ -26,10 +26,10 @@ import scipy.sparse.linalg as spl
 
 from topology.arrays import BoolArray, FloatArray, IntArray
 from topology.errors import GridError, suggestion
-from topology.grid import ELECTRICITY, INSIDE, Branch, Grid, Measure, Ratings
+from topology.grid import ELECTRICITY, INSIDE, Branch, Grid, Interface, Measure, Ratings
 from topology.grid import Convention as Convention
 from topology.susceptances import Fitted, Line, fit_susceptances
-from topology.units import RATIO_BITS, W_PER_MW, watts
+from topology.units import RATIO_BITS, W_PER_MW, WEIGHT_BITS, watts
 
 UNLIMITED_W = 1 << 50
 """A flow limit of this size means no limit."""
@@ -403,7 +403,18 @@ def build_dc_network(grid: Grid, convention: Convention | None = None) -> DcNetw
         angle_scales=tuple(scales) if set(scales) != {1.0} else (),
         security=_security(grid, branches) if grid.security else None,
         resistance=_integers(_resistance(grid, branch) for branch in branches) if grid.losses else None,
+        sums=tuple(map(_interface, grid.interfaces)),
     )
+
+
+def _interface(interface: Interface) -> FlowSum:
+    branches, weights = zip(*interface.weights, strict=True)
+    low_w, high_w = (
+        unlimited_w if mw is None else max(-UNLIMITED_W, min(watts(mw), UNLIMITED_W))
+        for mw, unlimited_w in ((interface.min_mw, -UNLIMITED_W), (interface.max_mw, UNLIMITED_W))
+    )
+    fixed = tuple(round(ldexp(weight, WEIGHT_BITS)) for weight in weights)
+    return FlowSum("interface", interface.id, branches, fixed, low_w, high_w)
 
 
 def _security(grid: Grid, branches: Sequence[Branch]) -> Security:

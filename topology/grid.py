@@ -203,6 +203,19 @@ class Resource:
     ramp_mw_per_h: float | None = None
 
 
+@dataclass(frozen=True, slots=True)
+class Interface:
+    """A limit on a weighted sum of flows, such as the import of an area. A limit of None never binds.
+
+    `weights` has pairs of a branch's id and its weight. A branch's flow is positive from its `from_bus`.
+    """
+
+    id: str
+    weights: tuple[tuple[str, float], ...]
+    min_mw: float | None = None
+    max_mw: float | None = None
+
+
 @dataclass(frozen=True)
 class Grid:
     """A whole network, with its elements in the order of the input. Error messages call the grid by its `name`."""
@@ -219,6 +232,7 @@ class Grid:
     security: Outages = ()
     losses: bool = False
     """Whether the market produces the losses of electric branches."""
+    interfaces: tuple[Interface, ...] = ()
 
     @cached_property
     def bus_position(self) -> Mapping[str, int]:

@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 import networkx as nx
 
-from topology.errors import GridError
+from topology.errors import GridError, suggestion
 from topology.grid import (
     ELECTRICITY,
     HIGHEST_EFFICIENCY,
@@ -21,12 +21,14 @@ from topology.grid import (
     ControllableLink,
     Converter,
     Grid,
+    Interface,
     Ratings,
     Resource,
     StoreRow,
 )
+from topology.units import LARGEST_WEIGHT
 
-Element = Bus | Branch | Resource | ControllableLink | Converter
+Element = Bus | Branch | Resource | ControllableLink | Converter | Interface
 
 _TEXTS: Mapping[type, tuple[str, ...]] = {
     Bus: ("id", "area", "name", "carrier"),
@@ -34,6 +36,7 @@ _TEXTS: Mapping[type, tuple[str, ...]] = {
     Resource: ("id", "carrier", "kind"),
     ControllableLink: ("id", "owner"),
     Converter: ("id",),
+    Interface: ("id",),
 }
 _MAY_BE_EMPTY = frozenset({"name", "owner"})
 _NUMBERS: Mapping[type, tuple[str, ...]] = {
@@ -42,6 +45,7 @@ _NUMBERS: Mapping[type, tuple[str, ...]] = {
     Resource: ("min_mw", "max_mw", "ramp_mw_per_h"),
     ControllableLink: ("min_mw", "max_mw"),
     Converter: (),
+    Interface: ("min_mw", "max_mw"),
 }
 _SHOWN_IDS = 5
 
@@ -97,6 +101,8 @@ def label(element: Element) -> str:
             return f"link {element.id}"
         case Converter():
             return f"converter {element.id}"
+        case Interface():
+            return f"interface {element.id}"
 
 
 def counted(problem: str, ids: Sequence[str]) -> str:
@@ -118,6 +124,7 @@ def _problems(grid: Grid, any_converter: bool) -> Iterator[_Problem]:
         grid.links,
         grid.converters,
         grid.resources,
+        grid.interfaces,
     )
     for elements in collections:
         yield from _text_problems(elements)
@@ -133,12 +140,32 @@ def _problems(grid: Grid, any_converter: bool) -> Iterator[_Problem]:
             yield from _unusual_conversions(converter, grid)
     for branch in grid.branches:
         yield from _branch_problems(branch)
+    yield from _interface_problems(grid)
     limited: tuple[Resource | ControllableLink, ...] = (*grid.resources, *grid.links)
     for element in limited:
         # Published cases keep stale limits on units that are out of service.
         if element.in_service and element.min_mw > element.max_mw:
             problem = f"min_mw {element.min_mw:g} is above max_mw {element.max_mw:g}"
             yield _Problem(label(element), problem, "swap or correct the two limits")
+
+
+def _interface_problems(grid: Grid) -> Iterator[_Problem]:
+    known = {branch.id for branch in grid.branches} if grid.interfaces else set()
+    for interface in grid.interfaces:
+        where, low_mw, high_mw, seen = label(interface), interface.min_mw, interface.max_mw, set()
+        if not interface.weights:
+            yield _Problem(where, "it has no branch", "list its branches")
+        for branch, weight in interface.weights:
+            if branch not in known:
+                yield _Problem(where, f"there is no branch {branch}{suggestion(branch, known)}", "correct the id")
+            if branch in seen:
+                yield _Problem(where, f"branch {branch} is listed twice", "keep one, with the sum of both weights")
+            if not abs(weight) <= LARGEST_WEIGHT:
+                remedy = f"divide all weights and limits, so that no weight exceeds {LARGEST_WEIGHT}"
+                yield _Problem(where, f"the weight of branch {branch} is {weight:g}", remedy)
+            seen.add(branch)
+        if low_mw is not None and high_mw is not None and low_mw > high_mw:
+            yield _Problem(where, f"min_mw {low_mw:g} is above max_mw {high_mw:g}", "swap or correct the two limits")
 
 
 def _text_problems(elements: Iterable[Element]) -> Iterator[_Problem]:
@@ -297,6 +324,8 @@ def _warnings(grid: Grid) -> Iterator[str]:
     if closed:
         problem = "branches in service that carry nothing because their normal rating is 0 (blank means unlimited)"
         yield counted(problem, closed)
+    if free := [one.id for one in grid.interfaces if one.min_mw is None and one.max_mw is None]:
+        yield counted("interfaces without a limit", free)
 
 
 def _unserved_islands(grid: Grid) -> Iterator[str]:

@@ -36,6 +36,7 @@ LAYOUTS: Mapping[str, Layout] = {
     "links.csv": _layout(
         "id from_bus to_bus min_mw max_mw owner in_service efficiency", "id from_bus to_bus min_mw max_mw"
     ),
+    "interfaces.csv": _layout("id branch weight min_mw max_mw", "id branch"),
     "units.csv": _layout("id bus carrier kind min_mw max_mw ramp_mw_per_h in_service", "id bus min_mw max_mw"),
     "converters.csv": _layout(
         "id kind from_bus max_mw to_bus efficiency to_bus_2 efficiency_2 to_bus_3 efficiency_3 in_service min_mw",
@@ -51,5 +52,7 @@ OUTPUT_COLUMNS = (("to_bus", "efficiency"), ("to_bus_2", "efficiency_2"), ("to_b
 SERIES = "series.csv"
 REQUIRED_FILES = frozenset({"system.csv", "buses.csv", "branches.csv", "units.csv"})
 UNLIMITED = "unlimited"
-TEXT_COLUMNS = frozenset({"id", "area", "name", "owner", "unit", "bus", "from_bus", "to_bus", "to_bus_2", "to_bus_3"})
+TEXT_COLUMNS = frozenset(
+    {"id", "branch", "area", "name", "owner", "unit", "bus", "from_bus", "to_bus", "to_bus_2", "to_bus_3"}
+)
 """A cell such as 1.2 in these columns says nothing about the file's decimal mark."""

@@ -5,7 +5,7 @@ Each value is checked as it is read, so that an error names the file, the line, 
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import get_args
@@ -30,6 +30,7 @@ from topology.grid import (
     ControllableLink,
     Convention,
     Grid,
+    Interface,
     Measure,
     Output,
     Ratings,
@@ -70,6 +71,7 @@ def read_csv_folder(path: Path, *, verbatim: bool = False) -> Case:
     units = [_unit(row, bus_of) for row in tables["units.csv"]]
     links = [(row, mixed) for row in tables["links.csv"] for mixed in _link_parts(row, bus_of)]
     mixes = [*_converters(tables["converters.csv"], bus_of), *(([row], mixed) for row, mixed in links if mixed.units)]
+    interfaces = _interfaces(tables["interfaces.csv"], {row.text("id") for row in (*branch_rows, *pipe_rows)})
     grid = Grid(
         name=system["name"].text("name") if "name" in system else path.resolve().name,
         base_mva=system["base_mva"].number("base_mva"),
@@ -80,12 +82,14 @@ def read_csv_folder(path: Path, *, verbatim: bool = False) -> Case:
         converters=tuple(converter for _, mixed in mixes for converter in mixed.converters),
         measures=measures,
         convention=_choice(system, "convention", get_args(Convention)) or "pglib",
+        interfaces=tuple(interfaces),
     )
     converter_rows = [row for rows, _ in mixes for row in rows]
     unit_rows = (*tables["units.csv"], *converter_rows)
     rows = (*tables["buses.csv"], *branch_rows, *pipe_rows, *unit_rows, *converter_rows, *(row for row, _ in links))
     elements: tuple[Element, ...] = (*buses, *grid.branches, *grid.resources, *grid.converters, *grid.links)
     places = {label(element): row.place for element, row in zip(elements, rows, strict=True)}
+    places |= {label(interface): row.place for interface, row in interfaces.items()}
     places |= {"": (str(path / "buses.csv"), ""), "base_mva": (str(path / "system.csv"), "")}
     problems = validate_source(grid, places, any_converter=_choice(system, "converters", ("usual", "any")) == "any")
     costs = read_costs(grid, tables["costs.csv"], tables["cost_polynomials.csv"])
@@ -93,6 +97,27 @@ def read_csv_folder(path: Path, *, verbatim: bool = False) -> Case:
     series = series_in(folder, grid, stores)
     case = Case(grid, costs, series, (*_unread_files(folder), *folder.warnings, *problems), stores)
     return with_commitment(case, path, folder.notation)
+
+
+def _interfaces(rows: Iterable[Row], branches: Container[str]) -> dict[Interface, Row]:
+    """Return each interface with its first row. It has a row for each branch, and any of these can give its limits."""
+    rows_of: dict[str, list[Row]] = {}
+    for row in rows:
+        rows_of.setdefault(row.text("id"), []).append(row)
+    found = {}
+    for name, own in rows_of.items():
+        weights = tuple((row.known("branch", branches), row.number("weight", 1.0)) for row in own)
+        found[Interface(name, weights, _shared_limit(own, "min_mw"), _shared_limit(own, "max_mw"))] = own[0]
+    return found
+
+
+def _shared_limit(rows: Iterable[Row], column: str) -> float | None:
+    given = [row for row in rows if row.cells.get(column)]
+    for row in given:
+        if row.limit(column) != given[0].limit(column):
+            problem = f"{column} is {row.cells[column]}, but {given[0].cells[column]} in line {given[0].line}"
+            raise row.error(f"interface {row.text('id')}: {problem}", "give each limit of an interface once")
+    return given[0].limit(column) if given else None
 
 
 def _stores(grid: Grid, rows: Iterable[Row]) -> tuple[StoreRow, ...]:

@@ -67,6 +67,10 @@ def write_csv_folder(case: Case, path: Path) -> None:
         "stores.csv": case.stores,
         "series.csv": case.series,
     }
+    if grid.interfaces or (path / "interfaces.csv").exists():
+        tables["interfaces.csv"] = [
+            (one.id, *term, one.min_mw, one.max_mw) for one in grid.interfaces for term in one.weights
+        ]
     path.mkdir(parents=True, exist_ok=True)
     has_minimum = any(unit.min_mw for unit in at_converter.values())
     for name, rows in tables.items():

@@ -5,6 +5,7 @@ tables       the tables of the case format, and their columns
 statements   follows the assignments of a file, and refuses all other code
 costs        the costs of generators and DC lines
 dc_lines     DC lines, with their losses and costs
+interfaces   limits on sums of flows
 reading      builds a case from the tables
 """
 

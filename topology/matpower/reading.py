@@ -16,6 +16,7 @@ from topology.errors import GridError
 from topology.grid import Branch, Bus, Case, Grid, Ratings, Resource
 from topology.matpower.costs import read_costs
 from topology.matpower.dc_lines import lossless_links, with_losses_and_costs
+from topology.matpower.interfaces import interface_warnings, read_interfaces
 from topology.matpower.statements import Fields, read_fields
 from topology.matpower.tables import WIDTH, Table, table_of
 from topology.validation import Element, counted, label, validate_source
@@ -40,7 +41,9 @@ def read_matpower(path: Path, *, ideal_dc_lines: bool = False) -> Case:
     """
     source, text = str(path), _text(path)
     fields = _in_format_2(source, read_fields(source, text))
-    bus, gen, branch, gencost, dcline, dclinecost = (table_of(source, name, fields.numbers.get(name)) for name in WIDTH)
+    bus, gen, branch, gencost, dcline, dclinecost, members, limits = (
+        table_of(source, name, fields.numbers.get(name)) for name in WIDTH
+    )
 
     bus_types = zip(bus.ids("BUS_I"), _bus_types(bus), strict=True)
     isolated = {bus_id for bus_id, bus_type in bus_types if bus_type == _ISOLATED}
@@ -56,6 +59,7 @@ def read_matpower(path: Path, *, ideal_dc_lines: bool = False) -> Case:
         resources=tuple(u for u in _units(gen, unlimited_mw) if u.bus not in isolated),
         links=tuple(k for k in lossless_links(dcline, unlimited_mw) if isolated.isdisjoint((k.from_bus, k.to_bus))),
         convention="pglib" if is_pglib else "matpower",
+        interfaces=read_interfaces(members, limits, len(branch), {b.id for b in branches}),
     )
     problems = validate_source(grid, _places(grid, bus))
     kept = {unit.id for unit in grid.resources}
@@ -65,6 +69,7 @@ def read_matpower(path: Path, *, ideal_dc_lines: bool = False) -> Case:
         *_isolation_warnings(isolated, bus, (len(branch), len(gen), len(dcline)), grid),
         *_grid_warnings(grid, idle),
         *_limit_warnings(gen, dcline, unlimited_mw),
+        *interface_warnings(members, grid.interfaces),
         *problems,
     )
     case = Case(grid, tuple(cost for cost in read_costs(gencost, len(gen)) if cost.resource in kept), warnings=warnings)
@@ -170,6 +175,7 @@ def _places(grid: Grid, bus: Table) -> Mapping[str, tuple[str, str]]:
         **dict(place(b, "branch", b.id) for b in grid.branches),
         **dict(place(unit, "gen", unit.id.removeprefix("gen")) for unit in grid.resources),
         **dict(place(link, "dcline", link.id.removeprefix("dc")) for link in grid.links),
+        **{label(one): (bus.source, "mpc.if") for one in grid.interfaces},
     }
 
 

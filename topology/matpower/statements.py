@@ -29,6 +29,9 @@ _STRUCTURE = re.compile(rf"[\[\](){{}};,\n]|{_TEXT}")
 _ASSIGNMENT = re.compile(r"([A-Za-z][\w.]*)\s*(\(.*?\))?\s*=(?!=)\s*(.+)", re.DOTALL)
 _INDEX_NAMES = re.compile(rf"\[([\w\s,~]*)\]\s*=\s*({'|'.join(INDEX_FUNCTIONS)})(?:\(\))?")
 _RESULT = re.compile(r"function\s*\[?\s*(\w+)\s*\]?\s*=")
+_RESET = re.compile(r"clear( all)?|\w+\s*=\s*struct(\(\))?")
+_SWITCH_INTERFACES = re.compile(r"""(\w+)\s*=\s*toggle_iflims\(\s*\1\s*,\s*['"]on['"]\s*\)""")
+"""MATPOWER enforces interfaces only after this call. Here, a file's interfaces always count."""
 _WITHOUT_EFFECT = re.compile(rf"clc|close all|format( \w+)*|(disp|fprintf|warning)\(({_TEXT})\)")
 _PLAIN_ROW = re.compile(r"[-+0-9.eE,\s]*")
 _BLOCKS = ("if", "for", "parfor", "while", "switch", "try")
@@ -146,7 +149,7 @@ class _Workspace:
         elif named := _INDEX_NAMES.fullmatch(statement):
             pairs = zip(named[1].replace(",", " ").split(), INDEX_FUNCTIONS[named[2]].values(), strict=False)
             self._variables |= {name: np.array([[float(number)]]) for name, number in pairs}
-        elif not self._variables and re.fullmatch(r"clear( all)?|\w+\s*=\s*struct(\(\))?", statement):
+        elif (not self._variables and _RESET.fullmatch(statement)) or _SWITCH_INTERFACES.fullmatch(statement):
             return
         elif assignment := _ASSIGNMENT.fullmatch(statement):
             self._assign(*assignment.groups())

@@ -28,7 +28,7 @@ INDEX_FUNCTIONS = {
     "idx_cost": _numbered("PW_LINEAR POLYNOMIAL") | _numbered("MODEL STARTUP SHUTDOWN NCOST COST"),
 }
 """The constants that each of MATPOWER's index functions returns, in its order. Columns are counted from 1."""
-WIDTH = {"bus": 13, "gen": 10, "branch": 13, "gencost": 5, "dcline": 17, "dclinecost": 5}
+WIDTH = {"bus": 13, "gen": 10, "branch": 13, "gencost": 5, "dcline": 17, "dclinecost": 5, "if.map": 2, "if.lims": 3}
 """The number of columns that each table needs."""
 _COLUMN = {
     "bus": INDEX_FUNCTIONS["idx_bus"],
@@ -37,6 +37,8 @@ _COLUMN = {
     "gencost": INDEX_FUNCTIONS["idx_cost"],
     "dcline": _numbered("F_BUS T_BUS BR_STATUS") | _numbered("PMIN PMAX", 10) | _numbered("LOSS0 LOSS1", 16),
     "dclinecost": INDEX_FUNCTIONS["idx_cost"],
+    "if.map": _numbered("ifnum branchidx"),
+    "if.lims": _numbered("ifnum lower upper"),
 }
 
 

@@ -221,5 +221,7 @@ def _warnings(case: Case, models: _Models) -> Iterator[str]:
         yield counted("stores whose min_mwh is left out", reserves)
     if ruled := [one.id for one in case.commitment.units]:
         yield counted("units whose rules of commitment are left out", ruled)
+    if grid.interfaces:
+        yield counted("interfaces left out", [one.id for one in grid.interfaces])
     if grid.measures:
         yield counted("carriers exported in MW instead of their own unit", [one.carrier for one in grid.measures])

@@ -1,0 +1,43 @@
+"""Reads the interface flow limits of a case file. `mpc.if.map` lists the branches, and `mpc.if.lims` the limits."""
+
+from __future__ import annotations
+
+import math
+from collections import Counter
+from collections.abc import Container, Iterator, Sequence
+
+from topology.grid import Interface
+from topology.matpower.tables import Table
+from topology.validation import counted
+
+
+def read_interfaces(members: Table, limits: Table, branch_count: int, kept: Container[str]) -> tuple[Interface, ...]:
+    """Return the interfaces that have limits. A negative branch number counts the flow in the opposite direction.
+
+    `kept` has the branches that are not dropped together with an isolated bus.
+    """
+    weights: dict[str, Counter[str]] = {}
+    for row, (name, number) in enumerate(zip(members.ids("ifnum"), map(int, members.ids("branchidx")), strict=True), 1):
+        if not 1 <= abs(number) <= branch_count:
+            raise members.error(row, f"there is no branch {abs(number)}", f"give a row from 1 to {branch_count}")
+        if str(abs(number)) in kept:
+            weights.setdefault(name, Counter())[str(abs(number))] += 1 if number > 0 else -1
+    lows, highs = (limits.column(name, infinite=True) for name in ("lower", "upper"))
+    return tuple(
+        Interface(
+            name,
+            tuple((branch, float(weight)) for branch, weight in weights.get(name, {}).items()),
+            None if low == -math.inf else low,
+            None if high == math.inf else high,
+        )
+        for name, low, high in zip(limits.ids("ifnum"), lows, highs, strict=True)
+    )
+
+
+def interface_warnings(members: Table, interfaces: Sequence[Interface]) -> Iterator[str]:
+    """Yield what a user should know about the interfaces of a file."""
+    limited = [one.id for one in interfaces]
+    if limited:
+        yield counted("interfaces of mpc.if, enforced as after toggle_iflims", limited)
+    if unused := [name for name in dict.fromkeys(members.ids("ifnum")) if name not in limited]:
+        yield counted("interfaces ignored because mpc.if.lims has no row for them", unused)
