@@ -40,13 +40,16 @@ function showIntervals() {
   const current = intervals.findIndex((one) => one.start_s <= nowS && nowS < one.start_s + one.duration_s), last = intervals.findLastIndex(hasPrices);
   chosen = current >= 0 ? current : last >= 0 ? last : intervals.length - 1;
   const regions = Object.keys(intervals[0]?.prices ?? {}), pairs = [...new Set(intervals.flatMap((one) => one.borders.map(pairOf)))];
-  for (const [id, shown] of Object.entries({ waiting: !intervals.length, prices: regions.length, flows: pairs.length })) byId(id).hidden = !shown;
+  for (const [id, shown] of Object.entries({ waiting: !intervals.length && hasMarket(), prices: regions.length, flows: pairs.length })) byId(id).hidden = !shown;
   showLines("price", "Prices by region", `${market.asset}/MWh`, 2, regions.map((region) => (
     { name: area(region), color: regionColor(region), dash: regionDash(region), values: intervals.map((one) => one.prices[region]) })));
   showLines("flow", "Flows between regions", power.unit, 1, pairs.map((name, at) => (
     { name, color: REGION_COLORS.at(-1 - ((at + 1) % REGION_COLORS.length)), values: intervals.map((one) => one.borders.find((border) => pairOf(border) === name)).map((border) => border && border.mw * power.factor) })));
   showChosen();
 }
+
+// The ledger of a supplier's invoices has no market, and gets blocks only when something happens.
+const hasMarket = () => !market.chains.length || market.chains.some((chain) => chain.role !== "chain");
 
 function showSettlements() {
   byId("settlements").hidden = !market.settlements.length;
@@ -72,10 +75,10 @@ choices("span", [["Day", 86400], ["All", Infinity]].map(([name, seconds]) => [na
 keepFresh(async () => {
   market = await ask("market");
   const isLive = market.chains.some((chain) => market.now_ms - chain.time_ms < LIVE_MS), first = market.intervals[0];
-  entitle(market.title, `${first ? `${dayAndYear(market.intervals.at(-1).start_s)} · ` : ""}times in ${ZONE}`);
+  entitle(hasMarket() ? market.title : "Ledger", `${first ? `${dayAndYear(market.intervals.at(-1).start_s)} · ` : ""}times in ${ZONE}`);
   if (market.run === "complete") showState("calm", "Run complete");
   else if (!market.chains.length) showState("calm", "Starting");
-  else showState(isLive ? "good" : "bad", isLive ? (market.run ? "● Running" : "● Live") : "No new blocks");
+  else if (hasMarket()) showState(isLive ? "good" : "bad", isLive ? (market.run ? "● Running" : "● Live") : "No new blocks");
   byId("span").hidden = !first || market.intervals.at(-1).start_s - first.start_s < 86400;
   whenChanged("intervals", [market.intervals, market.intervals.filter((one) => one.start_s * 1000 <= market.now_ms).length], showIntervals);
   whenChanged("settlements", market.settlements, showSettlements);

@@ -24,6 +24,7 @@ from tests.coordinator.economy.economy_support import Region, hour
 from tests.coordinator.ledger.support import Chain
 from tests.gridaccord.results.run_folders import LOAD, METER
 from tests.gridaccord.support import Ran, gridaccord
+from tests.gridaccord.web.street import invoiced_street
 
 TIME = "2020-01-27T07:00Z"
 HOUR = f"in the hour from {TIME}, on chain 1 (id "
@@ -47,6 +48,7 @@ def proofs(
     """Return a file for each kind of proof."""
     node, (home, _, receipt) = small_run / "consortium" / "alpha", paid
     contract = next(iter(RegionContracts.of(chain_files(node, "")["1"].view()).all())).hex()
+    street = invoiced_street(tmp_path_factory.mktemp("street"))
     subjects = {
         "account": (home, "bob", "EUR"),
         "transaction": (home, receipt.transaction.hex()),
@@ -58,6 +60,7 @@ def proofs(
         "resource_score": (node, LOAD),
         "contract": (node, contract[:12]),
         "payment": (node, contract[:12], TIME),
+        "invoice": (street / "ledger" / "supplier", "supplier", "C1", "2"),
         "defaults": (node, "carol"),
         "matching": (node, "alice", TIME, "--chain", "1"),
         "matching_score": (node, "alice", "2020-01", "--chain", "1"),
@@ -79,6 +82,7 @@ SENTENCES = {
     "resource_score": f"the resource {LOAD} had a score of 992 out of 1000, on chain 1 (id ",
     "contract": "this contract was agreed: tariff: alice pays bob; billed + (withdrawn_wh * ",
     "payment": f"bob paid alice 792.333878 EUR under the contract 'tariff' {HOUR}",
+    "invoice": "VAT of 20 %: 17.30 EUR; total 103.82 EUR, on chain invoices (id ",
     "defaults": "carol had defaulted on 1 of its contracts, on chain 3 (id ",
     "matching": f" MWh (0.0 %) with time-matched certificates {HOUR}",
     "matching_score": " MWh (0.0 %) with time-matched certificates in the month 2020-01 (UTC), on chain 1",

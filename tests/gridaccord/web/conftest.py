@@ -1,5 +1,6 @@
 from __future__ import annotations
 
+import shutil
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -8,6 +9,7 @@ import pytest
 from tests.coordinator.ledger.support import VALIDATORS
 from tests.gridaccord.support import gridaccord
 from tests.gridaccord.web.browser import Browser, opened_browser
+from tests.gridaccord.web.street import corrected, invoiced_street
 from tests.gridaccord.web.support import Village, chain_in, replace_validators
 
 SECOND, THIRD = ("v3", "alice", "bob", "carol"), ("carol", "bob", "alice", "v2")
@@ -48,3 +50,14 @@ def histories(tmp_path_factory: pytest.TempPathFactory) -> Path:
             chain.add(chain.pay("alice", "bob", 10**6))
         assert gridaccord("prove", folder / name, "account", "bob", "EUR", "-o", folder / f"{name}.json").code == 0
     return folder
+
+
+@pytest.fixture(scope="session")
+def invoiced(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """Return a folder with invoices and a credit note. Tests must not change it."""
+    return corrected(invoiced_street(tmp_path_factory.mktemp("invoiced")))
+
+
+@pytest.fixture
+def street(invoiced: Path, tmp_path: Path) -> Path:
+    return shutil.copytree(invoiced, tmp_path / "street")

@@ -1,0 +1,208 @@
+"""Invoices and the pages of links in a real Chromium."""
+
+from __future__ import annotations
+
+import json
+import re
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from coordinator.economy.templates import TEMPLATES
+from gridaccord.web import customers, verify
+from tests.gridaccord.support import gridaccord
+from tests.gridaccord.web.browser import Browser
+from tests.gridaccord.web.street import MARKUP, MONTH, link_on, page_of
+from tests.gridaccord.web.support import serving
+from tests.gridaccord.web.test_pages import GREEN, RED, at_both_widths, check_page, flipped, saved
+
+pytestmark = pytest.mark.slow
+OPEN_ALL = "document.querySelectorAll('details').forEach((one) => { one.open = true; })"
+
+
+@pytest.fixture(autouse=True)
+def _forget_requests(browser: Browser) -> None:
+    browser.urls.clear()
+
+
+def words(browser: Browser, selector: str, text: str = "") -> str:
+    return " ".join(browser.wait_for(selector, text).split())
+
+
+def downloaded(browser: Browser, button: str) -> str:
+    browser.run("window.file = null; window.save = (name, text) => { window.file = text; }")
+    browser.click(button)
+    browser.until("window.file")
+    return str(browser.run("window.file"))
+
+
+@at_both_widths
+def test_an_invoice_checks_itself_and_prints_on_one_sheet(browser: Browser, invoiced: Path, width: int) -> None:
+    expected = {
+        1: ("0.600 kWh estimated", "* with estimates", "Customer <b>3 data-figure="),
+        2: (
+            MARKUP,
+            "Sun <i>& Co",
+            "To pay 103.82 EUR",
+            "56.0 kWh from the community (17 %)",
+            "280.0 kWh from the grid",
+        ),
+        4: ("15 February 2025 to 28 February 2025", "28.0 kWh to the community", "to AT611904300234573201"),
+        5: ("Credit note 5", "This credit note cancels invoice 1."),
+    }
+    for number, parts in expected.items():
+        browser.open(page_of(invoiced, number).as_uri(), width)
+        browser.wait_for(GREEN, "The figures match the ledger")
+        assert [part for part in parts if part not in words(browser, "main")] == []
+        assert browser.run("[document.images.length, 'hacked' in window]") == [0, False]
+        assert browser.run("document.documentElement.scrollWidth") <= width
+        assert len(re.findall(rb"/Type /Page\b", browser.printed())) == 1
+    assert browser.errors == []
+    assert all(url.startswith(("file:", "data:")) for url in browser.urls)
+
+
+def test_a_changed_invoice_turns_red(browser: Browser, invoiced: Path, tmp_path: Path) -> None:
+    page, forged = page_of(invoiced, 2).read_text("utf-8"), tmp_path / "forged.html"
+    with serving(invoiced) as served:
+        for text, reason in (
+            (page.replace(">103.82 EUR<", ">130.82 EUR<", 1), "should be '103.82 EUR'"),
+            (page.replace(">AT611904300234573201<", ">AT00<"), "figure 'iban'"),
+            (page.replace(' data-figure="vat"', ""), "lacks the figure 'vat'"),
+            (re.sub('(?<="certificate":")[0-9a-f]+', lambda found: flipped(found[0]), page), "signature"),
+        ):
+            forged.write_text(text, encoding="utf-8")
+            browser.open(forged.as_uri())
+            browser.wait_for(RED, reason)
+            browser.open(f"{served.url}/verify")
+            browser.choose_file("#file", forged)
+            browser.wait_for(RED, reason)
+        browser.choose_file("#file", page_of(invoiced, 2))
+        browser.wait_for(".statement", "total 103.82 EUR")
+        # The page's policy reports the style of the parsed invoice, which it does not apply.
+        assert all("style" in error for error in browser.errors)
+        browser.errors.clear()
+
+
+@at_both_widths
+def test_the_link_shows_the_tariff_and_what_is_owed(browser: Browser, invoiced: Path, width: int) -> None:
+    with serving(invoiced) as served:
+        browser.open(link_on(invoiced, 2, served.url), width)
+        assert words(browser, "#tiles").startswith("You owe 63.82 EUR")
+        assert "63.82 EUR to pay" in words(browser, "#invoices")
+        assert "5 Mar 2025 from you 40.00 EUR" in words(browser, "#payments")
+        assert "You pay 0.31 EUR per kWh for electricity from the grid (07:00 to 22:00)." in words(browser, "#tariffs")
+        assert "from the community <u>street" in words(browser, "#tariffs")
+        assert MARKUP in browser.text("#period")
+        browser.run(OPEN_ALL)
+        browser.wait_for("#invoices table", "154.000 kWh")
+        assert not re.search("paid|settled", browser.text("body"), re.IGNORECASE)
+        assert downloaded(browser, "#invoices button") == page_of(invoiced, 2).read_text("utf-8")
+        assert "total 103.82 EUR" in saved(browser, "#invoices button + button")
+        check_page(browser, width)
+        browser.open(link_on(invoiced, 6, served.url), width)
+        browser.wait_for("#invoices .pill")
+        states = browser.run("[...document.querySelectorAll('#invoices .pill')].map((one) => one.innerText)")
+        assert states == ["to pay", "cancels invoice 1", "cancelled"]
+        check_page(browser, width)
+
+
+def test_an_invoice_is_settled_only_when_all_is_paid(browser: Browser, street: Path) -> None:
+    with (street / "payments.csv").open("a") as stream:
+        stream.write("C1,2025-03-06,70.00,b\n")
+    assert gridaccord("invoice", street, "--month", MONTH).code == 0
+    with serving(street) as served:
+        browser.open(link_on(street, 2, served.url))
+        assert words(browser, "#tiles").startswith("Your supplier owes you 6.18 EUR")
+        assert "settled" in browser.text("#invoices")
+
+
+@at_both_widths
+def test_a_permission_is_given_used_and_revoked(browser: Browser, street: Path, tmp_path: Path, width: int) -> None:
+    with serving(street) as served:
+        browser.open(link := link_on(street, 4, served.url), width)
+        browser.wait_for("#permissions", "no permission")
+        browser.run(OPEN_ALL)
+        assert browser.run("grant.elements.first.min") == "2025-02-15"
+        browser.type("[name=reader]", MARKUP)
+        browser.type("[name=purpose]", "<b>advice")
+        browser.run("grant.elements.last.value = '2025-02-16'")
+        browser.click("#grant button")
+        browser.wait_for("#granted", MARKUP)
+        shared = browser.run("document.getElementById('reader-link').value")
+        check_page(browser, width)
+
+        browser.open(shared, width)
+        assert "Purpose <b>advice Meter M2 Readings 15 Feb 2025 to 16 Feb 2025" in words(browser, "#terms")
+        browser.click("#fetch button")
+        browser.wait_for(f"#series {GREEN}", "98 readings of M2")
+        assert gridaccord("consent", "read", shared, "-o", tmp_path).code == 0
+        assert downloaded(browser, "#series button") == (tmp_path / "readings.csv").read_text()
+        proofs = downloaded(browser, "#series button + button").splitlines()
+        assert [verify.verify(one.encode())[:40] for one in proofs] == [
+            "meter M2.injected showed a series of 49 ",
+            "meter M2.withdrawn showed a series of 49",
+        ]
+        check_page(browser, width)
+        browser.open(f"{served.url}/verify", width)
+        browser.choose_file("#file", tmp_path / "readings.jsonl")
+        browser.wait_for(GREEN, "All 2 proofs are valid")
+
+        browser.open(link, width)
+        browser.wait_for("#permissions", "read 2 times")
+        browser.run(OPEN_ALL)
+        browser.wait_for("#permissions table", "15 Feb 2025 to 16 Feb 2025")
+        check_page(browser, width)
+        browser.click("#permissions button")
+        browser.wait_for("#permissions", "revoked")
+        browser.open(shared, width)
+        browser.wait_for("#problem", "was revoked")
+        assert "M2" not in browser.text("body")
+        for token, reason in (("a" * 26, "does not know this link"), ("abc", "incomplete")):
+            browser.open(f"{served.url}/account#{token}", width)
+            browser.wait_for("#problem", reason)
+
+
+def test_a_server_that_hides_a_payment_or_changes_a_reading_turns_the_mark_red(
+    browser: Browser, invoiced: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    true_answer = customers.Customers.answer
+
+    def answer(*given: Any) -> Any:
+        found: Any = true_answer(*given)
+        if "proof" in found:
+            found["proof"]["entries"] = [one for one in found["proof"]["entries"] if b"payment".hex() not in one["key"]]
+        for proof in found.get("proofs", ()):
+            content = proof["outcome"]["content"]
+            proof["outcome"]["content"] = flipped(content[:130]) + content[130:]
+        return found
+
+    monkeypatch.setattr(customers.Customers, "answer", answer)
+    with serving(invoiced) as served:
+        browser.open(link_on(invoiced, 2, served.url))
+        browser.wait_for(RED, "a payment is missing")
+        assert "EUR" not in browser.text("main")
+        browser.open(link_on(invoiced, 4, served.url))
+        browser.wait_for("#own-readings button")
+        browser.click("#own-readings button")
+        browser.wait_for(f"#series {RED}", "its range does not lead")
+
+
+def test_every_template_has_words(browser: Browser, invoiced: Path) -> None:
+    def in_words(name: str, **more: int) -> list[str] | None:
+        template = TEMPLATES[name]
+        terms = {
+            "payer": "ann",
+            "payee": "bo",
+            "formula": template.formula,
+            "values": [*(template.values | more).items()],
+        }
+        return browser.run(f"inWords({json.dumps(terms)}, 'EUR', 1e3)")
+
+    with serving(invoiced) as served:
+        browser.open(f"{served.url}/customer")
+    for name in TEMPLATES:
+        assert not re.search("undefined|NaN|[{_]", " ".join(in_words(name))), name
+    day = "ann pays 0.30 EUR per kWh from 07:00 to 22:00, and 0.08 EUR per kWh at other times."
+    assert in_words("tariff", day_price=300_000_000)[0] == day
+    assert in_words("tariff", day_s=1) is None
