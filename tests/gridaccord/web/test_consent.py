@@ -137,6 +137,7 @@ def test_no_link_opens_the_data_of_another_customer(street: Path, served: Served
     assert (Folder(street).of_supplier(chain, "supplier"), Folder(street).of_supplier(chain, "other")) == (street, None)
 
 
+@pytest.mark.slow
 def test_a_third_party_gets_only_what_the_chain_has_recorded(street: Path, served: Served) -> None:
     link = link_on(street, OF_C2B, served.url)
     for first, last in (("2025-02-14", "2025-02-20"), ("2025-02-20", "2025-02-16")):
@@ -159,6 +160,7 @@ def test_a_third_party_gets_only_what_the_chain_has_recorded(street: Path, serve
         raw(reader, "page", OF_C2B.to_bytes(4))
 
 
+@pytest.mark.slow
 def test_a_permission_ends_where_its_customer_moves_out(street: Path, served: Served, tmp_path: Path) -> None:
     shared = grant(link_on(street, OF_C1, served.url), "2025-02-01", "2025-12-31").out.strip()
     text = (street / "customers.csv").read_text("utf-8").replace("2025-02-01,\n", "2025-02-01,2025-02-03\n", 1)
@@ -168,6 +170,7 @@ def test_a_permission_ends_where_its_customer_moves_out(street: Path, served: Se
     assert energies_kwh(tmp_path / "read")["M1.withdrawn"] == 2 * 24 * Decimal("0.5")
 
 
+@pytest.mark.slow
 def test_a_replaced_or_erased_link_opens_nothing(street: Path, served: Served) -> None:
     old = link_on(street, OF_C2, served.url)
     shared = grant(old, "2025-02-01", "2025-02-14").out

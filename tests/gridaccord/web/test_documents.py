@@ -59,7 +59,7 @@ def test_a_page_with_any_other_figure_is_refused(invoiced: Path, tmp_path: Path,
         (page.replace(' data-figure="total">', ">"), "lacks the figure 'total'"),
         (re.sub('(data-figure="total">[^<]*)', r"\1<b>0</b>", page), "figure 'total' should be"),
         (page.replace("VAT of 20 %: ", "VAT of 10 %: "), "proves something else"),
-        (page[: len(page) // 3], "damaged"),
+        (page[: page.index("finality")], "damaged"),
     ):
         (tmp_path / "forged.html").write_text(forged, encoding="utf-8")
         ran = gridaccord("verify", tmp_path / "forged.html")

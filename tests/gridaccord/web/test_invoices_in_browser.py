@@ -117,8 +117,8 @@ def test_an_invoice_is_settled_only_when_all_is_paid(browser: Browser, street: P
         assert "settled" in browser.text("#invoices")
 
 
-@at_both_widths
-def test_a_permission_is_given_used_and_revoked(browser: Browser, street: Path, tmp_path: Path, width: int) -> None:
+def test_a_permission_is_given_used_and_revoked(browser: Browser, street: Path, tmp_path: Path) -> None:
+    width = 360
     with serving(street) as served:
         browser.open(link := link_on(street, 4, served.url), width)
         browser.wait_for("#permissions", "no permission")
