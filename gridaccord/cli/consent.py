@@ -111,7 +111,7 @@ def read(
     until_s = _start_s(reader, last, 1) if last else permission.grant.until_s
     output.mkdir(parents=True, exist_ok=True)
     reader.act(Fetch(permission.reads + 1, from_s, until_s))
-    lines, readings, events = [], dict[tuple[str, int], Reading](), {}
+    lines, readings, events = [], dict[tuple[str, int], Reading](), dict[tuple[str, int], str]()
     for evidence, more_events in reader.series(Series(permission.grant.meter, from_s, until_s)):
         events |= {(device, at_s): printable(kind) for device, at_s, kind in more_events}
         for proof, found in (completed_readings(one, Ed25519Scheme(), reader.checkpoint) for one in evidence):

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import asyncio
 import json
-import time
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass, replace
@@ -119,19 +118,18 @@ class Visit:
         parts, proofs = list(self._parts(wanted)), list[object]()
         if wanted.part >= len(parts):
             return {"proofs": proofs, "events": [], "next": None}
-        (device, from_s, until_s), end_s = parts[wanted.part], time.monotonic() + _PAGE_S
+        device, from_s, until_s = parts[wanted.part]
         first = store.readings.after(device, min(max(wanted.start_s, from_s - DURATION_MAX_S), until_s))
         following = replace(wanted, part=wanted.part + 1, start_s=0)
         if first is not None and first.start_s < until_s:
-            following = replace(wanted, start_s=min(first.start_s + _PAGE_SPAN_S, until_s))
+            end_s = min(first.start_s + _PAGE_SPAN_S, until_s)
             # The register at the first and the last moment is shared with the tenants before and after.
-            near = store.readings.between(device, first.start_s, following.start_s)
-            readings, done = [one for one in near if from_s <= one.end_s <= until_s], 0
-            for found in ranges_of(store, readings):
+            near = store.readings.between(device, first.start_s, end_s)
+            readings = [one for one in near if from_s <= one.end_s <= until_s]
+            following = replace(wanted, start_s=end_s)
+            for found, done in ranges_of(store, readings, _PAGE_S):
                 proofs.append(json.loads(prove(store, "readings", (), lambda _: "", found, Ed25519Scheme()).to_json()))
-                if (done := done + found.count) < len(readings) and time.monotonic() > end_s:
-                    following = replace(wanted, start_s=readings[done].start_s)
-                    break
+                following = replace(wanted, start_s=readings[done].start_s if done < len(readings) else end_s)
         log = store.state.view.find(METER_LOG + device.encode(), MeterLog) or MeterLog()
         events = [(device, one.at_s, one.kind.text) for one in log.life.events if from_s <= one.at_s <= until_s]
         return {"proofs": proofs, "events": events, "next": following.encode().hex()}

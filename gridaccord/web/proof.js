@@ -301,7 +301,7 @@ const Proof = (() => {
       relation: one.replaces ? `This invoice replaces invoice ${one.replaces}.` : one.cancels ? `This credit note cancels invoice ${one.cancels}.` : "",
       month: `${MONTHS[one.month.slice(5) - 1]} ${one.month.slice(0, 4)}`, period: `${first} to ${last}`, issued, meters: [...new Set(one.lines.map((line) => line[1]))].join(", "),
       charges: cash(added(one.lines.filter(([item]) => item <= 3n), 7)), vat_rate: `${decimal(one.vatPpm * 100n)} %`, vat: cash(one.vat), total: cash(one.total),
-      verdict: one.total < 0n ? "Credit to you" : "To pay", due: cash(abs(one.total)),
+      verdict: one.total < 0n ? "Credit to you" : one.cancels ? "Credit withdrawn" : "To pay", due: cash(abs(one.total)),
     };
     one.lines.forEach(([item, meter, terms, when, quantity, estimated, price, amount], place) => {
       const hasTimes = one.lines.some((other) => other[0] === item && other[1] === meter && other[2] === terms && other[3]);

@@ -280,7 +280,7 @@ def invoice_figures(one: Any) -> dict[str, str]:
         "vat_rate": f"{decimal(one.vat_ppm * 100)} %",
         "vat": money(one.vat, one.currency),
         "total": money(one.total, one.currency),
-        "verdict": "Credit to you" if one.total < 0 else "To pay",
+        "verdict": "Credit to you" if one.total < 0 else "Credit withdrawn" if one.cancels else "To pay",
         "due": money(abs(one.total), one.currency),
     }
     for place, (item, meter, terms, when, quantity, estimated, price, amount) in enumerate(one.lines):

@@ -109,9 +109,9 @@ class Range(Record):
     edges: tuple[tuple[bytes, bytes], ...]
 
     @classmethod
-    def of(cls, leaves: Sequence[bytes], first: int, count: int) -> Range:
+    def of(cls, tree: MerkleTree, leaves: Sequence[bytes], first: int, count: int) -> Range:
         """Return a range of the tree with these leaves."""
-        hashes = iter(MerkleTree(list(map(leaf_hash, leaves))).open(range(first, first + count)))
+        hashes = iter(tree.open(range(first, first + count)))
         edges, low, high, width = [], first, first + count - 1, len(leaves)
         while width > 1:
             edge = (next(hashes) if low & 1 else b"", next(hashes) if high < high | 1 < width else b"")
@@ -364,13 +364,13 @@ class Found:
     """The receipt that a proof needs, and the location of the content to prove.
 
     `leaves` holds all leaves of the Merkle tree that contains the content. If the content is the transaction itself,
-    `leaves` is empty. With a `count`, the content is the range of so many leaves from `place` on.
+    `leaves` is empty. If the content is a range, `leaves` is empty too.
     """
 
     receipt: Receipt
     place: int = 0
     leaves: Sequence[bytes] = ()
-    count: int = 0
+    range: Range | None = None
 
 
 def prove(
@@ -422,8 +422,8 @@ def _outcome(store: Store, found: Found) -> Outcome:
     receipt = found.receipt
     receipts = [one.encode() for one in store.receipts(receipt.height)]
     path = _path(receipts, receipt.place)
-    if found.count:
-        return Outcome(receipt.encode(), path, Range.of(found.leaves, found.place, found.count).encode(), ())
+    if found.range:
+        return Outcome(receipt.encode(), path, found.range.encode(), ())
     if found.leaves:
         return Outcome(receipt.encode(), path, found.leaves[found.place], _path(found.leaves, found.place))
     return Outcome(receipt.encode(), path, transaction_of(store, receipt).envelope.payload, ())

@@ -2,31 +2,35 @@
 
 from __future__ import annotations
 
+import math
+import time
 from collections.abc import Iterator, Sequence
-from functools import lru_cache
 
 from coordinator.ledger.errors import InvalidProof
 from coordinator.ledger.formats.column import COLUMN_READINGS_MAX, Reading
+from coordinator.ledger.formats.merkle import MerkleTree, leaf_hash
 from coordinator.ledger.storage.store import Store
-from coordinator.ledger.verification.proof_file import Found
+from coordinator.ledger.verification.proof_file import Found, Range
 
 
-def ranges_of(store: Store, readings: Sequence[Reading]) -> Iterator[Found]:
-    """Yield the ranges that have these stored readings, in their order, and no others. Raises InvalidProof."""
+def ranges_of(store: Store, readings: Sequence[Reading], within_s: float = math.inf) -> Iterator[tuple[Found, int]]:
+    """Yield ranges with these stored readings and no others, each with the number of readings so far.
 
-    @lru_cache(2)
-    def leaves_of(height: int, place: int) -> list[bytes]:
-        batch = store.readings.batch_arrays(height, place)
-        if batch is None:
-            raise InvalidProof(f"the readings of block {height} were deleted")
-        return list(batch.leaves())
-
-    done = 0
+    A large batch takes a second to rebuild. After `within_s`, stop before the next one. Raises InvalidProof.
+    """
+    batches, done, end_s = dict[tuple[int, int], tuple[MerkleTree, list[bytes]]](), 0, time.monotonic() + within_s
     while done < len(readings):
         height, place, first = store.readings.place_of(readings[done])
-        leaves, count = leaves_of(height, place), 1
+        if (height, place) not in batches:
+            if done and time.monotonic() > end_s:
+                return
+            if (batch := store.readings.batch_arrays(height, place)) is None:
+                raise InvalidProof(f"the readings of block {height} were deleted")
+            leaves = list(batch.leaves())
+            batches[height, place] = MerkleTree(list(map(leaf_hash, leaves))), leaves
+        (tree, leaves), count = batches[height, place], 1
         most = min(COLUMN_READINGS_MAX, len(readings) - done, len(leaves) - first)
         while count < most and Reading.of_leaf(leaves[first + count]) == readings[done + count]:
             count += 1
-        yield Found(store.receipts(height)[place], first, leaves, count)
         done += count
+        yield Found(store.receipts(height)[place], range=Range.of(tree, leaves, first, count)), done

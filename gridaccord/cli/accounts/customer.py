@@ -64,7 +64,7 @@ def link(
     for one, token in asyncio.run(current()).items():
         typer.echo(f"{one}\t" * everybody + customer_link(address, token))
         if code:
-            segno.make_qr(customer_link(address, token), error="m").save(code, scale=8)
+            segno.make_qr(customer_link(address, token), error="m").save(str(code), scale=8)
     if replace:
         typer.echo("the old link opens nothing now, and all permissions are revoked", err=True)
 

@@ -362,9 +362,9 @@ def _find_readings(store: Store, meter: str, time: str, last_time: str) -> Found
     readings = store.readings.between(meter, seconds_of(time), seconds_of(last_time) + 1)
     if not readings or (_time(readings[0].start_s), _time(readings[-1].start_s)) != (time, last_time):
         raise InvalidProof(f"{meter} needs a reading for {time} and one for {last_time}, in this order")
-    found = next(ranges_of(store, readings))
-    if found.count < len(readings):
-        last = _time(readings[found.count - 1].start_s)
+    found, count = next(ranges_of(store, readings))
+    if count < len(readings):
+        last = _time(readings[count - 1].start_s)
         raise InvalidProof(f"one proof covers only readings that were delivered together; end this one at {last}")
     return found
 

@@ -30,7 +30,7 @@ def chart_of(days: Sequence[Day]) -> Chart:
     taken_wh = max((day.from_grid_wh + day.from_community_wh for day in days), default=0)
     given_wh = max((day.to_grid_wh + day.to_community_wh for day in days), default=0)
     steps_wh = (digit * 10**power for power in count(1) for digit in (1, 2, 5))
-    step_wh = next(one for one in steps_wh if one * _STEPS_MAX >= taken_wh + given_wh)
+    step_wh: int = next(one for one in steps_wh if one * _STEPS_MAX >= taken_wh + given_wh)
     above, below = max(1, -(-taken_wh // step_wh)), max(0, -(-given_wh // step_wh))
 
     def level(wh: int) -> float:

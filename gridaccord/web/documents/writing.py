@@ -32,16 +32,26 @@ async def write_documents(folder: Path, ledger: Ledger, invoices: Sequence[Invoi
     tokens = await Tokens(folder, ledger).current(invoice.customer for invoice in invoices)
     pages = {invoice.number: page_file(folder, invoice) for invoice in invoices if invoice.customer in tokens}
     write_table(folder, ledger)
-    if missing := [one for one in invoices if one.number in pages and not pages[one.number].exists()]:
+    if missing := [one for one in invoices if one.number in pages and not _is_written(pages[one.number])]:
         with Store.open(ledger.path, read_only=True) as store:
             for invoice in missing:
                 address = addresses.get(invoice.customer) or Address("", "")
                 due = local_day(invoice, invoice.issued_s) + timedelta(settings.pay_within_days)
                 link = customer_link(settings.web_address, tokens[invoice.customer])
                 page = invoice_page(invoice, prove_invoice(store, invoice), address, due, link)
-                pages[invoice.number].parent.mkdir(exist_ok=True)
-                replace_file(pages[invoice.number], page.encode())
+                _write(pages[invoice.number], page)
     return pages
+
+
+def _write(file: Path, page: str) -> None:
+    """Write a page without waiting for the disk, which would double the time. A power failure can leave it empty."""
+    file.parent.mkdir(exist_ok=True)
+    file.with_suffix(".new").write_bytes(page.encode())
+    file.with_suffix(".new").replace(file)
+
+
+def _is_written(file: Path) -> bool:
+    return file.exists() and file.stat().st_size > 0
 
 
 def write_table(folder: Path, ledger: Ledger) -> None:

@@ -22,7 +22,7 @@ from coordinator.ledger.errors import Rejected
 from coordinator.node.parties.requests import Page
 from gridaccord.invoices.ledger import InvoiceError, ledger_path, open_ledger
 from gridaccord.results.run_ledgers import chain_file
-from gridaccord.web import application, verify
+from gridaccord.web import application, holders, verify
 from gridaccord.web.documents.links import signer_of
 from gridaccord.web.holders import Series
 from gridaccord.web.ledgers import Folder
@@ -115,6 +115,16 @@ def test_the_same_works_on_a_live_consortium(tmp_path: Path) -> None:
             link = link_on(folder, OF_C2B, served.url)
             assert [(one["reader"], len(one["reads"])) for one in listed(link)] == [("not known to this server", 1)]
             assert "this server cannot record this" in grant(link, "2025-02-15", "2025-02-20").err
+
+
+def test_corrected_readings_come_in_pages_and_add_up(
+    street: Path, served: Served, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(holders, "_PAGE_S", 0)
+    monkeypatch.setattr(holders, "_PAGE_SPAN_S", 20 * DAY_S)
+    shared = grant(link_on(street, 6, served.url), "2025-02-01", "2025-12-31").out
+    assert gridaccord("consent", "read", shared, "-o", tmp_path).code == 0
+    assert energies_kwh(tmp_path)["M3.withdrawn"] == (28 * 24 - 6) * Decimal("0.1") + 6 * 2
 
 
 def test_no_link_opens_the_data_of_another_customer(street: Path, served: Served) -> None:

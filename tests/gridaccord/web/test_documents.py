@@ -106,10 +106,10 @@ def test_bars_are_in_proportion_and_inside_the_chart() -> None:
 def test_every_range_of_leaves_is_proven_and_no_other() -> None:
     for size in range(1, 14):
         leaves = [bytes([number]) for number in range(size)]
-        root = MerkleTree(list(map(leaf_hash, leaves))).root
+        root = (tree := MerkleTree(list(map(leaf_hash, leaves)))).root
         for first in range(size):
             for count in range(1, size - first + 1):
-                found = Range.of(leaves, first, count)
+                found = Range.of(tree, leaves, first, count)
                 assert found.leads_to(root)
                 assert verify.leaves_of(found.encode(), root) == leaves[first : first + count]
                 for other in (found.leaves[1:], (*found.leaves, b"x"), (b"x", *found.leaves[1:])):
