@@ -7,10 +7,11 @@ import hashlib
 import json
 import secrets
 import time
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from datetime import datetime, timedelta
 from decimal import Decimal
+from itertools import pairwise
 from pathlib import Path
 from typing import Annotated, Any
 
@@ -30,8 +31,7 @@ from gridaccord.web.documents.links import signer_of, token_of
 from gridaccord.web.documents.notes import checked_note, new_note
 from gridaccord.web.holders import Series
 from gridaccord.web.verify import time as time_text
-from gridaccord.web.visitor import LinkError, Visitor
-from topology.tables.text import as_text
+from gridaccord.web.visitor import Eventful, LinkError, Visitor
 
 
 def consent() -> None:
@@ -111,9 +111,9 @@ def read(
     until_s = _start_s(reader, last, 1) if last else permission.grant.until_s
     output.mkdir(parents=True, exist_ok=True)
     reader.act(Fetch(permission.reads + 1, from_s, until_s))
-    lines, readings, events = [], dict[tuple[str, int], Reading](), dict[tuple[str, int], str]()
+    lines, readings, events = [], dict[tuple[str, int], Reading](), list[Eventful]()
     for evidence, more_events in reader.series(Series(permission.grant.meter, from_s, until_s)):
-        events |= {(device, at_s): printable(kind) for device, at_s, kind in more_events}
+        events += more_events
         for proof, found in (completed_readings(one, Ed25519Scheme(), reader.checkpoint) for one in evidence):
             if not all(one.device.startswith(f"{permission.grant.meter}.") for one in found):
                 raise InvalidProof("the answer has readings of another meter; tell the supplier")
@@ -127,19 +127,26 @@ def read(
     typer.echo(f"{output / 'readings.csv'}: {len(readings):,} readings, proven on the chain {reader.chain_id.hex()}")
 
 
-def _table(readings: Sequence[Reading], events: Mapping[tuple[str, int], str]) -> Iterator[Sequence[object]]:
-    """Yield the rows of readings.csv. After a gap or next to an event, the registers do not give the energy."""
+def _table(readings: Sequence[Reading], events: Sequence[Eventful]) -> Iterator[Sequence[object]]:
+    """Yield the rows of readings.csv. Two readings give the energy unless a gap or an event lies between them."""
+
+    def kwh(wh: int | None) -> str:
+        return "" if wh is None else str(Decimal(wh).scaleb(-3))
+
+    spans = {
+        (one.device, one.end_s): Eventful(one.device, one.start_s, one.end_s, one.register_wh - before.register_wh, "")
+        for before, one in pairwise(readings)
+        if (before.device, before.end_s) == (one.device, one.start_s)
+    }
+    devices = {one.device for one in readings}
+    spans |= {(one.device, one.end_s): one for one in events if one.device in devices}
+    registers_wh = {(one.device, one.end_s): one.register_wh for one in readings if not is_sum(one.register_wh)}
     yield "register", "start", "end", "energy_kwh", "register_kwh", "event"
-    for before, one in zip((None, *readings), readings, strict=False):
-        near = (
-            kind for (device, at_s), kind in events.items() if device == one.device and one.start_s <= at_s <= one.end_s
+    for key in sorted(spans.keys() | registers_wh.keys()):
+        start, energy, event = (
+            (time_text(one.start_s), kwh(one.energy_wh), one.event) if (one := spans.get(key)) else ("", "", "")
         )
-        event, start, energy = as_text(next(near, "")), "", ""
-        if before and (before.device, before.end_s) == (one.device, one.start_s) and not event:
-            start, energy = time_text(one.start_s), str(Decimal(one.register_wh - before.register_wh).scaleb(-3))
-        register = "" if is_sum(one.register_wh) else str(Decimal(one.register_wh).scaleb(-3))
-        if energy or register or event:
-            yield one.device, start, time_text(one.end_s), energy, register, event
+        yield key[0], start, time_text(key[1]), energy, kwh(registers_wh.get(key)), event
 
 
 def _row(visitor: Visitor, number: int, permission: Permission) -> dict[str, Any]:

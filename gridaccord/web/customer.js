@@ -1,6 +1,7 @@
 // The page of a market's customer, who signs in with a key file. It decodes every bill, contract and certificate from checked bytes.
 
 const BILLS_AT_ONCE = 12, PRICE_UNIT = 2n ** 20n;
+const REASONS = ["Share of a deficit", "Refund of losses", "Side payment", "Share of side payments", "Penalty for an unopened offer"];
 let region, intervalS = 3600, spanDays = 1, loads = 0, own;
 
 async function signerOf(file) {
@@ -22,6 +23,7 @@ function decoded(shown) {
     shown, name: Proof.utf8(party.rest), ...record(rules.value, layouts.PARAMETERS), balance: account ? record(account.value, layouts.ACCOUNT).balance : 0n,
     unpaid: debt ? -record(debt.value, `sum:i${debt.value.length}`).sum : 0n,
     bills: timed("interval_region/schedule/", layouts.POSITION).map((one) => ({ ...one, resource: Proof.utf8(one.rest) })),
+    charges: REASONS.flatMap((reason, at) => timed(join("interval_region/charge/", [at + 1]), "credited:i16 _:24").map((one) => ({ ...one, reason }))),
     contracts: under(shown, "contracts/contract/").map(({ rest, value }) => {
       const terms = record(value, layouts.CONTRACT), isPayee = [Proof.utf8(party.rest), ...shown.names].includes(terms.payee);
       const paid = payments.filter((one) => Proof.same(one.rest, rest)).map((one) => ({ start: one.start, cost: isPayee ? -one.amount : one.amount }));
@@ -53,6 +55,7 @@ function computed(bill) {
 }
 
 function billDetails(bill) {
+  if (bill.reason) return [note("The market's rules add this to the bills of your resources.")];
   if (!bill.version) return [note(`${withUnit(-(bill.power * bill.duration) / 3600n)} are scheduled at ${price(bill.price)}. The bill follows when the meter has been read.`)];
   const { agrees, parts } = computed(bill);
   return [
@@ -68,10 +71,10 @@ function billDetails(bill) {
 }
 
 function showBills(count) {
-  const bills = [...own.bills].sort((one, other) => other.start - one.start);
+  const bills = [...own.bills, ...own.charges].sort((one, other) => other.start - one.start);
   put("bills", bills.slice(0, count).map((bill) => item([
-    [when(bill.start), " ", el("small", {}, [bill.resource, bill.estimated ? " · estimated" : ""])],
-    bill.version ? withUnit(-bill.energy) : "", bill.version ? el("b", {}, inAsset(-bill.credited)) : pill("", "scheduled"),
+    [when(bill.start), " ", el("small", {}, [bill.reason ?? bill.resource, bill.estimated ? " · estimated" : ""])],
+    bill.version ? withUnit(-bill.energy) : "", bill.version || bill.reason ? el("b", {}, inAsset(-bill.credited)) : pill("", "scheduled"),
   ], () => billDetails(bill))), bills.length ? [] : note("You have no bills in this period."),
   bills.length > count ? el("div", { class: "row" }, button(`Show more (${number(bills.length - count)} left)`, () => showBills(count * 4))) : []);
 }
@@ -119,7 +122,7 @@ function showCertificates() {
 function showSummary() {
   const billed = own.bills.filter((bill) => bill.version), paid = own.contracts.flatMap((one) => one.paid), length = Number(own.duration);
   const taken = billed.filter((bill) => bill.energy < 0n), given = billed.filter((bill) => bill.energy > 0n);
-  const marketCost = -total(billed, "credited"), contractCost = total(paid, "cost"), cost = marketCost + contractCost;
+  const ofMarket = [...billed, ...own.charges], marketCost = -total(ofMarket, "credited"), contractCost = total(paid, "cost"), cost = marketCost + contractCost;
   const used = total(own.matched, "used"), share = used ? Number(total(own.matched.map(covered), "covered")) / Number(used) : null;
   const flow = (micro) => `${cash(abs(micro), 2)} ${micro < 0n ? "earned" : "charged"}`;
   const debts = [own.unpaid, ...own.contracts.map((one) => (one.isPayee ? -one.owed : one.owed))];
@@ -133,7 +136,7 @@ function showSummary() {
     tile("Taken from the grid", energy(-total(taken, "energy"), 1), scale.unit, known(share) ? `${percent(share)} covered by certificates` : ""),
     tile("Fed into the grid", energy(total(given, "energy"), 1), scale.unit, ""),
     tile("Balance", cash(own.balance, 2), own.asset, "on your account"));
-  const all = [...billed, ...paid].map((one) => one.start).sort((one, other) => one - other), [first, last] = [all[0], all.at(-1)];
+  const all = [...ofMarket, ...paid].map((one) => one.start).sort((one, other) => one - other), [first, last] = [all[0], all.at(-1)];
   put("period", `${own.name}${all.length ? ` · ${when(first)} to ${when(last + length)}` : ""} · times in ${ZONE}`);
   byId("energy").hidden = !all.length;
   if (!all.length) return;
@@ -149,7 +152,7 @@ function showSummary() {
   const [factor, costUnit] = scale.places > 2 ? [100 / MICRO, `${own.asset} cents`] : [1 / MICRO, own.asset];
   for (const [name, unit, layers] of [
     ["energy", scale.unit, [layer("Taken", "#0072b2", taken, "energy", -1 / scale.wh), layer("Fed in", "#e69f00", given, "energy", -1 / scale.wh)]],
-    ["cost", costUnit, [layer("Market", "#009e73", billed, "credited", -factor), layer("Contracts", "#cc79a7", paid, "cost", factor)]],
+    ["cost", costUnit, [layer("Market", "#009e73", ofMarket, "credited", -factor), layer("Contracts", "#cc79a7", paid, "cost", factor)]],
   ]) {
     fit(`${name}-chart`, (width) => stackedBars({ width, height: 230, title: `Your ${name} in each interval`, unit, layers, format: (value) => `${number(value, 3)} ${unit}` }));
     put(`${name}-key`, legend(layers.map((one) => [one.name, one.color])));

@@ -11,6 +11,7 @@ import json
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass, replace
+from itertools import pairwise
 from pathlib import Path
 
 from starlette.exceptions import HTTPException
@@ -108,7 +109,7 @@ class Visit:
         return {"page": file.read_text("utf-8")}
 
     def series(self, content: bytes) -> Json:
-        """Return some proofs of readings, without their statements, and the events of the meter in the period."""
+        """Return some proofs of readings, without their statements, and the intervals next to events."""
         wanted, store = Series.decode(content), self.ledger
         if self.holder.permission:
             read = self._consents.read(self.holder, self._consents.permission(self.holder).reads)
@@ -130,9 +131,21 @@ class Visit:
             for found, done in ranges_of(store, readings, _PAGE_S):
                 proofs.append(json.loads(prove(store, "readings", (), lambda _: "", found, Ed25519Scheme()).to_json()))
                 following = replace(wanted, start_s=readings[done].start_s if done < len(readings) else end_s)
-        log = store.state.view.find(METER_LOG + device.encode(), MeterLog) or MeterLog()
-        events = [(device, one.at_s, one.kind.text) for one in log.life.events if from_s <= one.at_s <= until_s]
+        events = list(self._eventful(device, from_s, until_s)) if following.part > wanted.part else []
         return {"proofs": proofs, "events": events, "next": following.encode().hex()}
+
+    def _eventful(self, device: str, from_s: int, until_s: int) -> Iterator[tuple[str, int, int, int | None, str]]:
+        """Yield start, end, energy and event wherever an event in the log decides the energy between two readings.
+
+        The log cannot be shown with its proof, because it also has the registers of other tenants.
+        """
+        life = (self.ledger.state.view.find(METER_LOG + device.encode(), MeterLog) or MeterLog()).life
+        events, registers_wh = [one for one in life.events if from_s <= one.at_s <= until_s], dict[int, int]()
+        for at_s in (one.at_s + step for one in events for step in (-1, 0, 1)):
+            registers_wh |= self.ledger.readings.around_wh([device], at_s).get(device, {})
+        for earlier, later in pairwise(one for one in life.marks(registers_wh) if from_s <= one.at_s <= until_s):
+            if event := next((one for one in events if earlier.at_s <= one.at_s <= later.at_s), None):
+                yield device, earlier.at_s, later.at_s, life.increase_wh(earlier, later), event.kind.text
 
     def _parts(self, wanted: Series) -> Iterator[tuple[str, int, int]]:
         """Yield each register that the holder may read, with the first and the last time."""

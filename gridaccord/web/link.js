@@ -76,17 +76,23 @@ function onSubmit(id, work) {
   }));
 }
 
-// Readings. The table is made from the checked bytes. Only the events of a meter have no proof.
+// Readings. The table is made from the checked bytes. Only the energy next to an event of the meter has no proof.
 
 function table(readings, events) {
-  const kwh = (wh) => (Number(wh) / 1000).toFixed(3);
-  const rows = readings.flatMap((one, at) => {
-    const before = readings[at - 1], end = one.start + one.duration, event = events.find(([device, atS]) => device === one.meter && one.start <= atS && atS <= end)?.[2];
-    const follows = !event && before?.meter === one.meter && before.start + before.duration === one.start;
-    const values = [follows ? kwh(one.register - before.register) : "", Proof.isSum(one.register) ? "" : kwh(one.register), event];
-    return values.some(Boolean) ? [one.meter, follows ? Proof.time(one.start) : "", Proof.time(end), ...values].join() : [];
+  const kwh = (wh) => (known(wh) ? (Number(wh) / 1000).toFixed(3) : ""), rows = new Map();
+  function fill(device, endS, cells) {
+    const key = `${device} ${Proof.time(endS)}`;
+    rows.set(key, { device, start: "", end: Proof.time(endS), energy: "", register: "", event: "", ...rows.get(key), ...cells });
+  }
+  readings.forEach((one, at) => {
+    const before = readings[at - 1], end = one.start + one.duration;
+    if (before?.meter === one.meter && before.start + before.duration === one.start) fill(one.meter, end, { start: Proof.time(one.start), energy: kwh(one.register - before.register) });
+    if (!Proof.isSum(one.register)) fill(one.meter, end, { register: kwh(one.register) });
   });
-  return ["register,start,end,energy_kwh,register_kwh,event", ...rows, ""].join("\n");
+  for (const [device, startS, endS, wh, event] of events) {
+    if (readings.some((one) => one.meter === device)) fill(device, endS, { start: Proof.time(startS), energy: kwh(wh), event });
+  }
+  return ["register,start,end,energy_kwh,register_kwh,event", ...[...rows.keys()].sort().map((key) => Object.values(rows.get(key)).join()), ""].join("\n");
 }
 
 async function showSeries(meter, fromS, untilS) {

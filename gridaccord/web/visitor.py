@@ -8,14 +8,15 @@ import time
 from collections.abc import Iterator
 from contextlib import closing
 from http.client import HTTPConnection, HTTPException, HTTPSConnection
-from typing import Any, TypeVar
+from typing import Annotated, Any, NamedTuple, TypeVar
 from urllib.parse import urlsplit
 from zoneinfo import ZoneInfo
 
-from pydantic import BaseModel, ValidationError
+from pydantic import BaseModel, Field, ValidationError
 
 from coordinator.consensus.signing import Ed25519Scheme
 from coordinator.economy.consent import Act, Consents, Fetch, Grant, Holder, Permission, Revoke
+from coordinator.economy.supply.records import FOREVER_S
 from coordinator.ledger.errors import InvalidProof
 from coordinator.ledger.formats.state_tree import tree_of
 from coordinator.ledger.machine.view import View
@@ -58,10 +59,20 @@ class About(BaseModel):
     contracts: list[Contract] = []
 
 
+class Eventful(NamedTuple):
+    """The energy between two times, if an event in the meter's log decides it. None means that it is unknown."""
+
+    device: str
+    start_s: Annotated[int, Field(ge=0, le=FOREVER_S)]
+    end_s: Annotated[int, Field(ge=0, le=FOREVER_S)]
+    energy_wh: int | None
+    event: Annotated[str, Field(pattern="^[a-z ]+$")]
+
+
 class _Answer(BaseModel):
     proof: object = None
     proofs: list[object] = []
-    events: list[tuple[str, int, str]] = []
+    events: list[Eventful] = []
     next: str | None = None
     detail: str = ""
 
@@ -98,7 +109,7 @@ class Visitor:
         """Return when the server says that an act is final."""
         self._ask(_Answer, "consent", Deed(note, Act.signed(self._signer, self.chain_id, wish)).encode())
 
-    def series(self, wanted: Series) -> Iterator[tuple[list[ProofFile], list[tuple[str, int, str]]]]:
+    def series(self, wanted: Series) -> Iterator[tuple[list[ProofFile], list[Eventful]]]:
         """Yield the evidence for readings, which the caller must verify, and the events of the meter."""
         for answer in self._pages("series", wanted.encode()):
             yield [self._evidence(one) for one in answer.proofs], answer.events

@@ -1,8 +1,8 @@
 """Selects the entries of a region's state that a party may read. Nothing else decides what a party gets to see.
 
-They are the market's parameters and last gate, and the party's registration, account, debt, schedules, bills, contracts
-with their payments, certificates of origin, and the proposals that need its consent. A bill belongs to whoever owned
-the resource in that interval.
+They are the market's parameters and last gate, and the party's registration, account, debt, schedules, bills, other
+charges, contracts with their payments, certificates of origin, and the proposals that need its consent. A bill belongs
+to whoever owned the resource in that interval.
 
 The link of a supplier's customer opens its invoices, payments, permissions and the log of their reads. The link of a
 third party opens only its permission.
@@ -20,6 +20,7 @@ from coordinator.economy.supply import books as supply
 from coordinator.economy.terms import RENT
 from coordinator.escrow.ledger.money import money_key
 from coordinator.interval.chain.region import books as region
+from coordinator.interval.chain.region.charges import Reason, charge_key
 from coordinator.interval.chain.region_records import Position
 from coordinator.interval.statements.topics import Interval
 from coordinator.ledger.formats.records import Account, Participant
@@ -53,7 +54,11 @@ def own_keys(view: View, party: str, last: int, first_part: int = 0) -> Iterator
         billed = [key for key, value in positions if Position.decode(value).owner in names]
         paid = (_PAID + interval + key.removeprefix(_CONTRACT) for key in agreed)
         origin = (Certificates.of(view).keys_of(name, Interval.decode(interval)) for name in sorted(names))
-        yield billed + [key for key in paid if view.get(key) is not None] + [key for keys in origin for key in keys]
+        charged = (
+            region.PREFIX + charge_key(one, Interval.decode(interval), name) for one in Reason for name in sorted(names)
+        )
+        found = [key for key in (*paid, *charged) if view.get(key) is not None]
+        yield billed + found + [key for keys in origin for key in keys]
 
 
 def linked_keys(view: View, public_key: bytes, holder: Holder) -> list[bytes]:

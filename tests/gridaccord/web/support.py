@@ -75,9 +75,10 @@ def serving(folder: Path, **options: Any) -> Iterator[Served]:
 class Village:
     """The folder of a node with one region. Bob has the load, a tariff and meter-b. Alice has the unit and meter-a."""
 
-    def __init__(self, home: Path) -> None:
+    def __init__(self, home: Path, deficit_threshold: int = 2**62) -> None:
         self.home, self.region, self._batches = home, Region(), dict[int, dict[int, MeterBatch]]()
         sections = json.loads(json.dumps(self.region.chain.sections))
+        sections["recovery"]["threshold"] = deficit_threshold
         rules = {"period_s": 3600, "window_s": 3600, "losses_per_mille": 0, "accredited": []}
         rules |= {"tolerance_per_mille": 5, "resistance_per_mille": 150}
         sections["interval_region"]["suspects"] = {**rules, "substitute": "reading", "unaccounted": "everyone"}

@@ -15,6 +15,7 @@ from tests.gridaccord.support import gridaccord
 from tests.gridaccord.web.browser import Browser
 from tests.gridaccord.web.street import MARKUP, MONTH, link_on, page_of
 from tests.gridaccord.web.support import serving
+from tests.gridaccord.web.test_consent import grant
 from tests.gridaccord.web.test_pages import GREEN, RED, at_both_widths, check_page, flipped, saved
 
 pytestmark = pytest.mark.slow
@@ -161,6 +162,17 @@ def test_a_permission_is_given_used_and_revoked(browser: Browser, street: Path, 
         for token, reason in (("a" * 26, "does not know this link"), ("abc", "incomplete")):
             browser.open(f"{served.url}/account#{token}", width)
             browser.wait_for("#problem", reason)
+
+
+def test_browser_and_command_give_the_same_table_around_events(browser: Browser, street: Path, tmp_path: Path) -> None:
+    with serving(street) as served:
+        browser.open(link := link_on(street, 6, served.url))
+        browser.wait_for("#own-readings button")
+        browser.click("#own-readings button")
+        browser.wait_for(f"#series {GREEN}")
+        assert gridaccord("consent", "read", grant(link, "2025-02-01", "2025-02-28").out, "-o", tmp_path).code == 0
+        assert downloaded(browser, "#series button") == (table := (tmp_path / "readings.csv").read_text())
+        assert ",joined\n" in table
 
 
 def test_a_server_that_hides_a_payment_or_changes_a_reading_turns_the_mark_red(

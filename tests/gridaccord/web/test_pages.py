@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import re
 import shutil
 from collections import Counter
 from collections.abc import Iterator
@@ -13,11 +14,15 @@ from typing import Any
 import pytest
 
 from benchmarks.cluster import Cluster
+from coordinator.economy.contracts import RegionContracts
+from coordinator.interval.chain.region import RegionIntervals
 from gridaccord.results.tables import FOLDER, read_tables
 from gridaccord.web import blocks, customers, verify
+from protos.gridaccord.v1 import ledger_pb2 as pb
+from tests.coordinator.interval.interval_chain import CREDIT
 from tests.gridaccord.support import gridaccord
 from tests.gridaccord.web.browser import Browser
-from tests.gridaccord.web.support import MARKUP, TOKEN, Served, Village, serving
+from tests.gridaccord.web.support import MARKUP, TARIFF, TOKEN, Served, Village, serving
 from tests.releases.stored import FORMAT_3, unpack
 
 at_both_widths = pytest.mark.parametrize("width", [360, 1400])
@@ -147,6 +152,33 @@ def test_a_customer_gets_all_pages(
     sign_in(browser, served, village.key_file("alice"))
     browser.wait_for("#readings", "7,654.321")
     assert "You earned\n\n760.00 EUR" in browser.text("#tiles")
+
+
+def test_a_debt_is_not_called_paid(browser: Browser, tmp_path: Path) -> None:
+    village = Village(tmp_path)
+    with village.store, serving(village.home) as served:
+        everything = pb.Transfer(to="alice", asset="EUR", amount=CREDIT + village.region.balances()["bob"])
+        assert village.chain.block(("transfer", everything.SerializeToString()), signer="bob") == [""]
+        village.run_hour(3, 40)
+        owed = -RegionIntervals.of(village.chain.state.view).owed("bob") / 10**6
+        assert owed > 0
+        sign_in(browser, served, village.key_file("bob"))
+        shown = float(re.search(r"You owe\s+([\d,.]+)", browser.wait_for("#tiles", "You owe"))[1].replace(",", ""))
+        debts = sum(one.owed for one in RegionContracts.of(village.chain.state.view).all().values()) / 10**6
+        assert shown == pytest.approx(owed + debts, abs=0.005)
+        assert "paid" not in browser.text("main").lower()
+
+
+def test_other_charges_are_listed_and_counted(browser: Browser, tmp_path: Path) -> None:
+    village = Village(tmp_path, deficit_threshold=0)
+    with village.store, serving(village.home) as served:
+        sign_in(browser, served, village.key_file("bob"))
+        assert "Share of a deficit" in browser.wait_for("#bills")
+        cost, balance = (
+            re.search(rf"{name}\s+\W?([\d,.]+)", browser.text("#tiles"))[1] for name in ("cost", "Balance")
+        )
+        deposit = TARIFF.payer_collateral / 10**6
+        assert float(cost.replace(",", "")) + deposit == pytest.approx(float(balance.replace(",", "")), abs=0.011)
 
 
 def test_a_wrong_key_gets_a_remedy(browser: Browser, served: Served, village: Village) -> None:
