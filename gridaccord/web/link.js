@@ -13,8 +13,7 @@ async function linked() {
   if (!/^[a-z2-7]{26}$/.test(token)) throw new Error("This link is incomplete. After the # it needs 26 letters and digits.");
   needKeys();
   signer = await signerOfToken(token);
-  const candidates = (await ask("market")).chains.filter((one) => ["region", "chain"].includes(one.role));
-  [{ chain, answer: about }] = await knowing(candidates, "about", "This server does not know this link. Check it, or ask for a new one.");
+  [{ chain, answer: about }] = await knowing((await ask("market")).chains, "about", "This server does not know this link. Check it, or ask for a new one.");
   const shown = await excerpt(chain, 0), [entry] = under(shown, join("consent/key/", signer.publicKey));
   Proof.need(entry, "entries: the answer is about another link");
   const holder = record(entry.value, HOLDER), own = (kind) => under(shown, join(kind, holder.supplier, [0], holder.customer, [0]));

@@ -37,7 +37,6 @@ class LinkError(GridAccordError):
 
 class _Chain(BaseModel):
     id: str
-    role: str
 
 
 class _Market(BaseModel):
@@ -90,7 +89,7 @@ class Visitor:
         self.address, self._signer, self.checkpoint = found[1], signer_of(found[2]), checkpoint
         market = self._call(_Market, "market")
         refusal = LinkError(f"{self.address} does not know this link; check it, or ask for a new one")
-        for chain in (one for one in market.chains if one.role in ("region", "chain")):
+        for chain in market.chains:
             self._audience, self.chain_id = _from_hex(market.audience), _from_hex(chain.id)
             try:
                 self.about = self._ask(About, "about", b"")

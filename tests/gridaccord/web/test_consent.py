@@ -19,10 +19,11 @@ from coordinator.economy import consent
 from coordinator.economy.consent import Act, Consents, Fetch, Grant, Holder, Revoke
 from coordinator.economy.supply.records import DAY_S, FOREVER_S
 from coordinator.ledger.errors import Rejected
+from coordinator.ledger.formats.records import Device
 from coordinator.node.parties.requests import Page
 from gridaccord.invoices.ledger import InvoiceError, ledger_path, open_ledger
 from gridaccord.results.run_ledgers import chain_file
-from gridaccord.web import application, holders, verify
+from gridaccord.web import application, customers, holders, verify
 from gridaccord.web.documents.links import signer_of
 from gridaccord.web.holders import Series
 from gridaccord.web.ledgers import Folder
@@ -145,6 +146,12 @@ def test_no_link_opens_the_data_of_another_customer(street: Path, served: Served
         Visitor(f"{served.url}/account#{'a' * 26}")
     (chain,) = Folder(street).chains()
     assert (Folder(street).of_supplier(chain, "supplier"), Folder(street).of_supplier(chain, "other")) == (street, None)
+
+
+def test_the_account_of_a_device_does_not_open_the_readings_of_tenants(invoiced: Path) -> None:
+    view, device = chain_file(ledger_path(invoiced)).view(), Device("operator", "landlord", bytes(32))
+    asked = (("M2.withdrawn", "landlord"), ("M2.withdrawn", "operator"), ("M9.withdrawn", "landlord"))
+    assert [customers._is_own(view, name, device, [party]) for name, party in asked] == [False, True, True]
 
 
 @pytest.mark.slow
