@@ -15,7 +15,7 @@ from zoneinfo import ZoneInfo
 
 import numpy as np
 
-from topology.arrays import FloatArray, IntArray
+from topology.arrays import IntArray
 
 ZONE = ZoneInfo("Europe/Vienna")
 TARIFFS = """\
@@ -111,7 +111,7 @@ class Street:
         is_due, kwh = np.array([f"{time:%Y-%m}" == month for time in starts]), defaultdict[str, Counter[str]](Counter)
         for house, (imports, exports) in enumerate(zip(self.imports_wh / 1000, self.exports_wh / 1000, strict=True)):
             bought, sold = imports * covered * (house in members), exports * used * (house in members)
-            lines: dict[str, FloatArray] = {"day": (imports - bought) * is_day, "night": (imports - bought) * ~is_day}
+            lines = {"day": (imports - bought) * is_day, "night": (imports - bought) * ~is_day}
             lines |= {
                 "bought": bought,
                 "sold": sold,

@@ -102,7 +102,7 @@ def _check_shares(table: Table, supplies: Sequence[Supply], tariffs: TariffFile)
     changes: dict[str, Counter[int]] = {
         name: Counter() for name, one in tariffs.communities.items() if one.key == "fixed"
     }
-    warnings = []
+    warnings: list[str] = []
     for row, supply in enumerate(supplies):
         if supply.community in changes:
             changes[supply.community].update({supply.from_s: supply.share_ppm, supply.until_s: -supply.share_ppm})
@@ -178,7 +178,7 @@ def _column(table: Table, name: str, read: Callable[[str], _T]) -> list[_T]:
 
 def _addresses(table: Table) -> dict[str, Address]:
     found: dict[str, Address] = {}
-    given = map(Address, _column(table, "name", str), _column(table, "address", str))
+    given = map(Address, *(_column(table, name, lambda text: text.replace("\xa0", " ")) for name in Address._fields))
     for row, (customer, one) in enumerate(zip(_column(table, "customer", _id), given, strict=True)):
         known = found.get(customer, one)
         if any(old and new and old != new for old, new in zip(known, one, strict=True)):

@@ -21,9 +21,10 @@ from coordinator.ledger.machine.registry import CURRENT, committee
 from coordinator.ledger.storage.reading_store import StoredReadings
 from gridaccord.invoices.customers import CUSTOMERS, read_customers, read_payments
 from gridaccord.invoices.ledger import InvoiceError, Ledger
-from gridaccord.invoices.tariffs import TARIFFS, TariffFile
+from gridaccord.invoices.tariffs import TariffFile
 from gridaccord.invoices.terms import changed_connections, new_payments, new_prices, new_shares, send_connections
 from gridaccord.results.run_ledgers import reading, stored_view
+from topology.errors import GridError
 
 METERS = "meters"
 ImportMeters = Callable[[Collection[str]], Awaitable[tuple[list[str], list[str]]]]
@@ -111,14 +112,21 @@ async def _send_terms(
     warnings += [*customers.warnings, *_vacancies(customers.supplies, month, tariffs.time_zone)]
     if month.until_s > time.time():
         warnings.append(f"{month.name} is not over yet by this computer's clock")
-    prices, shares = (
-        new_prices(books, me, tariffs, month),
-        new_shares(books, folder, tariffs, customers.supplies, month),
-    )
-    if prices and books.valid_numbers(me, month.name) and not wishes.reprice:
-        warnings.append(f"{TARIFFS} has changed, but {month.name} keeps its prices; --reprice applies the new ones")
-        prices = []
-    await ledger.submit([*prices, *shares])
+    is_kept = bool(books.valid_numbers(me, month.name)) and not wishes.reprice
+    try:
+        prices = [
+            *new_prices(books, me, tariffs, month),
+            *new_shares(books, folder, tariffs, customers.supplies, month),
+        ]
+    except GridError:
+        # The file of hourly shares may be that of a later month by now.
+        if not is_kept:
+            raise
+        prices = None
+    if is_kept and prices != []:
+        warnings.append(f"{month.name} keeps its prices and hourly shares, although their files differ; see --reprice")
+    else:
+        await ledger.submit(prices or [])
     await send_connections(ledger, changed_connections(books, me, customers.supplies))
     await ledger.submit([] if wishes.preview else new_payments(books, me, payments))
     return customers.supplies, warnings

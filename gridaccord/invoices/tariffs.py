@@ -61,6 +61,12 @@ def _zone(name: str) -> str:
         raise ValueError(f"{name[:60]!r} is not a time zone; give one such as Europe/Vienna") from None
 
 
+def _currency(code: str) -> str:
+    if not re.fullmatch(r"[A-Za-z]{3}", code):
+        raise ValueError(f"{code[:20]!r} is not the code of a currency; give three letters, such as EUR")
+    return code.upper()
+
+
 def checked_id(text: str) -> str:
     """Return the id of a customer, tariff or community. Raises ValueError."""
     if not (text.isprintable() and 0 < len(text.encode(errors="replace")) <= ID_BYTES):
@@ -162,7 +168,7 @@ class SupplierSettings(Strict):
 class TariffFile(Strict):
     """The content of `tariffs.yaml`. All prices are without VAT."""
 
-    currency: Annotated[str, Field(pattern=r"^[A-Z]{3}$")]
+    currency: Annotated[str, AfterValidator(_currency)]
     time_zone: Annotated[str, AfterValidator(_zone)]
     vat_percent: Annotated[Decimal, Field(ge=0, le=100)]
     tariffs: Annotated[dict[Id, TariffSettings], Field(min_length=1, max_length=64)]

@@ -99,8 +99,8 @@ async def send_connections(ledger: Ledger, connections: Sequence[Connection]) ->
     by_parties, books, me = defaultdict[tuple[str, ...], list[Connection]](list), ledger.books, ledger.supplier
     for one in connections:
         known = books.connection(one.meter).supplies
-        parties = {me, *(name for supply in one.supplies for name in needed_consent(books, supply, known))}
-        by_parties[tuple(sorted(parties))].append(one)
+        needed = {me, *(name for supply in one.supplies for name in needed_consent(books, supply, known))}
+        by_parties[tuple(sorted(needed))].append(one)
     waiting = []
     for parties, own in by_parties.items():
         for content in (Connections(me, part).encode() for part in _parts(own)):

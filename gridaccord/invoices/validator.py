@@ -6,6 +6,7 @@ import asyncio
 import io
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
+from typing import Any
 
 from coordinator.ledger.errors import InvalidReadings
 from coordinator.ledger.formats.meter_batch import MeterBatch
@@ -38,11 +39,8 @@ class OwnValidator:
     async def send(self, kind: str, content: bytes) -> pb.SubmitReply:
         return reply_of(await self._own.submit(kind, content))
 
-    async def send_together(self, requests: Sequence[tuple[str, bytes]]) -> Sequence[pb.SubmitReply]:
-        return await asyncio.gather(*(self.send(*request) for request in requests))
-
     async def send_all(self, requests: Sequence[tuple[str, bytes]]) -> pb.SubmitReply:
-        return (await self.send_together(requests))[-1]
+        return (await asyncio.gather(*(self.send(*request) for request in requests)))[-1]
 
     async def deliver(self, batch: MeterBatch) -> pb.SubmitReply:
         try:
@@ -57,7 +55,9 @@ async def own_validator(home: Home, chain: str) -> AsyncIterator[OwnValidator]:
     """Run a chain's validator while the block of code runs. Raises StoreError."""
     signer, name, log = load_key(home.validator_key), validator_of(home.settings.organization), Log(io.StringIO())
     metrics = ChainMetrics(NodeMetrics(), chain)
-    host = ChainHost(home.genesis(chain), _ALONE, signer, home.chain_folder(chain), *[_to_nobody] * 3, metrics, log)
+    host = ChainHost(
+        home.genesis(chain), _ALONE, signer, home.chain_folder(chain), _to_nobody, _to_nobody, _to_nobody, metrics, log
+    )
     await host.open()
     own = OwnTransactions(host, signer, name)
     try:
@@ -72,5 +72,5 @@ async def own_validator(home: Home, chain: str) -> AsyncIterator[OwnValidator]:
         await host.close()
 
 
-def _to_nobody(*_: object) -> None:
+def _to_nobody(*_: object) -> Any:
     """Drop a message, because the validator has no peers."""

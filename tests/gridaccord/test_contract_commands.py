@@ -14,11 +14,15 @@ from typer.testing import CliRunner
 
 from coordinator.economy.contracts import id_of
 from coordinator.economy.templates import TEMPLATES
+from coordinator.economy.terms import Contracts, Terms
+from coordinator.ledger.machine.agreements import Agreement
+from coordinator.ledger.machine.state import PROPOSE
 from coordinator.node.setup.contract_file import ContractFile
 from gridaccord.cli.accounts import contract
 from tests.coordinator.economy.economy_support import HOUR_S, Region, hour
 from tests.coordinator.economy.test_contracts import TARIFF
-from tests.coordinator.ledger.support import MILLION
+from tests.coordinator.ledger.support import MILLION, TIME_MS
+from tests.gridaccord.support import gridaccord
 
 
 def output_of(region: Region, monkeypatch: pytest.MonkeyPatch, *arguments: str) -> str:
@@ -59,6 +63,24 @@ def test_the_list_says_whether_a_contract_applies(monkeypatch: pytest.MonkeyPatc
         rows = json.loads(output_of(region, monkeypatch, "list", "home", "--json"))
         states.append({row["name"]: row["state"] for row in rows})
     assert states == [{"tariff of bob": "ended", "later": "in force"}, {"tariff of bob": "ended", "later": "ended"}]
+
+
+def test_a_contract_keeps_the_id_of_its_proposal(monkeypatch: pytest.MonkeyPatch) -> None:
+    region, number = Region(), id_of(TARIFF).hex()
+
+    def propose(*terms: Terms) -> str:
+        agreement = Agreement(("bob", "carol"), TIME_MS + 10**6, "contracts", Contracts(terms).encode())
+        assert region.chain.block((PROPOSE, agreement.encode()), signer="bob") == [""]
+        return agreement.id.hex()
+
+    monkeypatch.setattr(contract, "_submit", lambda *given: region.chain.block(given[-2:], signer="carol"))
+    own = propose(TARIFF)
+    assert [row["id"] for row in json.loads(output_of(region, monkeypatch, "list", "home", "--json"))] == [number]
+    assert "tariff of bob" in output_of(region, monkeypatch, "show", "home", number)
+    propose(TARIFF, replace(TARIFF, name="more", covers_ppm=0))
+    assert "different proposals" in gridaccord("contract", "accept", "home", number).err
+    output_of(region, monkeypatch, "accept", "home", own)
+    assert json.loads(output_of(region, monkeypatch, "show", "home", number, "--json"))["state"] == "in force"
 
 
 @pytest.mark.parametrize("template", TEMPLATES)

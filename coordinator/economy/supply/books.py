@@ -93,6 +93,12 @@ class SupplyBooks:
         connections = (Connection.decode(value) for _, value in self.records.items(CONNECTION))
         return [(one.meter, supply) for one in connections for supply in one.supplies]
 
+    def supplies_in(self, run: Run) -> list[tuple[str, Supply]]:
+        """Return the contracts on which a run depends: its supplier's, and all others in their communities."""
+        current = [one for one in self.supplies() if one[1].overlaps(run.month.from_s, run.month.until_s)]
+        communities = {supply.community for _, supply in current if supply.supplier == run.supplier} - {""}
+        return [(meter, one) for meter, one in current if one.supplier == run.supplier or one.community in communities]
+
     def invoice(self, supplier: str, customer: str, number: int) -> Invoice | None:
         """Return an invoice or credit note, or None."""
         return self.records.find(invoice_key(supplier, customer, number), Invoice)

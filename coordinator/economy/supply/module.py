@@ -54,6 +54,7 @@ from coordinator.ledger.errors import BooksBroken, Rejected
 from coordinator.ledger.formats.codec import Height, Record, Size
 from coordinator.ledger.formats.records import checked_name
 from coordinator.ledger.machine.readings import reading_rules
+from coordinator.ledger.machine.registry import is_pseudonym
 from coordinator.ledger.machine.state import Module
 from coordinator.ledger.machine.versions import VERSION_3
 from coordinator.ledger.machine.view import Context, View
@@ -62,6 +63,8 @@ SET_PRICES, SET_COMMUNITY, SET_SHARES, SET_CONNECTIONS = "price_list", "communit
 INVOICE_MONTH, ADD_PAYMENTS, INVOICES = "invoice_month", "payments", "invoices"
 AT_ONCE = 250
 """The most entries in one transaction. This bounds the time that a block takes."""
+CONTRACTS_MAX = 20_000
+"""The most contracts in a run. Each needs about 150 kB of every validator's memory."""
 _RUN_MS = 600_000
 """A run lapses if the validators confirm nothing for this long."""
 
@@ -105,6 +108,8 @@ def _idle_books(context: Context) -> SupplyBooks:
 
 def _set_prices(context: Context, content: bytes) -> None:
     prices, books = PriceList.decode(content), _idle_books(context)
+    if is_pseudonym(context.signer):
+        raise Rejected("not_supplier", "invoices cost all validators much work; ask one of them to register your name")
     known = books.price_list(context.signer)
     if known is not None and known.currency != prices.currency and books.last_number(context.signer):
         raise Rejected(
@@ -176,11 +181,11 @@ def check_month(view: View, run: Run, now_s: int) -> None:
     if month.from_s - DAY_S < now_s - rules.late_limit_s:
         days = rules.late_limit_s // DAY_S
         raise Rejected("too_late", f"{month.name} is final: this chain keeps readings for {days} days (late_limit_s)")
-    pricing = Pricing(books, run)
-    own = [
-        one for _, one in books.supplies() if one.supplier == run.supplier and one.overlaps(month.from_s, month.until_s)
-    ]
-    for tariff, community in sorted({(one.tariff, one.community) for one in own}):
+    pricing, needed = Pricing(books, run), books.supplies_in(run)
+    if len(needed) > CONTRACTS_MAX:
+        problem = f"{month.name} has {len(needed):,} contracts, but a supplier may have {CONTRACTS_MAX:,}"
+        raise Rejected("too_many", f"{problem}; divide them among several folders")
+    for tariff, community in sorted({(one.tariff, one.community) for _, one in needed if one.supplier == run.supplier}):
         pricing.price_of(Item.FROM_GRID, tariff)
         if community:
             pricing.price_of(Item.FROM_COMMUNITY, community)

@@ -76,7 +76,7 @@ def total_profile(registers: Sequence[Profile], calendar: Calendar, is_needed: b
     is_early = (np.arange(len(calendar)) < first) & is_needed
     energy_wh = sum((one.energy_wh for one in registers), np.zeros(len(calendar), np.int64))
     return Profile(
-        _with_estimates(energy_wh, is_early, first, calendar),
+        _with_estimates(np.minimum(energy_wh, _STEP_MAX_WH), is_early, first, calendar),
         np.any([is_early, *(one.is_unknown for one in registers)], axis=0),
         np.any([np.zeros(len(calendar) + 1, np.bool_), *(one.is_guessed for one in registers)], axis=0),
     )
@@ -105,7 +105,8 @@ def _in_steps(marks_s: IntArray, increases_wh: IntArray, edges_s: IntArray) -> P
     def spread(amounts: IntArray) -> IntArray:
         each_second, rest = np.divmod(amounts[spans], lengths_s[spans])
         before = (np.cumsum(amounts) - amounts)[spans]
-        return np.diff(before + each_second * passed_s + rest * passed_s // lengths_s[spans])
+        totals: IntArray = before + each_second * passed_s + rest * passed_s // lengths_s[spans]
+        return np.diff(totals)
 
     known_wh = np.where(is_unknown, 0, increases_wh)
     is_guessed = (passed_s > 0) & (lengths_s[spans] > HOUR_S) & (known_wh[spans] > 0)

@@ -58,17 +58,14 @@ def month_usage(view: View, run: Run, registers: Registers) -> MonthUsage:
     """Return what the customers of a run have used. Raises Rejected if the supplier has no prices."""
     books, month, calendar = SupplyBooks.of(view), run.month, Calendar(run.month)
     tariffs = {one.name: (one, np.array(one.week())[calendar.of_week]) for one in Pricing(books, run).prices.tariffs}
-    current = [(meter, supply) for meter, supply in books.supplies() if supply.overlaps(month.from_s, month.until_s)]
-    communities = {supply.community for _, supply in current if supply.supplier == run.supplier} - {""}
-    needed = [(meter, one) for meter, one in current if one.supplier == run.supplier or one.community in communities]
-    flows = list(_flows(view, needed, run, calendar, registers))
+    flows = list(_flows(view, books.supplies_in(run), run, calendar, registers))
     members: defaultdict[str, list[_Flows]] = defaultdict(list)
     by_customer: dict[str, list[_Flows]] = {name: [] for name in books.valid_numbers(run.supplier, month.name)}
     for one in flows:
         members[one.supply.community].append(one)
         if one.supply.supplier == run.supplier:
             by_customer.setdefault(one.supply.customer, []).append(one)
-    for name in communities:
+    for name in members.keys() - {""}:
         _share(books, name, members[name], calendar)
     usages = [_usage(customer, own, tariffs, calendar) for customer, own in sorted(by_customer.items())]
     return MonthUsage(usages, [gap for one in flows if (gap := _gap(one, calendar))])

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import time
 from dataclasses import replace
 
 import pytest
@@ -31,17 +30,6 @@ ROOF = "billed + withdrawn_wh * 300 - injected_wh * 80"
 
 class Supplied(Utility):
     """Bob's load has a contract with Alice. The first hour begins at four o'clock. Carol operates the grid."""
-
-    def settle(self, billing=None):
-        made = 0
-        for _ in range(self.step + 1):
-            while due := (billing or self.billing).due(self.chain.state.view, int(time.time() * 1000)):
-                message = Bill(self.chain.state.header.height, due.rows, due.flows).encode()
-                assert not self.block(
-                    self.chain.statement(Topic(due.interval, Step.METERED, 0, due.version), message)
-                ).code
-                made += 1
-        return made
 
     def five_hours(self, taken_wh, given_wh=0):
         """The second and third hour have no market."""

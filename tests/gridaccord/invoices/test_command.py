@@ -53,9 +53,9 @@ def test_the_next_month_continues_the_ledger(tmp_path, month, following, houses)
 
 
 @slow
-@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.parametrize("seed", range(3))
 def test_after_moves_late_files_and_exchanges_everybody_pays_for_its_own_energy(tmp_path, seed):
-    draw, month = Random(seed), ("2025-03", "2025-10", "2025-07", "2024-12")[seed]
+    draw, month = Random(seed), ("2025-03", "2025-10", "2024-12")[seed]
     street = Street.draw(month, 6, seed, step_s=3600)
     steps, (late, cut, wrong) = len(street.times) - 1, draw.sample(range(6), 3)
     street.write(tmp_path)

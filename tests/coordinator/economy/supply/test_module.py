@@ -6,6 +6,7 @@ from dataclasses import replace
 
 import pytest
 
+from coordinator.economy.supply import module
 from coordinator.economy.supply.books import ACCOUNT, PREFIX, SupplyBooks, key_of
 from coordinator.economy.supply.module import SUPPLY, Confirmed, Connections, Payments, Shares
 from coordinator.economy.supply.pricing import Quantity, Usage
@@ -30,6 +31,7 @@ from coordinator.economy.terms import Offset
 from coordinator.ledger.errors import BooksBroken
 from coordinator.ledger.machine.agreements import Accepted, Agreement
 from coordinator.ledger.machine.handlers import CORE
+from coordinator.ledger.machine.registry import add_participant
 from coordinator.ledger.machine.state import Change
 from tests.coordinator.ledger.support import TIME_MS, VALIDATORS, Chain, codes
 
@@ -135,6 +137,15 @@ def test_only_its_manager_changes_a_community_or_admits_members(chain):
     assert chain.send("community", replace(community, manager="alice", from_s=9)) == "not_manager"
     assert chain.send("hourly_shares", Shares((HourlyShares("street", "M1", FROM_S, (5,)),))) == "not_manager"
     assert chain.connect(replace(SUPPLY_OF_C1, community="street")) == "not_party"
+
+
+def test_the_work_that_a_participant_can_ask_for_is_limited(chain, monkeypatch):
+    monkeypatch.setattr(module, "CONTRACTS_MAX", 0)
+    assert chain.send("invoice_month", MONTH) == "too_many"
+    view = chain.state.view
+    add_participant(view, "key-1", chain.key("key-1"))
+    chain.state = replace(chain.state, tree=view.tree)
+    assert chain.send("price_list", PRICES, "key-1") == "not_supplier"
 
 
 def test_earlier_versions_know_none_of_this():
