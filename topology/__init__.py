@@ -5,6 +5,7 @@ Nothing in this package knows about offers, payments or keys.
 arrays        array types
 units         conversion from megawatts to whole watts
 errors        errors that name the place in the input and the remedy
+account       what became of each kind of record in a file, and of each column
 series        time series, as one array for each quantity
 grid          buses, branches, controllable links and resources, in the units of the input files
 composites    converters with several operating points, and links with losses

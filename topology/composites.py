@@ -7,6 +7,8 @@ this bus. Together, the points can draw only what the main converter delivers, s
 A link with losses is modelled as a lossless link to an extra bus, followed by a converter. The converter deducts the
 losses and delivers the rest to the real destination. Each direction needs its own link and converter, because running
 the converter backwards would create energy.
+
+A line with several circuits becomes a branch for each, so that one of them can fail.
 """
 
 from __future__ import annotations
@@ -15,10 +17,14 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from typing import NamedTuple
 
-from topology.grid import INSIDE, LINK_LOSSES, Bus, ControllableLink, Converter, Output, Resource
+from topology.grid import INSIDE, LINK_LOSSES, Branch, Bus, Case, ControllableLink, Converter, Output, Ratings, Resource
+from topology.series import Series
 
 BACK = ":back"
 """The id suffix that marks the reverse direction of a link with losses."""
+MOST_CIRCUITS = 100
+_POWER_OF_CIRCUITS = {"rating": -1, "reverse_rating": -1, "reactance": 1, "shift": 0, "branch_in_service": 0}
+"""A circuit has the series of its line, times the number of circuits to this power."""
 
 
 class Mix(NamedTuple):
@@ -55,12 +61,57 @@ def lossy_link(link: ControllableLink, efficiency: float, tail: Bus, head: Bus) 
     owner gets the congestion rent.
     """
     back = replace(link, id=link.id + BACK, from_bus=link.to_bus, min_mw=-link.max_mw, max_mw=-link.min_mw)
+    if link.saved_mw is not None:
+        link, back = replace(link, saved_mw=max(0.0, link.saved_mw)), replace(back, saved_mw=max(0.0, -link.saved_mw))
     for one, fed in ((link, head), (back, tail)):
         if one.max_mw > 0:
             end, name = Bus(f"{one.id}:end", area=fed.area, carrier=fed.carrier), f"{one.id}:losses"
+            unit = Resource(name, name, 0.0, 2 * one.max_mw, fed.carrier, LINK_LOSSES, one.in_service)
             yield Mix(
                 (Converter(name, end.id, (Output(fed.id, efficiency),)),),
-                (Resource(name, name, 0.0, 2 * one.max_mw, fed.carrier, LINK_LOSSES, one.in_service),),
+                (replace(unit, saved_mw=one.saved_mw),),
                 (end,),
                 (replace(one, to_bus=end.id, min_mw=max(0.0, one.min_mw)),),
             )
+
+
+def with_single_circuits(case: Case) -> Case:
+    """Return the case with a branch for each circuit. The first keeps the id of its line; the others are `ID:2`, ..."""
+    if all(line.circuits == 1 for line in case.grid.branches):
+        return case
+    taken, branches = {line.id for line in case.grid.branches}, list[Branch]()
+    columns, charging_pu = dict(case.table.columns), dict(case.reactive.charging_pu)
+    for line in case.grid.branches:
+        count = line.circuits
+        for number in range(1, count + 1):
+            name = line.id
+            while number > 1 and name in taken:
+                name += f":{number}"
+            taken.add(name)
+            branches.append(_circuit(line, name))
+            if line.id in charging_pu:
+                charging_pu[name] = case.reactive.charging_pu[line.id] / count
+            for quantity, power in _POWER_OF_CIRCUITS.items():
+                if (quantity, line.id) in columns:
+                    columns[quantity, name] = case.table.columns[quantity, line.id] * count**power
+    return replace(
+        case,
+        grid=replace(case.grid, branches=tuple(branches)),
+        series=Series(case.table.times, columns),
+        reactive=replace(case.reactive, charging_pu=charging_pu),
+    )
+
+
+def _circuit(line: Branch, name: str) -> Branch:
+    def shared(ratings: Ratings) -> Ratings:
+        return Ratings(*(mw and mw / line.circuits for mw in ratings))
+
+    return replace(
+        line,
+        id=name,
+        resistance_pu=line.resistance_pu * line.circuits,
+        reactance_pu=line.reactance_pu * line.circuits,
+        ratings=shared(line.ratings),
+        reverse=line.reverse and shared(line.reverse),
+        circuits=1,
+    )

@@ -1,11 +1,12 @@
-"""The error for unusable grid data, and suggestions for misspelt names."""
+"""The error for unusable grid data, suggestions for misspelt names, and warnings about many elements."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from difflib import get_close_matches
 
 from gridaccord_base.errors import GridAccordError
 
 _FEW = 12
+_SHOWN_IDS = 5
 
 
 def nearest(given: str, known: Iterable[str], likeness: float = 0.6) -> str | None:
@@ -20,6 +21,12 @@ def suggestion(given: str, known: Iterable[str]) -> str:
     if near is not None:
         return f"; did you mean {near}?"
     return f"; use {', '.join(names[:_FEW])}{', ...' if len(names) > _FEW else ''}" if names else "; there is none"
+
+
+def counted(problem: str, ids: Sequence[str], count: int | None = None) -> str:
+    """Return one warning about many elements: the problem, the number of elements, and the first few ids."""
+    count = len(ids) if count is None else count
+    return f"{problem}: {count} ({', '.join(ids[:_SHOWN_IDS])}{', ...' if count > _SHOWN_IDS else ''})"
 
 
 class GridError(GridAccordError, ValueError):

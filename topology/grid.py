@@ -10,11 +10,13 @@ from __future__ import annotations
 
 import hashlib
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cached_property
+from math import inf
 from typing import TYPE_CHECKING, Literal, NamedTuple
 
+from topology.account import Entry
 from topology.series import WHOLE_CASE, Key, Series
 from topology.series import SeriesRow as SeriesRow
 from topology.units import W_PER_MW
@@ -137,6 +139,10 @@ class Branch:
     angle_max_deg: float | None = None
     in_service: bool = True
     transformer: bool = False
+    outage_group: str = ""
+    """Branches of one group fail together, such as the windings of a transformer. Without a group, one fails alone."""
+    circuits: int = 1
+    """Equal circuits that share these values. In a case from `read_case`, each is a branch (`topology.composites`)."""
 
     @property
     def label(self) -> str:
@@ -159,6 +165,8 @@ class ControllableLink:
     max_mw: float
     owner: str = ""
     in_service: bool = True
+    saved_mw: float | None = None
+    """The flow at the sending end in the operating point that the file holds, if it has one."""
 
 
 HIGHEST_EFFICIENCY = 20
@@ -201,6 +209,10 @@ class Resource:
     kind: str = "generator"
     in_service: bool = True
     ramp_mw_per_h: float | None = None
+    saved_mw: float | None = None
+    """The power in the operating point that the file holds, if it has one. It may lie outside the limits."""
+    slack: bool = False
+    """Whether the unit balances its island in that operating point."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -369,6 +381,61 @@ class Commitment:
     series: Mapping[Key, tuple[float, ...]] = field(default_factory=dict)
 
 
+POWER_FACTOR = 0.95
+"""The lagging power factor of a load whose reactive power is unknown."""
+
+
+class BusData(NamedTuple):
+    """`demand_mvar` belongs to the bus's `demand_mw`. A positive `shunt_mvar` is a capacitor, at 1 per unit."""
+
+    demand_mvar: float | None = None
+    shunt_mvar: float = 0.0
+    min_voltage_pu: float = 0.95
+    max_voltage_pu: float = 1.05
+
+
+class UnitData(NamedTuple):
+    """A unit holds this voltage at its bus, as long as its reactive power is within the limits."""
+
+    voltage_pu: float = 1.0
+    min_mvar: float = -inf
+    max_mvar: float = inf
+
+    @property
+    def regulates(self) -> bool:
+        return self.min_mvar < self.max_mvar
+
+
+@dataclass(frozen=True)
+class ReactiveData:
+    """The data that only an AC power flow needs, by the ids of buses, units and branches."""
+
+    buses: dict[str, BusData] = field(default_factory=dict)
+    units: dict[str, UnitData] = field(default_factory=dict)
+    charging_pu: dict[str, float] = field(default_factory=dict)
+    warnings: list[str] = field(default_factory=list)
+
+    def bus(self, name: str) -> BusData:
+        return self.buses.get(name, BusData())
+
+    def assumptions(self, grid: Grid) -> Iterator[str]:
+        """Yield a line for each kind of data that is missing."""
+        buses, usual = {bus.id for bus in grid.buses if bus.carrier == ELECTRICITY}, BusData()
+        units = [unit for unit in grid.resources if unit.in_service and unit.bus in buses]
+        branches = [one for one in grid.branches if one.in_service and one.from_bus in buses]
+        band = f"{usual.min_voltage_pu} to {usual.max_voltage_pu} pu"
+        gaps = {
+            f"buses: a power factor of {POWER_FACTOR}, lagging": [self.bus(one).demand_mvar is None for one in buses],
+            f"buses: no capacitor or reactor, and limits of {band}": [one not in self.buses for one in buses],
+            "units: hold 1 pu while they produce, with any Mvar": [unit.id not in self.units for unit in units],
+            "branches: no charging": [one.id not in self.charging_pu for one in branches],
+            "branches: no resistance, so no losses": [not one.resistance_pu for one in branches],
+            "branches: no rating, so no overload": [one.ratings.normal_mw is None for one in branches],
+        }
+        yield from (f"{sum(lacks):,} of {len(lacks):,} {text}" for text, lacks in gaps.items() if any(lacks))
+        yield from self.warnings
+
+
 @dataclass(frozen=True)
 class Case:
     """The result of reading a case: the grid, its published costs and time series, and warnings.
@@ -382,6 +449,17 @@ class Case:
     warnings: tuple[str, ...] = field(default=())
     stores: tuple[StoreRow, ...] = ()
     commitment: Commitment = field(default_factory=Commitment)
+    reactive: ReactiveData = field(default_factory=ReactiveData)
+    costs_assumed: bool = False
+    """Whether `costs` are a convention of the format, because the file has none."""
+    account: tuple[Entry, ...] = field(default=(), compare=False)
+    """What became of each kind of record in the file, and of each column."""
+
+    @property
+    def has_costs(self) -> bool:
+        """Whether the file says what any unit costs."""
+        varies = any(element.endswith("_cost") for element, _ in self.table.columns)
+        return varies or (bool(self.costs) and not self.costs_assumed)
 
     def with_convention(self, convention: Convention | None) -> Case:
         """Return the case with another convention. With None, the case keeps its own."""

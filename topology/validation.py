@@ -12,6 +12,7 @@ from typing import NamedTuple
 import networkx as nx
 
 from topology.errors import GridError, suggestion
+from topology.errors import counted as counted
 from topology.grid import (
     ELECTRICITY,
     HIGHEST_EFFICIENCY,
@@ -47,7 +48,6 @@ _NUMBERS: Mapping[type, tuple[str, ...]] = {
     Converter: (),
     Interface: ("min_mw", "max_mw"),
 }
-_SHOWN_IDS = 5
 
 
 class _Problem(NamedTuple):
@@ -103,12 +103,6 @@ def label(element: Element) -> str:
             return f"converter {element.id}"
         case Interface():
             return f"interface {element.id}"
-
-
-def counted(problem: str, ids: Sequence[str]) -> str:
-    """Return one warning about many elements: the problem, the number of elements, and the first few ids."""
-    more = ", ..." if len(ids) > _SHOWN_IDS else ""
-    return f"{problem}: {len(ids)} ({', '.join(ids[:_SHOWN_IDS])}{more})"
 
 
 def _problems(grid: Grid, any_converter: bool) -> Iterator[_Problem]:

@@ -7,77 +7,25 @@ element's data from the MATPOWER file.
 from __future__ import annotations
 
 from collections.abc import Container, Iterator
-from dataclasses import dataclass, field
-from math import inf
 from pathlib import Path
-from typing import NamedTuple
 
 from topology.csv_folder.layout import Layout
 from topology.csv_folder.rows import Folder, Row, rows_of
 from topology.errors import GridError
-from topology.grid import ELECTRICITY, Grid
+from topology.grid import POWER_FACTOR as POWER_FACTOR
+from topology.grid import BusData as BusData
+from topology.grid import Grid
+from topology.grid import ReactiveData as ReactiveData
+from topology.grid import UnitData as UnitData
 from topology.matpower.reading import read_tables
 from topology.tables.text import Notation
 
-POWER_FACTOR = 0.95
-"""The lagging power factor of a load whose reactive power is unknown."""
 VOLTAGE_RANGE_PU = (0.5, 1.5)
 """A voltage outside this range is no operating point of a grid."""
 _REGULATED_BUS_TYPES = ("2", "3")
 
 
-class BusData(NamedTuple):
-    """`demand_mvar` belongs to the bus's `demand_mw`. A positive `shunt_mvar` is a capacitor, at 1 per unit."""
-
-    demand_mvar: float | None = None
-    shunt_mvar: float = 0.0
-    min_voltage_pu: float = 0.95
-    max_voltage_pu: float = 1.05
-
-
-class UnitData(NamedTuple):
-    """A unit holds this voltage at its bus, as long as its reactive power is within the limits."""
-
-    voltage_pu: float = 1.0
-    min_mvar: float = -inf
-    max_mvar: float = inf
-
-    @property
-    def regulates(self) -> bool:
-        return self.min_mvar < self.max_mvar
-
-
 _COLUMNS = {"buses.csv": BusData._fields, "units.csv": UnitData._fields, "branches.csv": ("charging_pu",)}
-
-
-@dataclass(frozen=True)
-class ReactiveData:
-    """The known data, by the ids of buses, units and branches."""
-
-    buses: dict[str, BusData] = field(default_factory=dict)
-    units: dict[str, UnitData] = field(default_factory=dict)
-    charging_pu: dict[str, float] = field(default_factory=dict)
-    warnings: list[str] = field(default_factory=list)
-
-    def bus(self, name: str) -> BusData:
-        return self.buses.get(name, BusData())
-
-    def assumptions(self, grid: Grid) -> Iterator[str]:
-        """Yield a line for each kind of data that is missing."""
-        buses, usual = {bus.id for bus in grid.buses if bus.carrier == ELECTRICITY}, BusData()
-        units = [unit for unit in grid.resources if unit.in_service and unit.bus in buses]
-        branches = [one for one in grid.branches if one.in_service and one.from_bus in buses]
-        band = f"{usual.min_voltage_pu} to {usual.max_voltage_pu} pu"
-        gaps = {
-            f"buses: a power factor of {POWER_FACTOR}, lagging": [self.bus(one).demand_mvar is None for one in buses],
-            f"buses: no capacitor or reactor, and limits of {band}": [one not in self.buses for one in buses],
-            "units: hold 1 pu while they produce, with any Mvar": [unit.id not in self.units for unit in units],
-            "branches: no charging": [one.id not in self.charging_pu for one in branches],
-            "branches: no resistance, so no losses": [not one.resistance_pu for one in branches],
-            "branches: no rating, so no overload": [one.ratings.normal_mw is None for one in branches],
-        }
-        yield from (f"{sum(lacks):,} of {len(lacks):,} {text}" for text, lacks in gaps.items() if any(lacks))
-        yield from self.warnings
 
 
 def read_reactive(case: Path, grid: Grid) -> ReactiveData:
