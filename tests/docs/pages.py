@@ -60,6 +60,7 @@ LONG_WALKS = [
     ["guides/gateway"],
     ["guides/web"],
     ["guides/invoices"],
+    ["guides/customers"],
     ["guides/day-ahead"],
     ["guides/groups"],
 ]
