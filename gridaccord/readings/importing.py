@@ -13,7 +13,17 @@ from coordinator.ledger.formats.column import Column
 from coordinator.ledger.storage.database import SHEET_METERS
 from gridaccord.meter_files.series import MeterSeries
 from gridaccord.readings.own_meters import MeterError, OwnMeters, Progress, time_text
-from gridaccord.readings.planning import BREAKS_OFF, DIFFERS, ESTIMATED, SUMMED, UNPLACED, Choices, Plan, Planner
+from gridaccord.readings.planning import (
+    BEGINS_ANEW,
+    BREAKS_OFF,
+    DIFFERS,
+    ESTIMATED,
+    SUMMED,
+    UNPLACED,
+    Choices,
+    Plan,
+    Planner,
+)
 
 _QUARTER_HOUR_S = 900
 """Takes the place of the market's interval on a chain without a market."""
@@ -72,6 +82,11 @@ class Imported:
         self.meters += 1
         self.unchanged += plan.unchanged
         self.imported += max(0, values - plan.unchanged - len(plan.left_out))
+        for at_s in (event.at_s for event in plan.events if event.reason == BEGINS_ANEW):
+            recorded = (
+                f"an exchange at {time_text(at_s)} was recorded; if there was none, use `gridaccord readings cancel`"
+            )
+            self.warnings.append(f"{device}: {BEGINS_ANEW}, so {recorded}")
         for code in dict.fromkeys(plan.left_out.values()):
             times_s = sorted(at_s for at_s, reason in plan.left_out.items() if reason == code)
             self.left_out.append(LeftOut(device, code, len(times_s), time_text(times_s[0]), time_text(times_s[-1])))

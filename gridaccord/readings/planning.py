@@ -27,6 +27,7 @@ from topology.arrays import BoolArray, IntArray
 
 DIFFERS, UNPLACED, ESTIMATED, SUMMED, BREAKS_OFF = "differs", "unplaced", "estimated", "summed", "breaks_off"
 """Reasons to leave out a value, besides the chain's own (`Flaw`)."""
+BEGINS_ANEW = "the file begins with a lower register"
 _HOUR_S, _NEAR_S, _ON_THE_WAY_S = 3600, 60, 300
 
 
@@ -48,7 +49,7 @@ class Choices:
     replace: bool = False
     with_estimates: bool = False
     must_continue: bool = False
-    """Registers that begin at the time of the meter's last reading must begin with its value, even with `replace`."""
+    """Registers that begin at the time of the meter's last reading never correct it. A lower one is a new meter."""
 
 
 @dataclass
@@ -156,9 +157,19 @@ class _TimeLine:
             values = values[[not self._meets_sum(value) for value in _each(values)]]
         is_stored = np.isin(values[:, 1], list(self._stored))
         if self._choices.must_continue and self._times_s[-1:] == [self._first_s] and len(values) > 1 and is_stored[0]:
-            self.plan.leave_out(values, np.ones_like(is_stored), BREAKS_OFF)
-        else:
-            self._registers.append(self.plan.leave_out(values, is_stored & (not self._choices.replace), DIFFERS)[:, 1:])
+            if not self._begins_anew(values[:, 2]):
+                self.plan.leave_out(values, np.ones_like(is_stored), BREAKS_OFF)
+                return
+            values, is_stored = values[1:], is_stored[1:]
+        self._registers.append(self.plan.leave_out(values, is_stored & (not self._choices.replace), DIFFERS)[:, 1:])
+
+    def _begins_anew(self, registers_wh: IntArray) -> bool:
+        """Plan an exchange if registers begin below the meter's last one, and their first step shows no typo."""
+        old_wh, steps_wh = self._stored[self._first_s].register_wh, np.diff(registers_wh)
+        if registers_wh[0] > old_wh or not 0 <= steps_wh[0] <= steps_wh[1:].max(initial=-1):
+            return False
+        self._put_event(MeterEvent(Happened.EXCHANGED, self._first_s, old_wh, int(registers_wh[0]), BEGINS_ANEW))
+        return True
 
     def _meets_sum(self, value: Value) -> bool:
         """Plan a register that lies within or next to a running sum. Return False if it is an ordinary reading."""

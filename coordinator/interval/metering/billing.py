@@ -227,7 +227,7 @@ class Billing:
         self._held.discard(interval)
         if any(position.version == 0 for position in positions.values()):
             # Readings come in many batches. Computing all rows after each would take quadratic time.
-            names = (name for resource in reversed(own) for name in reversed(devices({resource: own[resource]})))
+            names = (name for one in reversed([*own]) for name in reversed(devices({one: own[one]})))
             is_behind = any(self.counting.is_behind(name, interval.end_s) for name in names)
             if is_behind and self._waits(interval, books, time_ms, lacks_readings=True):
                 return None

@@ -226,4 +226,4 @@ def test_the_verification_follows_the_shares(monkeypatch: pytest.MonkeyPatch, fa
     deficits = {hour: MWH_EUR + 900 + (fault == "missing line")}
     moved = {"deficits_micro": deficits, "loss_refunds_micro": {hour: 900}, "schedules": {hour: None}}
     checks._shares(RegionHistory("A", view, RegionIntervals.of(view).parameters, {}, **moved))
-    assert checks.paid.passed == (not fault)
+    assert bool(checks.paid.failures) == bool(fault)

@@ -63,6 +63,16 @@ def test_files_that_contradict_each_other_are_reported_until_one_is_corrected(st
     assert [street.billed_wh(name)[:3] for name in street.loads] == [[10, 20, 30], [7, 6, 100]]
 
 
+def test_a_file_that_begins_with_a_lower_register_is_a_new_meter(street):
+    street.write("M1.csv", "time,import register Wh", {0: 500, 1: 510, 2: 530})
+    street.load()
+    street.write("M1.csv", "time,import register Wh", {2: 53, 3: 560, 4: 600})
+    assert [one.code for one in street.load().left_out] == ["breaks_off"]
+    street.write("M1.csv", "time,import register Wh", {2: 500, 3: 530, 4: 570})
+    assert "an exchange at" in street.load().warnings[0]
+    assert street.billed_wh("M1") == [10, 20, 30, 40]
+
+
 def test_the_folder_answers_what_a_file_leaves_open(street):
     street.write("M1.csv", "time,value", {1: 0.007, 2: 0.005})
     street.write("M2.csv", "time,import register Wh", {0: 500, 1: 510, 2: 530})

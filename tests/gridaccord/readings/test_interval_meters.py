@@ -50,6 +50,7 @@ def test_an_exchange_leaves_interval_values_alone(site, old):
     site.check()
 
 
+@pytest.mark.slow
 def test_registers_of_the_new_meter_divide_the_hour_of_the_exchange(site):
     hours(site, 1, 2)
     site.run("exchange", METER, "--at", site.time(2.5), "--old", "2500kWh", "--new", "7kWh")
@@ -59,6 +60,7 @@ def test_registers_of_the_new_meter_divide_the_hour_of_the_exchange(site):
     assert [row["energy_wh"] for row in json.loads(site.run("show", METER, "--json"))[-3:]] == [700, 1300, 2000]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("registers_wh", "ends", "billed_wh"),
     [
@@ -77,6 +79,7 @@ def test_no_sum_is_subtracted_from_a_register(site, registers_wh, ends, billed_w
     assert site.billed_wh() == [2000] * 4
 
 
+@pytest.mark.slow
 def test_other_events_with_true_registers(site):
     hours(site, 2, 3)
     site.run("install", METER, "--at", site.time(0.5), "--register", "2500kWh")
