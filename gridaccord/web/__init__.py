@@ -8,6 +8,7 @@ market       prices, flows and settlements, for everybody
 blocks       a block with the proof that it is final, for everybody
 tariffs      tariffs in words
 holders      what a link opens: invoices, consent, and readings with proofs
+visitor      opens a link without a browser
 customers    a customer's own entries and readings
 operators    the health of the nodes, held readings and suspects
 application  the routes, who may use them, and how much work they may cause
