@@ -60,6 +60,7 @@ def outcome_in_usual_unit(outcome: Outcome, steps: Sequence[StepTable]) -> Outco
             boundary_price=_usual(public.boundary_price),
             link_end_price=_usual(public.link_end_price),
             shadow_price=_usual(public.shadow_price),
+            sum_price=_usual(public.sum_price),
             outages=replace(public.outages, shadow_price=_usual(public.outages.shadow_price)),
         ),
     )

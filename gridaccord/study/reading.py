@@ -13,6 +13,7 @@ from coordinator.interval.statements.schedules import Curve
 from coordinator.market.clearing import Clearing
 from coordinator.market.coupling.session import Outcome, combined_clearing
 from coordinator.market.fixed_point import FACTOR_BITS, PRICE_BITS, from_fixed, scaled
+from coordinator.market.limits import LimitResult
 from coordinator.market.losses import Losses
 from coordinator.market.offers import MICRO, MarketRules, Offer, OfferBook, TabulatedBook, sheddable_w
 from coordinator.market.outages import OutageLimits
@@ -23,6 +24,7 @@ from gridaccord.study.coupled import (
     BranchFlow,
     BusPrice,
     IntervalResult,
+    LimitFlow,
     LinkFlow,
     NamedPower,
     OutageFlow,
@@ -60,7 +62,9 @@ def read_outcome(coupled: CoupledInterval) -> IntervalResult:
     curtailed_w = {bus: power for part in outcome.certificates for bus, power in part.curtailed_w.items()}
     dispatch = _dispatch(coupled, curtailed_w, shed_w)
     outages = tuple(_outage_flows(cut.network, clearing.outages, flow_w))
-    broken = [NamedPower(one.name, abs(one.flow_mw - one.limit_mw)) for one in outages]
+    limits = tuple(_limit_flow(one) for kind in clearing.others for one in kind.results(cut.network, flow_w))
+    binding: tuple[OutageFlow | LimitFlow, ...] = (*outages, *limits)
+    broken = [NamedPower(one.name, abs(one.flow_mw - one.limit_mw)) for one in binding]
     if clearing.losses is not None:
         true_w = int(clearing.losses.true_w(flow_w).sum())
         if abs(missing_w := true_w - int(clearing.loss_w.sum())) > true_w // 50:
@@ -89,6 +93,7 @@ def read_outcome(coupled: CoupledInterval) -> IntervalResult:
         ),
         measures={carrier: cut.network.measure(carrier) for carrier in cut.network.markets},
         outages=outages,
+        limits=limits,
         loss_surplus=0.0 if clearing.losses is None else clearing.losses.surplus_exact() / (MICRO**2 << PRICE_BITS),
     )
 
@@ -188,6 +193,10 @@ def _outage_flows(network: DcNetwork, limits: OutageLimits, flow_w: IntArray) ->
         names = network.branch_ids[limits.line[place]], network.branch_ids[limits.outage[place]]
         powers_mw = int(after_w[place]) / W_PER_MW, int(limit_w[place]) / W_PER_MW
         yield OutageFlow(*names, int(limits.factor[place]) / (1 << FACTOR_BITS), *powers_mw, abs(float(price[place])))
+
+
+def _limit_flow(one: LimitResult) -> LimitFlow:
+    return LimitFlow(one.kind, one.name, one.flow_w / W_PER_MW, one.limit_w / W_PER_MW, one.shadow_price_per_mwh)
 
 
 def _branch_flows(cut: RegionCut, clearing: Clearing, flow_w: IntArray) -> list[BranchFlow]:

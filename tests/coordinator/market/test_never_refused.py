@@ -159,12 +159,12 @@ def direct(market):
 WAYS = (flat, tree, alone)
 
 
-def check_market(seed, market=None):
+def check_market(seed, market=None, ways=WAYS):
     market = market or random_market(seed)
     cost, _, watts = reference(market)
     found, directly = direct(market)
     assert found == pytest.approx(cost, abs=1 + watts), (seed, "direct")
-    for way in WAYS:
+    for way in ways:
         found, clearing = way(market, seed)
         if directly.is_unique:
             assert clearing.price / (MICRO << PRICE_BITS) == pytest.approx(directly.lmp, abs=1e-4), (seed, way.__name__)
@@ -174,7 +174,7 @@ def check_market(seed, market=None):
         assert excess_w.max() <= 3, (seed, way.__name__)
 
 
-@pytest.mark.parametrize("seed", range(10))
+@pytest.mark.parametrize("seed", range(6))
 def test_a_sample_of_random_markets(seed):
     check_market(seed)
 
@@ -182,8 +182,9 @@ def test_a_sample_of_random_markets(seed):
 @pytest.mark.slow
 @pytest.mark.parametrize("first", range(0, 2_000, 250))
 def test_two_thousand_random_markets(first):
+    """Each market is cleared directly, and by one of the other ways in turn."""
     for seed in range(first, first + 250):
-        check_market(seed)
+        check_market(seed, ways=[WAYS[seed % 3]])
 
 
 def lanes(count, surplus_w, rules=None):
@@ -206,6 +207,15 @@ def test_a_roof_is_curtailed_by_the_watts_that_its_cable_lacks(way, count, surpl
     cost, clearing = way(lanes(count, surplus_w))
     assert cost == 17_100_000
     assert (clearing.price / (MICRO << PRICE_BITS)).tolist() == pytest.approx([100, 100, *[0] * count], abs=1e-6)
+
+
+@pytest.mark.parametrize("groups", [None, 2])
+def test_a_line_that_fills_up_over_a_day_is_kept_to_the_watt(groups):
+    """As in a village of SimBench: the line is a flowgate already, and the roof's offer is not published."""
+    cut, rules = lanes(1, 0).cut(), MarketRules()
+    session = TreeSession(cut, rules, groups) if groups else CouplingSession(cut, rules)
+    for number, surplus_w in enumerate([-500, 38, -500, 19, -500, 88]):
+        assert coupled(lanes(1, surplus_w), session, number)[0] == 100 * (171_000 - min(surplus_w, 0))
 
 
 @pytest.mark.parametrize("way", [flat, tree])

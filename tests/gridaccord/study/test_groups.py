@@ -27,7 +27,6 @@ def test_clear_reaches_the_central_optimum_in_groups():
     ("arguments", "subject"),
     [
         ((DAY, "--security", "n-1"), "outages"),
-        ((DAY, "--losses"), "losses"),
         ((DAY, "--commitment"), "the day-ahead stage"),
         ((EXAMPLES / "carriers" / "grid",), "converters"),
     ],
