@@ -61,9 +61,12 @@ class OfferTables:
     `names` has the resources: first those in tables, then those with `curves`, then stores. `sites` has their buses.
     """
 
-    def __init__(self, market: ScenarioMarket, strategic: Sequence[str]) -> None:
-        """`strategic` has the ids of the units with a strategy. Raises OfferError."""
-        self.market = market
+    def __init__(self, market: ScenarioMarket, strategic: Sequence[str], *, is_repeated: bool = False) -> None:
+        """`strategic` has the ids of the units with a strategy. Raises OfferError.
+
+        If the market `is_repeated`, the offers that fit no table stay in memory.
+        """
+        self.market, self._is_repeated = market, is_repeated
         case, parameters, first = market.case, market.parameters, market.intervals[0]
         at_first = {offer.id: offer for offer in parameters.unit_offers(case, first)}
         planned, names = parameters.planned_in(first), case.grid.resource_names
@@ -106,6 +109,8 @@ class OfferTables:
     def other_offers(self, number: int) -> Mapping[str, Offer]:
         """Return the offers of the units and planned stores that fit no table. Equal offers share one object."""
         if self._of_others is not None and number not in self._others:
+            if not self._is_repeated:
+                self._others, self._known = {}, {}
             offers = self.market.parameters.unit_offers(self._of_others, self.market.intervals[number])
             self._others[number] = {one.id: self._known.setdefault((one, one.true_cost), one) for one in offers}
         return self._others.get(number, {})

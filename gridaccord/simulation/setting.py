@@ -42,8 +42,8 @@ class Setting:
     ) -> None:
         """`strategic` names the units and stores that get a strategy besides those of the scenario.
 
-        `groups`, `rule` and `intervals` replace those of the scenario. A market `is_steered` if agents add mark-ups.
-        `reshapes` change its grid. Raises ConfigurationError, GridError, OfferError, FleetError.
+        `groups`, `rule` and `intervals` replace those of the scenario. `reshapes` change its grid. The market
+        `is_steered` if agents repeat it with mark-ups. Raises ConfigurationError, GridError, OfferError, FleetError.
         """
         self.scenario, self.groups = scenario, tree_of(scenario) if groups is None else groups
         self.rule = rule or pricing_rule(scenario.pricing)
@@ -69,7 +69,7 @@ class Setting:
         if isinstance(self.rule, Zonal):
             first = replace(market, reshapes=(*market.reshapes, self.rule.grid))
             first = first.with_plans(first.planned_days()) if scenario.commitment else first
-        self.tables = OfferTables(first, self._strategic)
+        self.tables = OfferTables(first, self._strategic, is_repeated=is_steered)
         self._name_resources(first)
 
     def _name_resources(self, market: ScenarioMarket) -> None:
