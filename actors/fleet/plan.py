@@ -323,12 +323,13 @@ def shards(plan: FleetPlan, count: int) -> tuple[FleetPlan, ...]:
 
     Raises FleetError if `count` is below 1.
 
-    A resource stays in one shard with all its meters, so there are never more shards than resources.
+    A resource stays in one shard with all its meters, so there are never more shards than resources. A plan without
+    resources has one shard.
     """
     if count < 1:
         raise FleetError(f"fleet of {plan.region}: it cannot be divided into {count} shards; give 1 or more")
     entries = sorted(plan.entries, key=lambda entry: (-entry.meters, entry.name))
-    members: list[set[str]] = [set() for _ in range(min(count, len(entries)))]
+    members: list[set[str]] = [set() for _ in range(min(count, len(entries)) or 1)]
     meters = [0] * len(members)
     for entry in entries:
         lightest = meters.index(min(meters))

@@ -48,6 +48,12 @@ class Row(Mapping[_Name, float]):
     def __repr__(self) -> str:
         return repr(dict(self))
 
+    @staticmethod
+    def columns(rows: Sequence[Mapping[_Name, float]]) -> dict[_Name, FloatArray]:
+        """Return the numbers of all rows by name. The rows of one table have the same names in the same order."""
+        numbers = [row._numbers if isinstance(row, Row) else [*map(row.__getitem__, rows[0])] for row in rows]
+        return dict(zip(rows[0], np.array(numbers).T, strict=True))
+
 
 @dataclass(frozen=True)
 class MarketInterval:

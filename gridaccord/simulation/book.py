@@ -50,20 +50,30 @@ class Book:
         moved_w = self.accepted_w(high_w) - self.accepted_w(low_w)
         return self.by_resource(moved_w * self.price_micro_per_mwh) / (W_PER_MW * MICRO)
 
+    def money_per_h(self, power_w: FloatArray) -> tuple[FloatArray, FloatArray, FloatArray]:
+        """Return `cost_per_h`, `value_per_h`, and what each resource bids for the withdrawal that it has given up."""
+        accepted_w, idle_w = self.accepted_w(power_w), self.accepted_w(np.zeros_like(power_w))
+        forgone_w, price = np.minimum(accepted_w, idle_w), self.price_micro_per_mwh
+        cost, value, forgone = (
+            self.by_resource(moved_w * price) / (W_PER_MW * MICRO)
+            for moved_w in (accepted_w - forgone_w, idle_w - forgone_w, forgone_w)
+        )
+        return np.where(self.fixed_w >= 0, self.fixed_cost_micro_per_h, 0) / MICRO + cost, value, forgone
+
     def cost_per_h(self, power_w: FloatArray) -> FloatArray:
         """Return the cost of each resource's injection, as `actors.fleet.production.production_cost` defines it."""
-        fixed = np.where(self.fixed_w >= 0, self.fixed_cost_micro_per_h, 0) / MICRO
-        return fixed + self.steps_cost_per_h(np.zeros_like(power_w), np.maximum(power_w, 0))
+        return self.money_per_h(power_w)[0]
 
     def value_per_h(self, power_w: FloatArray) -> FloatArray:
         """Return what each resource bids for its withdrawal. Demand without a price limit does not count."""
-        return self.steps_cost_per_h(np.minimum(power_w, 0), np.zeros_like(power_w))
+        return self.money_per_h(power_w)[1]
 
     def margin_per_h(self, power_w: FloatArray, price_per_mwh: FloatArray) -> FloatArray:
         """Return what each resource earns at its price, beyond what it asks. Shed and curtailed power earn nothing."""
-        accepted_w = self.accepted_w(power_w)
-        asked = self.fixed_cost_micro_per_h + self.by_resource(accepted_w * self.price_micro_per_mwh) / W_PER_MW
-        return np.asarray(price_per_mwh * (self.fixed_w + self.by_resource(accepted_w)) / W_PER_MW - asked / MICRO)
+        asked = self.fixed_cost_micro_per_h / MICRO + self.steps_cost_per_h(self.fixed_w.astype(np.float64), power_w)
+        return np.asarray(
+            price_per_mwh * (self.fixed_w + self.by_resource(self.accepted_w(power_w))) / W_PER_MW - asked
+        )
 
     def marked_up(self, mark_up_per_mwh: FloatArray, rules: MarketRules) -> Book:
         """Return the book with an amount added to each resource's prices, within the market's floor and cap."""

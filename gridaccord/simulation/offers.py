@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from itertools import pairwise
+from operator import attrgetter
 from types import MappingProxyType
 from typing import NamedTuple
 
@@ -19,6 +20,7 @@ from actors.fleet.plan import PER_MILLE, FleetPlan, PlannedStrategy
 from coordinator.interval.statements.schedules import Curve
 from coordinator.market.offers import MICRO, Offer, OfferBook, Step, check_offer
 from gridaccord.scenario.case_plan import buses_of_resources, case_intervals, forecast_of
+from gridaccord.scenario.cases import Row
 from gridaccord.scenario.horizon import without_gaps
 from gridaccord.scenario.market import ScenarioMarket
 from gridaccord.simulation.book import Book
@@ -74,6 +76,10 @@ class OfferTables:
         for element, owner in {key for one in market.intervals for key in one.changes}:
             if QUANTITIES[element].owner == "unit":
                 self._series.setdefault(owner, set()).add(element)
+        self._demand_mw, self._available_mw, self._must_take_mw = (
+            Row.columns([*map(attrgetter(name), market.intervals)])
+            for name in ("demand_mw", "available_mw", "must_take_mw")
+        )
         costs = {cost.resource: cost for cost in case.costs}
         units = [one for one in case.grid.resources if one.in_service and names[one.id] not in planned]
         found = {one.id: self._unit_row(one, costs.get(one.id), Curve.of(at_first[names[one.id]])) for one in units}
@@ -88,7 +94,7 @@ class OfferTables:
         self._known: dict[object, Offer] = {}
         self.curves |= {name: _OtherCurves(self, name) for name in others}
         self.curves |= {home.resource.name: home.resource.curves for home in parameters.homes}
-        loads = {load_name(bus): bus for bus in (*case.load_buses, *first.demand_mw)}
+        loads = {load_name(bus): bus for bus in (*case.load_buses, *self._demand_mw)}
         rows |= {name: self._load_row(name, bus) for name, bus in loads.items()}
         self.names = (*rows, *self.curves, *(site.store.name for site in parameters.stores))
         self.sites = tuple(map((buses_of_resources(case, parameters) | loads).__getitem__, self.names))
@@ -98,6 +104,7 @@ class OfferTables:
         self._fixed_cost = _Table([row.fixed_cost_micro_per_h for row in rows.values()])
         steps = [step for row in rows.values() for step in row.steps]
         self._width_w, self._price = (_Table([step[part] for step in steps]) for part in (0, 1))
+        del self._demand_mw, self._available_mw, self._must_take_mw
         at_bus = market.forecast(self._without_stores())
         self.expected_prices = {site.store.name: at_bus[site.bus] for site in parameters.stores}
         forecasts = {one: forecast_of(one, market.intervals, parameters) for one in set(at_bus.values())}
@@ -137,7 +144,7 @@ class OfferTables:
     def _unit_row(self, unit: Resource, cost: CostRow | None, first: Curve) -> _Row | None:
         """Return the offers of a unit, or None if they vary and do not have a single price."""
         intervals, series = self.market.intervals, self._series.get(unit.id, set())
-        has_most, has_least = unit.id in intervals[0].available_mw, unit.id in intervals[0].must_take_mw
+        has_most, has_least = unit.id in self._available_mw, unit.id in self._must_take_mw
         if unit.kind == LINK_LOSSES or (cost and any(cost.polynomial[2:])) or series - {"marginal_cost"}:
             return None
         if not (has_most or has_least or series):
@@ -147,8 +154,8 @@ class OfferTables:
             return None
         if series:
             price = np.array([one.changes.get(("marginal_cost", unit.id), price) for one in intervals])
-        high = np.minimum([one.available_mw[unit.id] for one in intervals] if has_most else unit.max_mw, unit.max_mw)
-        low = np.array([one.must_take_mw[unit.id] for one in intervals] if has_least else 0.0)
+        high = np.minimum(self._available_mw.get(unit.id, unit.max_mw), unit.max_mw)
+        low = np.asarray(self._must_take_mw.get(unit.id, 0.0))
         rules, price_micro = self.market.parameters.rules, _rounded(price * MICRO)
         is_usual = (low >= 0) & (low <= high) & (price_micro >= rules.price_floor_micro_per_mwh)
         if not np.all(is_usual & (price_micro <= rules.price_cap_micro_per_mwh)):
@@ -173,8 +180,7 @@ class OfferTables:
         grid, parameters = self.market.case.grid, self.market.parameters
         prices = parameters.willingness_micro_per_mwh if parameters.flexible_per_mille else ()
         bus = grid.buses[grid.bus_position[at]]
-        demand_mw = np.array([one.demand_mw.get(at, bus.demand_mw) for one in self.market.intervals])
-        demand_w = _rounded((demand_mw + bus.shunt_mw) * W_PER_MW)
+        demand_w = _rounded((self._demand_mw.get(at, bus.demand_mw) + bus.shunt_mw) * W_PER_MW)
         check_offer(Offer(name, at, int(np.abs(demand_w).max()), ()), parameters.rules)
         flexible_w = np.maximum(demand_w, 0) * parameters.flexible_per_mille // PER_MILLE
         ends = [flexible_w * part // max(1, len(prices)) for part in range(len(prices) + 1)]

@@ -197,15 +197,14 @@ class Simulation:
         start = datetime.fromtimestamp(timed.start_s, UTC)
         auction = Auction(start, cleared.lmp.copy(), power_mw.copy(), book, network.venue, zonal_book)
         prices, extra, redispatch_mw = settled(self._rule, auction)
-        price_paid, cost_per_h = auction.at_resources(prices), honest.cost_per_h(power_w)
+        price_paid, (cost_per_h, value_per_h, forgone_per_h) = auction.at_resources(prices), honest.money_per_h(power_w)
         # A strategy knows only its costs within the zonal plan.
         unknown_per_h = cost_per_h - self.honest_offers().cost_per_h(power_w) if plan else 0.0
         self._bidders.operate(self.number, power_w, price_paid * (MICRO << PRICE_BITS), extra - unknown_per_h)
         self.number += 1
         flow_mw = np.zeros(len(network.in_service))
         flow_mw[network.in_service] = np.concatenate([cleared.flow_w, cleared.link_w]) / W_PER_MW
-        is_store, lowest_w = setting.is_store, np.minimum(honest.fixed_w, 0).astype(np.float64)
-        paid_per_h, hours = price_paid * power_mw + extra, timed.hours
+        is_store, paid_per_h, hours = setting.is_store, price_paid * power_mw + extra, timed.hours
         switching_cost, side_payment = self.accounts.due(timed, power_w, paid_per_h)
         outcome = ClearedOutcome(
             lmp=cleared.lmp,
@@ -215,10 +214,10 @@ class Simulation:
             redispatch_mw=redispatch_mw,
             payment=paid_per_h * hours + side_payment,
             cost=np.where(is_store, setting.fuel_per_mwh * power_mw, cost_per_h) * hours + switching_cost,
-            value=np.where(is_store, 0.0, honest.value_per_h(power_w)) * hours,
+            value=np.where(is_store, 0.0, value_per_h) * hours,
             price_paid=price_paid,
             extra=float(extra.sum() * hours + side_payment.sum()),
-            flexed_cost=float(honest.steps_cost_per_h(lowest_w, np.minimum(power_w, 0))[setting.is_load].sum()) * hours,
+            flexed_cost=float(forgone_per_h[setting.is_load].sum()) * hours,
             shed_mwh=float(shed_w(book, power_w)[~is_store].sum()) * hours / W_PER_MW,
             stored_mwh=self.stored_mwh,
             cleared=cleared,

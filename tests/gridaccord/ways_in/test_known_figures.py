@@ -240,3 +240,14 @@ def test_an_environment_begins_at_any_interval_and_can_be_copied():
 def test_an_environment_has_the_warnings_of_its_case():
     with pytest.warns(StudyWarning, match="a limit is left out"):
         ga.Study(replace(ga.Study(frames()).case, warnings=("a limit is left out",))).environment()
+
+
+@pytest.mark.slow
+def test_a_run_may_have_an_area_without_resources(tmp_path):
+    tables = frames()
+    tables["buses"]["area"] = ["north", "transit", "south"]
+    tables |= {"series": tables["series"].set_axis(["demand:c"], axis=1), "units": tables["units"].assign(bus=[*"acc"])}
+    study = ga.Study(tables, devices={"meters": 9})
+    run = study.run(output=tmp_path / "run", in_process=True)
+    assert run.verified
+    assert run.totals["production_cost_eur"] == pytest.approx(study.simulate().totals["production_cost"])
