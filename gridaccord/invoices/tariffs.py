@@ -37,6 +37,8 @@ from topology.tables.table import Table, header_with, is_notes, read_table
 from topology.tables.text import Notation, cleaned
 
 TARIFFS, MICRO = "tariffs.yaml", 1_000_000
+_WEB_ADDRESS = re.compile(r"(https://[^\s/#?]+|http://(127\.0\.0\.1|localhost)(:\d+)?)(/[^\s#?]*)?")
+_ADDRESS_MAX = 200
 _CLOCK = re.compile(r"(\d\d?):(\d\d)(?::00)?", re.ASCII)
 
 
@@ -65,6 +67,12 @@ def _currency(code: str) -> str:
     if not re.fullmatch(r"[A-Za-z]{3}", code):
         raise ValueError(f"{code[:20]!r} is not the code of a currency; give three letters, such as EUR")
     return code.upper()
+
+
+def _web_address(text: str) -> str:
+    if len(text) > _ADDRESS_MAX or not _WEB_ADDRESS.fullmatch(text):
+        raise ValueError("give the https address of `gridaccord web`, such as https://energy.example.org")
+    return text
 
 
 def checked_id(text: str) -> str:
@@ -176,7 +184,7 @@ class TariffFile(Strict):
     round_to: Annotated[Price, Field(gt=0, le=1000)] = Decimal("0.01")
     supplier: SupplierSettings = SupplierSettings()
     pay_within_days: Annotated[int, Field(ge=0, le=365)] = 14
-    web_address: str = "http://127.0.0.1:7400"
+    web_address: Annotated[str, AfterValidator(_web_address)] = "http://127.0.0.1:7400"
 
     @model_validator(mode="after")
     def _check_vat(self) -> Self:

@@ -6,8 +6,10 @@ import time
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
+from datetime import datetime
 from pathlib import Path
 from typing import TypeVar
+from zoneinfo import ZoneInfo
 
 from coordinator.economy.supply.books import SupplyBooks, payment_key
 from coordinator.economy.supply.module import (
@@ -22,7 +24,7 @@ from coordinator.economy.supply.module import (
     Shares,
     needed_consent,
 )
-from coordinator.economy.supply.records import Connection, Month, Payment, Supply
+from coordinator.economy.supply.records import FOREVER_S, Connection, Invoice, Month, Payment, Supply
 from coordinator.ledger.machine.agreements import OPEN_MAX_MS, Agreement, proposals
 from coordinator.ledger.machine.state import PROPOSE
 from gridaccord.invoices.ledger import InvoiceError, Ledger
@@ -72,22 +74,30 @@ def new_payments(books: SupplyBooks, supplier: str, payments: Sequence[Payment])
 def changed_connections(books: SupplyBooks, supplier: str, listed: Mapping[str, Sequence[Supply]]) -> list[Connection]:
     """Return the supplier's connections whose contracts differ from the listed ones.
 
-    A customer who has left the list keeps its contracts until the end of its last invoice, unless others replace them.
+    The list need not repeat the past. Invoiced months before a customer's first listed one keep their contracts, unless
+    another customer's contract replaces them.
     """
-    known, customers = defaultdict[str, list[Supply]](list), {one.customer for own in listed.values() for one in own}
+    known, first_s = defaultdict[str, list[Supply]](list), defaultdict[str, int](lambda: FOREVER_S)
     for meter, supply in books.supplies():
         if supply.supplier == supplier:
             known[meter].append(supply)
+    for supply in (one for own in listed.values() for one in own):
+        first_s[supply.customer] = min(first_s[supply.customer], supply.from_s)
+
+    def is_unlisted(invoice: Invoice) -> bool:
+        return invoice.month < f"{datetime.fromtimestamp(first_s[invoice.customer], ZoneInfo(invoice.time_zone)):%Y-%m}"
 
     def kept(meter: str, supply: Supply) -> Iterator[Supply]:
-        invoiced_s = max((one.until_s for one in books.invoices(supplier, supply.customer)), default=0)
+        invoiced_s = max(
+            (one.until_s for one in books.invoices(supplier, supply.customer) if is_unlisted(one)), default=0
+        )
         following_s = (one.from_s for one in listed.get(meter, ()) if one.until_s > supply.from_s)
         if (until_s := min(supply.until_s, invoiced_s, *following_s)) > supply.from_s:
             yield replace(supply, until_s=until_s)
 
     found = []
     for meter in sorted({*known, *listed}):
-        former = (part for one in known[meter] if one.customer not in customers for part in kept(meter, one))
+        former = (part for one in known[meter] if one.from_s < first_s[one.customer] for part in kept(meter, one))
         wanted = sorted((*former, *listed.get(meter, ())), key=lambda one: one.from_s)
         if wanted != known[meter]:
             found.append(Connection(meter, tuple(wanted)))

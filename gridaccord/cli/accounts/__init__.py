@@ -6,4 +6,5 @@ bills     `gridaccord bills`
 contract  `gridaccord contract`
 origin    `gridaccord origin`
 invoice   `gridaccord invoice`
+customer  `gridaccord customer`
 """

@@ -3,6 +3,10 @@
 from __future__ import annotations
 
 import shutil
+import signal
+import subprocess
+import sys
+import time
 from dataclasses import replace
 from datetime import timedelta
 from random import Random
@@ -41,7 +45,7 @@ def test_the_example_gives_its_right_invoices(tmp_path):
 def test_the_next_month_continues_the_ledger(tmp_path, month, following, houses):
     street = Street.draw(month, houses, seed=houses, months=2)
     street.write(tmp_path)
-    edge = next(step for step, time in enumerate(street.times) if f"{time:%Y-%m}" == following)
+    edge = next(step for step, at in enumerate(street.times) if f"{at:%Y-%m}" == following)
     for name, steps in ((month, slice(edge)), (following, slice(edge, None))):
         for house in range(houses):
             street.write_meter(tmp_path, house, steps)
@@ -114,9 +118,10 @@ def test_new_prices_reach_an_invoiced_month_only_on_request(folder):
 
 
 @slow
-def test_a_deleted_row_ends_a_contract_but_cancels_no_invoice(folder):
+def test_a_list_without_the_past_cancels_no_invoice(folder):
     june = totals(invoice(folder, "2025-06"))
     edit(folder / "customers.csv", "C3,House 3,M3,home,neighbours,2025-06-01,\n", "")
+    edit(folder / "customers.csv", "M1,home,neighbours,2025-06-01", "M1,home,,2025-07-01")
     (folder / "payments.csv").write_text(f"customer,date,amount,reference\nC3,2025-07-09,{june['C3']},4\n")
     assert totals(invoice(folder, "2025-07")).keys() == {"C1", "C2b"}
     again = invoice(folder, "2025-06")
@@ -161,6 +166,20 @@ def test_the_audit_finds_a_validator_that_confirms_wrong_energy(folder, monkeypa
     invoice(folder, "2025-06")
     ran = gridaccord("audit", ledger_path(folder), "--quiet")
     assert (ran.code, "number 1 of supplier does not follow from the readings" in ran.err) == (1, True)
+
+
+@slow
+@pytest.mark.parametrize(("step", "stop"), [("meter files are read", signal.SIGINT), ("validators", signal.SIGKILL)])
+def test_an_interrupted_command_can_be_repeated(folder, step, stop):
+    command = [sys.executable, "-m", "gridaccord.cli", "invoice", folder, "--month", "2025-06"]
+    with subprocess.Popen(command, cwd=ROOT, stderr=subprocess.PIPE, text=True) as process:
+        assert any(step in line for line in process.stderr)
+        time.sleep(0.03)
+        process.send_signal(stop)
+        assert "Traceback" not in process.stderr.read()
+    ran = invoice(folder, "2025-06")
+    assert_right(ran, Street.draw("2025-06", 3, 1, months=2, step_s=3600), "2025-06")
+    assert [one["number"] for one in ran.json["invoices"]] == [1, 2, 3, 4]
 
 
 @slow

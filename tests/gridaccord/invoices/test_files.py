@@ -67,6 +67,7 @@ def test_wrong_customers_are_refused_by_line(tmp_path, old, new, message):
         ("Europe/Vienna", "Vienna", "not a time zone"),
         ("0.29", "0.2900001", "six decimals"),
         ("by_use", "by_hour", "needs a file"),
+        ("vat_percent:", "web_address: energy.example.org\nvat_percent:", "https address"),
         ("by_use", "fixed", "add up to 0 %"),
         ("{name:", "{iban: AT611904300234573202, name:", "check digits"),
     ],
