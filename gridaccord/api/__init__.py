@@ -1,10 +1,10 @@
 """The functions that programs get with `import gridaccord`. Every path can be a `str` or a `Path`.
 
-examples  the examples that come with the package
-files     reads cases, scenarios and the tables of runs
-running   runs a scenario to a verified report
-sweeping  runs a sweep
-sources   cases from PyPSA networks and data frames
-invoicing turns a folder of meter files into invoices
-studies   simulates a market in memory, or runs it with the same objects
+examples   the examples that come with the package
+files      reads cases, scenarios and the tables of runs
+running    runs a scenario to a verified report
+sweeping   runs a sweep
+sources    cases from PyPSA networks and data frames
+invoicing  turns a folder of meter files into invoices
+studies    simulates a market in memory, or runs it with the same objects
 """

@@ -13,9 +13,9 @@ from coordinator.ledger.formats.meter_batch import MeterBatch
 from coordinator.ledger.machine.handlers import READINGS
 from coordinator.ledger.storage.keys import load_key
 from coordinator.node.api.submitting import reply_of
-from coordinator.node.between.invoicing import Invoicing
 from coordinator.node.between.own_transactions import OwnTransactions
 from coordinator.node.chain.host import ChainHost
+from coordinator.node.chain.invoicing import Invoicing
 from coordinator.node.network.waiting import first_error
 from coordinator.node.setup.errors import CallFailed
 from coordinator.node.setup.home import Home, Pace
@@ -62,7 +62,7 @@ async def own_validator(home: Home, chain: str) -> AsyncIterator[OwnValidator]:
     own = OwnTransactions(host, signer, name)
     try:
         async with asyncio.TaskGroup() as tasks:
-            running = tasks.create_task(host.run()), tasks.create_task(Invoicing(host, own, name, log).run())
+            running = tasks.create_task(host.run()), tasks.create_task(Invoicing(host, own.submit, name, log).run())
             yield OwnValidator(home, host, own)
             for task in running:
                 task.cancel()

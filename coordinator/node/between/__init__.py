@@ -17,6 +17,5 @@ mailbox             the signature messages that wait for an engine
 hub_blocks          hands the final blocks of a hub to an engine
 interval_engine     takes part in the intervals of one hub and its regions
 paying              signs a payment from one region to another
-invoicing           confirms the energy of the invoices that a supplier has asked for
 interregional       starts these services for the node's chains
 """

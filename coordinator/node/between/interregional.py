@@ -21,7 +21,6 @@ from coordinator.node.between.escrow_reader import EscrowReader
 from coordinator.node.between.following import FollowedChain
 from coordinator.node.between.hub_blocks import HubBlocks
 from coordinator.node.between.interval_engine import SIGNATURE_CHANNEL, Duty, IntervalEngine, Post, RegionSeat
-from coordinator.node.between.invoicing import Invoicing
 from coordinator.node.between.mailbox import Mailboxes
 from coordinator.node.between.own_transactions import ForwardedTransactions, OwnTransactions
 from coordinator.node.between.registering import members_of, register
@@ -29,6 +28,7 @@ from coordinator.node.between.relay import Relay, Side
 from coordinator.node.between.turns import Absent
 from coordinator.node.chain.final_chain import Ledger
 from coordinator.node.chain.host import ChainHost
+from coordinator.node.chain.invoicing import Invoicing
 from coordinator.node.network.transport import Chain
 from coordinator.node.network.waiting import first_error
 from coordinator.node.setup.errors import ConfigurationError
@@ -167,7 +167,7 @@ class Interregional:
                 tasks.create_task(engine.run())
             for host in self._hosts.values():
                 own = OwnTransactions(host, self._signer, self._name)
-                tasks.create_task(Invoicing(host, own, self._name, self._log).run())
+                tasks.create_task(Invoicing(host, own.submit, self._name, self._log).run())
             await asyncio.Event().wait()
 
     def _side(self, chain_id: bytes) -> Side:

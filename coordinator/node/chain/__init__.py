@@ -10,6 +10,7 @@ intake        bounded queues for messages from peers
 accusations   faults of peers, and the evidence for them
 serve_store   sends stored headers to peers that are catching up
 host          connects the consensus core to all of the above
+invoicing     confirms the energy of the invoices that a supplier has asked for
 final_chain   the interface through which relays and other services read final blocks
 store_thread  reads the durable ledger in a separate thread
 """

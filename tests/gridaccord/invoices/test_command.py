@@ -15,7 +15,7 @@ import pytest
 
 from benchmarks.street import Street
 from coordinator.economy.supply.usage import MonthUsage, month_usage
-from coordinator.node.between import invoicing
+from coordinator.node.chain import invoicing
 from gridaccord.invoices.ledger import ledger_path
 from tests.gridaccord.invoices.support import assert_books_add_up, assert_right, books_of, edit, invoice, totals
 from tests.gridaccord.support import ROOT, gridaccord

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import deque
+from collections.abc import Awaitable, Callable
 from contextlib import closing
 from itertools import islice
 
@@ -17,24 +18,26 @@ from coordinator.economy.supply.pricing import Pricing, Usage
 from coordinator.economy.supply.records import Run
 from coordinator.economy.supply.usage import month_usage
 from coordinator.ledger.errors import InvalidTransaction, Rejected
+from coordinator.ledger.formats.receipt import DONE
 from coordinator.ledger.machine.registry import CURRENT, committee
 from coordinator.ledger.machine.state import SIGNAL, Change
 from coordinator.ledger.machine.view import View
 from coordinator.ledger.storage.database import open_database, snapshot
 from coordinator.ledger.storage.reading_store import StoredReadings
-from coordinator.node.between.own_transactions import OwnTransactions
 from coordinator.node.chain.host import ChainHost
 from coordinator.node.setup.errors import ServiceError
 from coordinator.node.setup.log import Log
+from coordinator.node.transactions.outcomes import Outcome
 
+Submit = Callable[[str, bytes], Awaitable[Outcome]]
 _PART_BYTES = 2**19
 
 
 class Invoicing:
-    """The work of the validator `name` on one chain. `own` signs its transactions."""
+    """The work of the validator `name` on one chain. `submit` signs and sends its transactions."""
 
-    def __init__(self, host: ChainHost, own: OwnTransactions, name: str, log: Log) -> None:
-        self._host, self._own, self._name = host, own, name
+    def __init__(self, host: ChainHost, submit: Submit, name: str, log: Log) -> None:
+        self._host, self._submit, self._name = host, submit, name
         self._log = log.bind(part="invoices", chain=host.genesis.name)
         self._computed: tuple[str, str, int] | None = None
         self._left: deque[Usage] = deque()
@@ -46,8 +49,7 @@ class Invoicing:
             state, new_block = self._host.durable_state, self._host.new_block
             run = SupplyBooks.of(state.view).open_run(state.header.time_ms)
             # Each part that a quorum confirms changes `until_ms`, or ends the run.
-            if run not in (None, answered) and self._name in committee(state.view, CURRENT).names:
-                assert run is not None
+            if run is not None and run != answered and self._name in committee(state.view, CURRENT).names:
                 answered = run if await self._confirm(state.view, run) else None
             await new_block.wait()
 
@@ -55,8 +57,8 @@ class Invoicing:
         """Signal the next part. Return False if it is worth trying again after the next block."""
         try:
             part = await asyncio.to_thread(self._next_part, view, run)
-            receipt = (await self._own.submit(SIGNAL, Change(INVOICES, part.encode()).encode())).receipt
-            if receipt.code not in ("", "no_run"):
+            receipt = (await self._submit(SIGNAL, Change(INVOICES, part.encode()).encode())).receipt
+            if receipt.code not in (DONE, "no_run"):
                 raise Rejected(receipt.code, receipt.detail)
         except (InvalidTransaction, ServiceError):
             return False  # The validator's allowance of bytes grows again with each block.
